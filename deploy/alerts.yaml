@@ -249,6 +249,14 @@ groups:
           summary: "Receipts from provider {{ $labels.provider }} fail authentication, and no valid ones arrive"
           runbook_url: runbook.md#task-receipts-are-missing
 
+      - alert: NuncioCredentialsRejected
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="credentials_rejected"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Provider {{ $labels.provider }} rejects its credentials"
+          runbook_url: runbook.md#task-rotate-a-key
+
       - alert: NuncioLookupsFailing
         expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="lookups_failing"}) > 0
         for: 5m

@@ -64,7 +64,10 @@ fn assert_valid(channel: &Channel, read: &Notification) {
     );
     let smtputf8 = channel.smtputf8();
     let canonical = match channel.kind {
-        Kind::Sms => phone(&read.to, channel.default_region),
+        Kind::Sms => phone(
+            &read.to,
+            channel.default_region.and_then(|it| it.national()),
+        ),
         Kind::Email => address(&read.to, smtputf8),
     };
     assert!(
@@ -282,7 +285,7 @@ const RECIPIENTS: &[&str] = &[
     "has an apostrophe around a part of it: write it without",
     "is a link with more than an address: give the address only, without ? and %",
     "is not a single phone number in international form, such as +#, without extension or letters",
-    "is a phone number without a plus and country code, and there is no default region: write it as +#, or set the region (default_region of the channel; some commands have --region)",
+    "is a phone number without a plus: write it as +#, or set the channel's default_region, to \"international\" if all numbers begin with a country code, or to a region such as \"GB\" if they are national. A region can misread foreign numbers",
     "is ambiguous without a plus, a number of the default region or one of another country: write it with plus and country code, such as +#",
     "was shortened by a spreadsheet, such as #.#E+#, which lost digits: export the column as text",
 ];

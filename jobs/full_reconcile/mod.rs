@@ -215,9 +215,10 @@ async fn open(
     regions.dedup();
     let mut options = args.format.options();
     options.is_complete = args.proof_complete;
-    options.region = options
-        .region
-        .or(regions.pop().filter(|_| regions.is_empty()));
+    options.region = options.region.or(regions
+        .pop()
+        .filter(|_| regions.is_empty())
+        .and_then(|it| it.national()));
     let file = ExportPages::open(paths.clone(), options, provider.adapter.clone()).await;
     let file = file.map_err(|why| file_failure(args, &why))?;
     print_stderr(&format_args!("Reading {}.", file.format.columns.join(", ")));

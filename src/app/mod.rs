@@ -3,6 +3,7 @@
 
 mod broker_monitor;
 mod counters;
+mod credentials;
 mod drain;
 mod health;
 mod intake;

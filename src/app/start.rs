@@ -139,6 +139,7 @@ impl RunningProcess {
         self.warn_of_orphans().await;
         if is_worker {
             self.start_retention().await;
+            self.start_credentials_tests();
             let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
             self.spawn_background(templates::keep_in_use(ledger, templates, stop));
         }

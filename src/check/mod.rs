@@ -5,7 +5,11 @@ mod broker;
 mod certificate;
 mod database;
 mod providers;
+mod shared_senders;
+pub(crate) mod spares;
 mod submission;
+#[cfg(test)]
+mod tests;
 mod time_zones;
 mod topology;
 mod vendors;
@@ -58,6 +62,7 @@ pub(crate) struct ChannelGuarantees {
     pub(crate) policy: &'static str,
     most_copies: u32,
     pub(crate) copies: Vec<String>,
+    pub(crate) limitations: Vec<String>,
     pub(crate) providers: Vec<ProviderGuarantees>,
 }
 
@@ -99,6 +104,8 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
         ..CheckReport::default()
     };
     report.warnings.extend(vendors::warnings(config));
+    shared_senders::check(config, &mut report);
+    spares::check_opt_outs(config, &mut report);
     vendors::list_remaining_tracking(config, &mut report);
     report.warnings.extend(submission::warnings(config));
     let erases = (config.channels.iter()).any(|channel| channel.keep_content.is_some());
@@ -142,6 +149,7 @@ fn guarantees(channel: &Channel) -> ChannelGuarantees {
         policy: channel.policy.as_str(),
         most_copies: max_copies(channel),
         copies: describe_copies(channel),
+        limitations: spares::limitations(channel),
         providers: providers.collect(),
     }
 }

@@ -12,7 +12,8 @@ use crate::domain::evidence::capability::Lookup;
 use crate::domain::message::notification::{Content, Kind, Notification};
 use crate::domain::send::outcome::LookupResult;
 use crate::provider::client::Client;
-use crate::provider::{LookupQuery, Message, Provider, log};
+use crate::provider::credentials::{CredentialsError, CredentialsFault, CredentialsTest};
+use crate::provider::{LookupQuery, Message, Provider, Response, log};
 
 /// Tests each provider's credentials, and looks up a message that cannot exist.
 pub(super) async fn test(config: &Config, report: &mut CheckReport) {
@@ -27,13 +28,9 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
             providers.any(|used| used.name == provider.name)
         };
         let users = config.channels.iter().filter(uses_provider);
-        let senders: BTreeSet<&str> = users.filter_map(|user| user.from.as_deref()).collect();
+        let senders: BTreeSet<&str> = users.filter_map(|user| user.sender_at(provider)).collect();
         let senders: Vec<&str> = senders.into_iter().collect();
-        let what = format!("the credentials for {}", provider.name);
-        match credentials(provider, &senders, &client).await {
-            Some(result) => report.record(what, result),
-            None => report.skip(what, "only sending a message would verify them"),
-        }
+        test_credentials(provider, &senders, &client, report).await;
         if provider.adapter.capability().look_up == Lookup::None {
             continue;
         }
@@ -45,24 +42,59 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
     }
 }
 
-/// `None` if they cannot be tested without side effects.
-async fn credentials(
+async fn test_credentials(
     provider: &Provider,
     senders: &[&str],
     client: &Client,
-) -> Option<Result<(), String>> {
-    let limit = provider.request_timeout;
-    if let Some(carrier) = provider.adapter.transport() {
-        let shown = tokio::time::timeout(limit, carrier.test(senders)).await;
-        return Some(
-            shown.unwrap_or_else(|_| Err("no response within the request timeout".into())),
-        );
+    report: &mut CheckReport,
+) {
+    let what = format!("the credentials for {}", provider.name);
+    match provider.test_credentials(senders, client).await {
+        CredentialsTest::Unsupported => {
+            report.skip(what, "only sending a message would verify them")
+        }
+        CredentialsTest::Passed(response) => {
+            report.record(what, Ok(()));
+            if let Some(response) = response {
+                inspect_account(provider, response, client, report).await;
+            }
+        }
+        CredentialsTest::Failed(CredentialsError { fault, mut text }) => {
+            if let (CredentialsFault::MissingPermission, Some(permission)) =
+                (fault, provider.facts.test_permission)
+            {
+                text =
+                    format!("they may be able to send, but this test needs {permission} ({text})");
+            }
+            report.record(what, Err(text));
+        }
     }
-    let request = provider.adapter.credentials_test()?;
-    Some(match client.exchange(request, limit).await {
-        Ok(response) => provider.adapter.check_credentials(&response),
-        Err(failure) => Err(failure.to_string()),
-    })
+}
+
+/// Warns if the vendor says that the account reaches no customer. `tested` is its response to the credentials test.
+async fn inspect_account(
+    provider: &Provider,
+    tested: Response,
+    client: &Client,
+    report: &mut CheckReport,
+) {
+    let name = &provider.name;
+    let body = match provider.adapter.account_request() {
+        None => tested.json().unwrap_or_default(),
+        Some(request) => {
+            let response = client.exchange(request, provider.request_timeout).await;
+            let Some(body) = response.ok().and_then(|it| it.success_json()) else {
+                let why = "the account could not be read, which needs its main credentials";
+                return report.skip(format!("whether {name} is a trial account"), why);
+            };
+            body
+        }
+    };
+    if let Some(restriction) = provider.adapter.account_restriction(&body) {
+        report
+            .warnings
+            .push(format!("provider {name}: {restriction}"));
+    }
 }
 
 async fn look_up(channel: &Channel, provider: &Provider, client: &Client) -> Result<(), String> {

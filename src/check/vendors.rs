@@ -11,7 +11,10 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut brevo_channels: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for channel in &config.channels {
         for provider in &channel.providers {
-            let from = provider.from.as_deref().or(channel.from.as_deref());
+            // `shared_senders` warns of the others.
+            let from = channel
+                .sender_at(provider)
+                .filter(|_| !channel.ignores_suppression);
             if let (Some("brevo"), Some(from)) = (provider.kind(), from) {
                 let channels = brevo_channels.entry(sender_key(from)).or_default();
                 channels.push(&channel.name);
@@ -43,6 +46,13 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
 pub(super) fn list_remaining_tracking(config: &Config, report: &mut CheckReport) {
     for channel in config.channels.iter().filter(|channel| !channel.tracking) {
         for provider in &channel.providers {
+            if let Some(permission) = provider.facts.untracked_permission {
+                let what = format!(
+                    "the permission {permission}, without which {} denies every email of {}",
+                    provider.name, channel.name
+                );
+                report.skip(what, "only sending on that channel would verify it");
+            }
             if let Some(tracking) = provider.adapter.remaining_tracking() {
                 let what = format!("{tracking} by {} on {}", provider.name, channel.name);
                 report.skip(what, "only the account's settings can turn it off");

@@ -60,6 +60,12 @@ fn render(report: &CheckReport) -> String {
             let in_doubt = provider.in_doubt.iter();
             lines.extend(in_doubt.map(|line| format!("           {line}")));
         }
+        lines.extend(
+            channel
+                .limitations
+                .iter()
+                .map(|line| format!("         {line}")),
+        );
     }
     let (version, source) = (report.tzdata_version, report.tzdata_source);
     lines.push(format!("tzdata   {version} ({source})"));

@@ -17,7 +17,7 @@ use crate::domain::message::notification::Kind;
 use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
 use crate::domain::recipient;
-use crate::domain::recipient::mailbox;
+use crate::domain::recipient::{DefaultRegion, mailbox};
 use crate::domain::send::schedule::{Resends, Schedule};
 use crate::provider::Provider;
 use crate::provider::settings::{ProviderEntries, ProviderEntry};
@@ -110,6 +110,12 @@ fn read(
     let kind = section.required("kind", choice(KINDS));
     let policy = section.required("policy", choice(POLICIES));
     let listed = channel_providers(&mut section, providers);
+    let overrides = super::overrides::read(
+        &mut section,
+        kind.unwrap_or(Kind::Sms),
+        names.providers_of(&name),
+        providers,
+    );
     let timeouts = listed.iter().map(|listed| listed.request_timeout);
     let request_timeout = timeouts.max().unwrap_or_default();
     let lease = section
@@ -167,7 +173,11 @@ fn read(
     let consent = super::consent::read(&mut section, kind, receipts);
     let max_attachments = section.optional("max_attachments", attachment_limit);
     let tracking = section.optional("tracking", boolean);
-    let only_to = only_to(&mut section, kind, default_region);
+    let only_to = only_to(
+        &mut section,
+        kind,
+        default_region.and_then(DefaultRegion::national),
+    );
     let same_text_within = section.optional("same_text_within", duration);
     let keep_content = section.optional("keep_content", duration_or_zero);
     let ignores_suppression = section.optional("ignores_suppression", boolean);
@@ -220,6 +230,7 @@ fn read(
         max_attachments,
         tracking: tracking.unwrap_or(true),
         from,
+        overrides,
         only_to,
         same_text_within,
         keep_content,
@@ -345,10 +356,11 @@ fn recipients(value: ValueInner<'_>) -> Result<Vec<String>, String> {
     items.into_iter().map(|item| string(inner(item))).collect()
 }
 
-fn region(value: ValueInner<'_>) -> Result<Region, String> {
+fn region(value: ValueInner<'_>) -> Result<DefaultRegion, String> {
     let code = string(value)?;
-    recipient::region(&code)
-        .ok_or_else(|| format!("expected a two-letter region code, such as \"GB\", found {code:?}"))
+    DefaultRegion::parse(&code).ok_or_else(|| {
+        format!("expected a two-letter region code, such as \"GB\", or \"international\", found {code:?}")
+    })
 }
 
 fn check_kind(section: &Section<'_, '_>, kind: Option<Kind>, carries: &[Kind]) {

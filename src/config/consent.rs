@@ -94,7 +94,7 @@ impl Config {
             kind: channel.kind,
             senders: (channel.providers.iter())
                 .map(|provider| {
-                    let from = provider.from.as_deref().or(channel.from.as_deref());
+                    let from = channel.sender_at(provider);
                     (provider.name.clone(), from.map(str::to_owned))
                 })
                 .collect(),

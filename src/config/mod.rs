@@ -17,6 +17,7 @@ pub mod limits;
 mod names;
 pub mod outbox;
 mod outline;
+mod overrides;
 mod process;
 mod retention;
 pub mod smtp;

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use rlibphonenumber::Region;
 use toml_span::Value;
 
 use super::limits::parse_quota;
@@ -13,7 +12,7 @@ use crate::domain::evidence::capability::Capability;
 use crate::domain::gate::only_to::OnlyTo;
 use crate::domain::gate::quota::Quota;
 use crate::domain::limit::rate::Rate;
-use crate::domain::recipient;
+use crate::domain::recipient::DefaultRegion;
 use crate::domain::recipient::regions::Regions;
 use crate::provider::listing::LISTABLE;
 use crate::section::Section;
@@ -34,12 +33,14 @@ pub struct ConfiguredNames {
     pub channel_providers: HashMap<String, Vec<String>>,
     /// The `from` of each channel that has one.
     pub senders: HashMap<String, String>,
+    /// The entries of each `from` that is a table, by channel and provider.
+    pub provider_senders: HashMap<(String, String), String>,
     /// The SMTP providers, and their own `from`.
     pub smtp_senders: HashMap<String, Option<String>>,
     /// The queue of each channel.
     pub queues: HashMap<String, String>,
     /// The default region for phone numbers, for the channels that have one.
-    pub regions: HashMap<String, Region>,
+    pub regions: HashMap<String, DefaultRegion>,
     /// The channels that have a budget.
     pub budgets: Vec<(String, Quota)>,
     /// The channels whose policy prefers a duplicate to a loss.
@@ -124,7 +125,7 @@ impl ConfiguredNames {
         let providers = providers.map(str::to_owned).collect();
         let queue = text("queue").map_or_else(|| queue_of(name), str::to_owned);
         let category = text("category").map(str::to_owned);
-        let region = text("default_region").and_then(recipient::region);
+        let region = text("default_region").and_then(DefaultRegion::parse);
         let budget = text("budget").and_then(parse_quota);
         if text("policy") == Some("at-least-once") {
             self.at_least_once.push(name.to_owned());
@@ -140,8 +141,20 @@ impl ConfiguredNames {
         self.queues.insert(name.to_owned(), queue);
         (self.categories).extend(category.map(|it| (name.to_owned(), it)));
         (self.senders).extend(text("from").map(|it| (name.to_owned(), it.to_owned())));
+        for (provider, from) in key("from").and_then(Value::as_table).into_iter().flatten() {
+            let key = (name.to_owned(), provider.name.to_string());
+            self.provider_senders
+                .extend(from.as_str().map(|from| (key, from.to_owned())));
+        }
         self.regions.extend(region.map(|it| (name.to_owned(), it)));
         self.budgets.extend(budget.map(|it| (name.to_owned(), it)));
+    }
+
+    /// Whether a channel also sends to suppressed recipients.
+    pub(crate) fn ignores_suppression(&self, channel: &str) -> bool {
+        self.gates
+            .get(channel)
+            .is_some_and(|gate| gate.ignores_suppression)
     }
 
     /// A channel's providers, in failover order.

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rlibphonenumber::Region;
 use secrecy::SecretString;
 use url::Url;
 
@@ -21,8 +20,9 @@ use crate::domain::message::attachment::max_body_bytes;
 use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
+use crate::domain::recipient::DefaultRegion;
 use crate::domain::send::schedule::{Resends, Schedule};
-use crate::provider::{Message, Provider};
+use crate::provider::{Message, Provider, ProviderOverride};
 
 /// The contents of `nuncio.toml`.
 pub struct Config {
@@ -198,8 +198,8 @@ pub struct Channel {
     pub resolve_within: Duration,
     /// The expiry age of notifications without `expires_at`.
     pub expires_after: Option<Duration>,
-    /// SMS: the region of numbers without a country code. If `None`, such numbers are rejected.
-    pub default_region: Option<Region>,
+    /// SMS: how numbers without a plus are read. If `None`, such numbers are rejected.
+    pub default_region: Option<DefaultRegion>,
     /// SMS: the maximum of segments, 1 to 255.
     pub max_segments: u32,
     /// Limits on regions, volume and time of day.
@@ -210,7 +210,10 @@ pub struct Channel {
     pub max_attachments: Option<usize>,
     /// Email: whether providers may track opens and clicks.
     pub tracking: bool,
+    /// Its `from`, unless that is a table. See [`Channel::sender_at`].
     pub from: Option<String>,
+    /// Its `from` and `validity` by provider.
+    pub overrides: Vec<ProviderOverride>,
     /// The recipient allowlist. `None` allows everyone.
     pub only_to: Option<OnlyTo>,
     /// The window in which identical content to the same recipient is not sent under another key.
@@ -282,6 +285,8 @@ impl<'a> Message<'a> {
             expires_at: notification.expires_at,
             auto_submitted: false,
             untracked: !channel.tracking,
+            overrides: &channel.overrides,
+            validity: None,
         }
     }
 }

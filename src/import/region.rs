@@ -13,10 +13,11 @@ use rlibphonenumber::Region;
 
 use super::recipients::addresses::canonical;
 use crate::config::ConfiguredNames;
-use crate::domain::recipient;
+use crate::domain::message::notification::Kind;
+use crate::domain::recipient::{self, DefaultRegion};
 
 /// The candidate regions of a command.
-pub(crate) struct Regions(Vec<Region>);
+pub(crate) struct Regions(Vec<DefaultRegion>);
 
 impl Regions {
     pub(crate) fn select(
@@ -27,18 +28,19 @@ impl Regions {
         let defaults = names.regions.iter();
         let defaults = defaults.filter(|(name, _)| channel.is_none_or(|channel| channel == *name));
         Self(match explicit {
-            Some(region) => vec![region],
+            Some(region) => vec![DefaultRegion::National(region)],
             None => defaults.map(|(_, region)| *region).collect(),
         })
     }
 
-    /// The region, if all candidates are the same.
+    /// The region, if all candidates are the same, and not "international".
     pub(crate) fn agreed(&self) -> Option<Region> {
         let first = *self.0.first()?;
         self.0
             .iter()
             .all(|region| *region == first)
-            .then_some(first)
+            .then_some(first)?
+            .national()
     }
 
     /// The canonical form of a recipient to search for. `option` is the flag that resolves an ambiguity.
@@ -47,7 +49,12 @@ impl Regions {
     /// A predicate such as "is not a single phone number", which never repeats the recipient.
     pub(crate) fn search(&self, text: &str, option: &str) -> Result<String, String> {
         let read = |region| canonical(text, region).map(|(_, address)| address);
-        let mut valid = self.0.iter().filter_map(|region| read(Some(*region)).ok());
+        let mut valid = self.0.iter().filter_map(|region| match region {
+            DefaultRegion::National(region) => read(Some(*region)).ok(),
+            DefaultRegion::International => {
+                recipient::read_on_channel(Kind::Sms, text, Some(*region), true).ok()
+            }
+        });
         match valid.next() {
             Some(first) if valid.all(|other| other == first) => Ok(first),
             Some(_) => Err(format!(
@@ -68,16 +75,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_international_channel_lets_only_a_search_omit_the_plus() {
+        let mut names = ConfiguredNames::default();
+        names
+            .regions
+            .insert("codes".into(), DefaultRegion::International);
+        let alone = Regions::select(None, None, &names);
+        assert_eq!(alone.agreed(), None);
+        assert_eq!(alone.search("4534412345", "").as_deref(), Ok("+4534412345"));
+        names
+            .regions
+            .extend(DefaultRegion::parse("US").map(|us| ("news".into(), us)));
+        let mixed = Regions::select(None, None, &names);
+        assert_eq!(mixed.agreed(), None);
+        assert!(mixed.search("4534412345", "").is_err());
+        let gb = recipient::region("GB");
+        assert_eq!(Regions::select(gb, None, &names).agreed(), gb);
+    }
+
+    #[test]
     fn an_explicit_region_beats_the_channels_which_beats_the_common_one() {
         let [gb, de, fr] = ["GB", "DE", "FR"].map(recipient::region);
         let mut names = ConfiguredNames::default();
         names
             .regions
-            .extend(gb.map(|region| ("sms".to_owned(), region)));
+            .extend(gb.map(|region| ("sms".to_owned(), DefaultRegion::National(region))));
         assert_eq!(Regions::select(None, None, &names).agreed(), gb);
         names
             .regions
-            .extend(de.map(|region| ("berlin".to_owned(), region)));
+            .extend(de.map(|region| ("berlin".to_owned(), DefaultRegion::National(region))));
         for (explicit, channel, expected) in [
             (fr, Some("berlin"), fr),
             (None, Some("berlin"), de),

@@ -51,7 +51,7 @@ impl MessageSummary {
         let region = channel.and_then(|channel| channel.default_region);
         let to = fields.recipients().into_iter().filter_map(|to| {
             let kind = channel.map_or_else(|| Kind::of(&to), |channel| channel.kind);
-            recipient::read(kind, &to, region, true).ok()
+            recipient::read_on_channel(kind, &to, region, true).ok()
         });
         Some(Self {
             key: (fields.own_key().filter(|key| !key.is_empty()))

@@ -289,10 +289,21 @@ pub(crate) fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<F
         ));
     }
     if filter.subset == Some(Subset::Lost) {
-        filter.lossy_limits.clone_from(&names.lossy_limits);
-        (filter.lossy_limits)
-            .retain(|name| filter.channel.as_ref().is_none_or(|only| only == name));
-        (filter.phases).extend((!filter.lossy_limits.is_empty()).then_some(Phase::Suppressed));
+        let is_selected = |name: &&String| filter.channel.as_ref().is_none_or(|only| only == *name);
+        filter.lossy_limits = names
+            .lossy_limits
+            .iter()
+            .filter(is_selected)
+            .cloned()
+            .collect();
+        let ignoring = names
+            .channels
+            .iter()
+            .filter(|name| names.ignores_suppression(name));
+        filter.lossy_opt_outs = ignoring.filter(is_selected).cloned().collect();
+        if !filter.lossy_limits.is_empty() || !filter.lossy_opt_outs.is_empty() {
+            filter.phases.push(Phase::Suppressed);
+        }
     }
     if let Some(to) = &mut filter.to {
         *to = canonical(to, filter.channel.as_deref(), names)?;

@@ -222,6 +222,8 @@ fn each_kind_of_provider_gets_the_bytes_that_it_got_from_the_first_release() {
             expires_at: Some(expires_at),
             auto_submitted: false,
             untracked: false,
+            overrides: &[],
+            validity: None,
         });
         let request = request.unwrap_or_else(|error| panic!("{}: {error}", provider.name));
         made.push((provider.name.to_string(), hex::encode(request.hash())));

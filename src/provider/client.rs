@@ -17,6 +17,7 @@ use futures_util::future::BoxFuture;
 use thiserror::Error;
 
 use super::base_url::is_loopback;
+use super::credentials::CredentialsError;
 use super::settings::REQUEST_TIMEOUT;
 use super::token::HadNoEffect;
 use super::{Credentials, Request, Response};
@@ -107,7 +108,7 @@ pub trait Transport: Send + Sync {
     fn parse_response(&self, text: &str) -> Option<Response>;
 
     /// Connects, authenticates, and checks that these senders are accepted. Sends no message.
-    fn test<'a>(&'a self, senders: &'a [&'a str]) -> BoxFuture<'a, Result<(), String>>;
+    fn test<'a>(&'a self, senders: &'a [&'a str]) -> BoxFuture<'a, Result<(), CredentialsError>>;
 }
 
 /// Sends requests. Clones share their connections.

@@ -73,6 +73,8 @@ mod tests {
             expires_at: None,
             auto_submitted: false,
             untracked: false,
+            overrides: &[],
+            validity: None,
         });
         let body = request.expect("it has a form").body;
         String::from_utf8_lossy(&body).into_owned()

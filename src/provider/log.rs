@@ -169,6 +169,8 @@ fn hash_sample_lookup(
         expires_at: None,
         auto_submitted: false,
         untracked: false,
+        overrides: &[],
+        validity: None,
     };
     let query = LookupQuery {
         message,

@@ -9,8 +9,11 @@ pub mod base_url;
 #[cfg(test)]
 pub(crate) mod bytes_tests;
 pub mod client;
+pub mod credentials;
 pub mod email;
 pub mod email_headers;
+pub mod extra;
+pub mod facts;
 pub mod guarantees;
 pub mod listing;
 pub mod log;
@@ -71,6 +74,19 @@ pub struct Message<'a> {
     /// Whether to turn off open and click tracking. It is not in the stored request template, so an adapter that
     /// replays requests must ignore it.
     pub untracked: bool,
+    /// What its channel sets for single providers. [`Provider`] applies it before an adapter sees the message.
+    pub overrides: &'a [ProviderOverride],
+    /// How long the vendor may try to deliver it, in seconds. Set from `overrides` or [`Provider::validity`].
+    pub validity: Option<u64>,
+}
+
+/// A channel's values for keys of one provider, which replace the provider's own.
+#[derive(Clone, Debug)]
+pub struct ProviderOverride {
+    pub provider: String,
+    pub from: Option<String>,
+    /// In seconds.
+    pub validity: Option<u64>,
 }
 
 impl Message<'_> {
@@ -263,6 +279,22 @@ pub trait Adapter: Send + Sync {
         }
     }
 
+    /// Classifies a response that failed [`Adapter::check_credentials`].
+    fn credentials_fault(&self, response: &Response) -> credentials::CredentialsFault {
+        credentials::CredentialsFault::of_status(response.status)
+    }
+
+    /// A request for the account's status, if the response to the credentials test lacks it.
+    fn account_request(&self) -> Option<Request> {
+        None
+    }
+
+    /// Why the account reaches no customer, with the remedy. `body` is the response to [`Adapter::account_request`], or
+    /// else to the credentials test.
+    fn account_restriction(&self, _body: &serde_json::Value) -> Option<&'static str> {
+        None
+    }
+
     /// Basic authentication for unsigned webhooks. Checked before the body is read.
     fn basic_auth(&self) -> Option<&BasicAuth> {
         None
@@ -300,8 +332,12 @@ pub struct Provider {
     pub smtputf8: bool,
     /// The regions that it sends SMS to. `None`: all.
     pub regions: Option<Regions>,
-    /// Its default sender, which replaces the channel's.
+    /// Its default sender, which replaces the channel's unless that is for this provider.
     pub from: Option<String>,
+    /// How long it may try to deliver a message, in seconds, unless the channel says otherwise.
+    pub validity: Option<u64>,
+    pub extra: Arc<extra::ExtraValues>,
+    pub facts: &'static facts::VendorFacts,
     /// Overrides the service's size limit for emails with attachments, in bytes.
     pub max_email_size: Option<usize>,
     /// Whether its emails have an `Auto-Submitted` header. Those of the first release did not.
@@ -342,11 +378,35 @@ impl Provider {
         (self.regions.as_ref()).is_none_or(|regions| regions.contains(recipient))
     }
 
+    /// Its entry among a channel's overrides.
+    #[must_use]
+    pub fn find_override<'a>(
+        &self,
+        overrides: &'a [ProviderOverride],
+    ) -> Option<&'a ProviderOverride> {
+        overrides.iter().find(|it| *it.provider == *self.name)
+    }
+
+    /// The sender of a message that has none, on a channel with these settings.
+    #[must_use]
+    pub fn default_sender<'a>(
+        &'a self,
+        overrides: &'a [ProviderOverride],
+        channel_from: Option<&'a str>,
+    ) -> Option<&'a str> {
+        self.find_override(overrides)
+            .and_then(|it| it.from.as_deref())
+            .or(self.from.as_deref())
+            .or(channel_from)
+    }
+
     /// A message with this provider's settings applied.
     fn message<'a>(&'a self, message: &Message<'a>) -> Message<'a> {
+        let own = self.find_override(message.overrides);
         Message {
             auto_submitted: self.auto_submitted,
-            default_from: self.from.as_deref().or(message.default_from),
+            default_from: self.default_sender(message.overrides, message.default_from),
+            validity: own.and_then(|it| it.validity).or(self.validity),
             ..*message
         }
     }
@@ -362,10 +422,11 @@ impl Provider {
         let content = content.ok_or_else(|| RenderError::Message("a body is not loaded".into()))?;
         let request = catch_unwind(AssertUnwindSafe(|| {
             let content = self.adapt(&content)?;
-            self.current_adapter().request(&Message {
+            let request = self.current_adapter().request(&Message {
                 content: &content,
                 ..message
-            })
+            })?;
+            self.extra.add_to(request, &content.metadata)
         }));
         let mut request = request.unwrap_or(Err(RenderError::Panicked))?;
         request.own_sender |=

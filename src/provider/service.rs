@@ -1,5 +1,6 @@
 //! The description of a supported service.
 
+use super::facts::VendorFacts;
 use super::settings::{AdapterSetup, CommonSettings};
 use crate::domain::evidence::capability::Capability;
 use crate::domain::message::notification::Kind;
@@ -15,6 +16,7 @@ pub struct Service {
     pub capability: Option<Capability>,
     /// Caveats, in a sentence or two.
     pub remark: &'static str,
+    pub facts: VendorFacts,
     /// Reads its service-specific settings.
     pub(crate) read:
         for<'s, 'r, 'de, 'c> fn(&'s mut Section<'r, 'de>, &'c CommonSettings) -> AdapterSetup,

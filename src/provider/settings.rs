@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use url::Url;
 
+use super::extra::ExtraValues;
+use super::facts::VendorFacts;
 use super::listing::ReconcileSchedule;
 use super::template::{RequestTemplate, as_json};
 use super::{Adapter, Provider, SERVICES};
@@ -69,6 +71,7 @@ pub(crate) struct ProviderEntry {
     pub(crate) request_timeout: Duration,
     /// The kinds of channel that it supports; empty if its `kind` is unknown.
     pub(crate) carries: &'static [Kind],
+    pub(crate) facts: &'static VendorFacts,
     pub(crate) smtputf8: bool,
     pub(crate) regions: Option<Regions>,
     /// `None` when it could not be read.
@@ -145,6 +148,12 @@ pub(super) fn read(
         let from = mailbox::sender(Kind::of(&from), &from, smtputf8);
         from.map_err(|error| section.error("from", error)).ok()
     });
+    let facts = service.map_or(&VendorFacts::NONE, |service| &service.facts);
+    let validity = facts
+        .validity
+        .as_ref()
+        .and_then(|limits| section.optional("validity", |value| limits.check(duration(value)?)));
+    let extra = Arc::new(ExtraValues::read(&mut section, facts.extra_fields));
     let own = service.map(|service| (service.read)(&mut section, &common));
     let capability = own.as_ref().and_then(|own| own.capability);
     if let Some(capability) = capability {
@@ -166,6 +175,7 @@ pub(super) fn read(
         location,
         request_timeout: common.request_timeout,
         smtputf8,
+        facts,
         regions: regions.clone(),
         capability,
         carries: service.map_or(&[], |service| service.carries),
@@ -181,6 +191,9 @@ pub(super) fn read(
             smtputf8,
             regions,
             from,
+            validity,
+            extra,
+            facts,
             max_email_size,
             auto_submitted,
             private_copies: true,

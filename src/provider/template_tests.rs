@@ -29,6 +29,8 @@ fn request(provider: &Provider) -> Request {
         expires_at: Some(expires_at),
         auto_submitted: false,
         untracked: false,
+        overrides: &[],
+        validity: None,
     };
     let request = provider.request(&message);
     request.unwrap_or_else(|error| panic!("{}: {error}", provider.name))

@@ -21,7 +21,7 @@ use crate::domain::send::outcome::LookupResult;
 use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;
-use crate::provider::log::{failed, hiding_header, reads_content, scope};
+use crate::provider::log::{failed, hiding_header, reads_content};
 use crate::provider::{LookupQuery, Message};
 
 /// Lookups of rows per round. A round takes up to nine lookups of controls, which is 7 %.
@@ -200,7 +200,7 @@ impl LogSession<'_> {
     ) -> Result<(ControlCandidates, Instant), Interrupted> {
         let (provider, started) = (&self.log.provider, Instant::now());
         let channels = self.resolver.channels.values();
-        let scopes = channels.map(|one| (&*one.name, scope(provider, one.from.as_deref())));
+        let scopes = channels.map(|one| (&*one.name, one.log_scope(provider)));
         let (settle, retention) = self.log.times();
         let query = ControlQuery {
             provider: &provider.name,

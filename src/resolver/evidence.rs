@@ -16,7 +16,7 @@ use crate::domain::policy::Policy;
 use crate::ledger::LedgerError;
 use crate::ledger::claim::gate::Snapshot;
 use crate::ledger::transition::takeover::StaleRow;
-use crate::provider::log::{hiding_header, scope};
+use crate::provider::log::hiding_header;
 use crate::provider::{Message, Provider, Request};
 use crate::worker::attachments::{LoadError, run_blocking};
 use crate::worker::gate::Gate;
@@ -269,7 +269,7 @@ fn case(
         older_key_in_doubt: row.older_key_in_doubt,
         in_gap: row.in_gap,
         other_scope: (row.scope.as_ref().zip(provider))
-            .is_some_and(|(then, provider)| *then != scope(provider, channel.from.as_deref())),
+            .is_some_and(|(then, provider)| *then != channel.log_scope(provider)),
         hidden_by: provider.and_then(|p| hiding_header(p, &row.notification.content)),
         trust_absence: provider.map_or(AbsenceTrust::Never, |p| p.trust_absence),
         controls: ControlResult::None,

@@ -18,7 +18,6 @@ use crate::domain::message::notification::Notification;
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::ledger::{Ledger, LedgerError};
 use crate::periodic::repeat;
-use crate::provider::log::scope;
 use crate::provider::{Message, Provider, Request};
 
 /// How many earlier templates are tried. Each is a configuration change within the provider's deduplication window,
@@ -33,13 +32,13 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
 pub fn in_use(channels: &[Arc<Channel>]) -> Vec<StoredTemplate> {
     let form = |channel: &Channel, provider: &Provider| {
         let form =
-            json!({ "from": channel.from, "provider": provider.template.as_json() }).to_string();
+            json!({ "from": channel.from, "provider": channel.template_at(provider) }).to_string();
         StoredTemplate {
             channel: channel.name.to_string(),
             provider: provider.name.to_string(),
             hash: Sha256::digest(&form).into(),
             form,
-            scope: scope(provider, channel.from.as_deref()),
+            scope: channel.log_scope(provider),
         }
     };
     let of_channel = |channel: &Arc<Channel>| {
@@ -103,6 +102,7 @@ impl TemplateCache {
         Ok(earlier.iter().find_map(|earlier| {
             let message = Message {
                 default_from: earlier.from.as_deref(),
+                overrides: &[],
                 ..Message::new(channel, notification, generation)
             };
             let request = earlier.provider.request(&message).ok()?;

@@ -14,6 +14,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use self::providers::{PROVIDERS, ProviderTemplate, SANDBOX, WITHOUT_DEDUPE};
 use super::exit::{COULD_NOT_RUN, NOT_CHANGED};
 use super::{fail, print};
+use crate::check::spares::{WITHOUT_RECEIPTS, WITHOUT_SPARE};
 use crate::domain::message::notification::Kind;
 use crate::domain::recipient::country;
 use crate::output::terminal::shell_quote;
@@ -71,7 +72,7 @@ const RECEIPTS_AND_CONSOLE: &str = "\
 /// pumping. The file is the one that --config names. If it exists, it is kept and the exit code is 3.
 #[derive(clap::Args, Debug)]
 pub(super) struct InitArgs {
-    /// The kinds of provider, in order of preference. `sandbox` is the local one of `nuncio sandbox`.
+    /// The kinds of provider, in order of preference: the later ones are spares. `sandbox` is the local one of `nuncio sandbox`.
     #[arg(long, value_name = "KIND", required = true, num_args = 1.., value_delimiter = ',')]
     #[arg(value_parser = PossibleValuesParser::new(PROVIDERS.iter().map(|provider| provider.name)).try_map(|name| providers::find(&name)))]
     provider: Vec<&'static ProviderTemplate>,
@@ -139,14 +140,34 @@ fn render(args: &InitArgs) -> String {
             .then(|| SMTP.to_owned()),
     );
     parts.push(RECEIPTS_AND_CONSOLE.to_owned());
-    for kind in [Kind::Sms, Kind::Email] {
-        parts.extend(channels::render(kind, args));
-    }
+    parts.extend(channels::plan(args).iter().map(|it| it.render(args)));
     parts.extend(args.provider.iter().map(|provider| provider.render()));
     if (args.provider.iter()).any(|provider| provider.name == SANDBOX) {
         parts.push(WITHOUT_DEDUPE.to_owned());
     }
     parts.join("\n")
+}
+
+/// What the channels lack, and what the accounts must allow.
+fn limitations(args: &InitArgs) -> Vec<String> {
+    let channels = channels::plan(args);
+    let alone = channels.iter().filter(|it| it.providers.len() == 1);
+    let alone = alone.map(|it| it.name()).collect::<Vec<_>>().join(", ");
+    let mut lines = vec![
+        format!("No spare on {alone}: {WITHOUT_SPARE}."),
+        "A second provider is a spare for all but campaigns, which stay with their opt-outs."
+            .to_owned(),
+        format!("No channel has receipts yet: {WITHOUT_RECEIPTS}. See docs/guides/receipts.md."),
+    ];
+    for provider in &args.provider {
+        if let Some(permission) = provider.facts().untracked_permission {
+            let name = provider.name;
+            lines.push(format!(
+                "Allow {permission}, or {name} denies every email of email-codes."
+            ));
+        }
+    }
+    lines
 }
 
 fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
@@ -162,6 +183,7 @@ fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
     if sends_sms && args.regions.is_empty() {
         lines.push("SMS may go to any country. Set `regions` to limit SMS pumping.".into());
     }
+    lines.extend(limitations(args));
     lines.push("\nNext:".into());
     if name != "nuncio.toml" {
         lines.push(format!("  export NUNCIO_CONFIG={}", shell_quote(&name)));
@@ -207,6 +229,29 @@ mod tests {
     use crate::intake::envelope::Envelope;
     use crate::intake::prepare;
     use crate::provider::SERVICES;
+
+    #[test]
+    fn the_next_steps_name_missing_spares_receipts_and_permissions() {
+        let names = ["twilio", "vonage-sms", "ses"];
+        let args = InitArgs {
+            provider: names.map(|name| providers::find(name).expect(name)).into(),
+            regions: Vec::new(),
+            time_zone: time_zone("UTC").expect("a zone"),
+            no_broker: true,
+            force: false,
+            print: false,
+        };
+        let text = render(&args);
+        let steps = next_steps(Path::new("nuncio.toml"), &args, &text);
+        assert!(
+            steps.contains("No spare on sms-marketing, email-codes, "),
+            "{steps}"
+        );
+        assert!(steps.contains(WITHOUT_RECEIPTS));
+        for output in [text, steps] {
+            assert!(output.contains("ses:ApplyTrackingConfigurationOverrides"));
+        }
+    }
 
     #[test]
     fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel() {
@@ -289,6 +334,7 @@ mod tests {
             assert!(carries_copies(
                 &config::parse("nuncio.toml", &allowing, &env).expect("valid")
             ));
+            let mut numbers = BTreeSet::new();
             for channel in &config.channels {
                 assert_eq!(channel.tracking, &*channel.name != "email-codes");
                 if &*channel.name == "email-transactional" {
@@ -301,6 +347,26 @@ mod tests {
                     .into_iter()
                     .find_map(|(name, seconds)| channel.name.ends_with(name).then_some(seconds));
                 assert_eq!(channel.resends.within.map(|it| it.as_secs()), deadline);
+                let is_for_codes = channel.name.ends_with("codes");
+                assert_eq!(channel.resends.latest_only, is_for_codes);
+                assert_eq!(channel.resends.undelivered, deadline.is_some());
+                let timer = channel.resends.undelivered_after.map(|it| it.as_secs());
+                assert_eq!(timer, is_for_codes.then_some(45));
+                assert!(deadline.is_some() || channel.providers.len() == 1);
+                for provider in &channel.providers {
+                    let own = provider.find_override(&channel.overrides);
+                    let takes_it =
+                        ["aws-sms", "infobip", "mailgun", "twilio"].contains(&&*provider.name);
+                    let lifetime = channel.expires_after.filter(|_| takes_it);
+                    assert_eq!(
+                        own.and_then(|it| it.validity),
+                        lifetime.map(|it| it.as_secs())
+                    );
+                    assert!(
+                        channel.kind == Kind::Email || numbers.insert(channel.sender_at(provider)),
+                        "{text}"
+                    );
+                }
                 let body = match channel.kind {
                     Kind::Sms => r#"{"key":"k","to":"+442079460018","text":"a"}"#,
                     Kind::Email => r#"{"key":"k","to":"ann@example.org","subject":"a","text":"a"}"#,

@@ -1,6 +1,8 @@
 //! The provider tables that `nuncio init` writes: only the required keys.
 
 use crate::domain::message::notification::Kind;
+use crate::provider::SERVICES;
+use crate::provider::facts::VendorFacts;
 
 pub(super) const SANDBOX: &str = "sandbox";
 
@@ -25,6 +27,11 @@ impl ProviderTemplate {
             kinds,
             settings,
         }
+    }
+
+    pub(super) fn facts(&self) -> &'static VendorFacts {
+        let service = SERVICES.iter().find(|(name, _)| *name == self.name);
+        service.map_or(&VendorFacts::NONE, |(_, service)| &service.facts)
     }
 
     pub(super) fn render(&self) -> String {

@@ -43,7 +43,10 @@ fn an_sms_channel_has_a_region_and_a_limit_of_segments() {
     let config = parse_valid(&channel("default_region = \"GB\"\nmax_segments = 3"));
     let sms = &config.channels[0];
     assert_eq!(
-        sms.default_region.map(|r| r.to_string()).as_deref(),
+        sms.default_region
+            .and_then(|it| it.national())
+            .map(|r| r.to_string())
+            .as_deref(),
         Some("GB")
     );
     assert_eq!(sms.max_segments, 3);

@@ -153,6 +153,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         FindingCode::Unsent => ended(&[("phase", "lost")]),
         FindingCode::LogUnreliable
         | FindingCode::LookupsFailing
+        | FindingCode::CredentialsRejected
         | FindingCode::InDoubt
         | FindingCode::ResolverStalled => ("View", filtered(&[("phase", "resolving")])),
         FindingCode::Overdue if cause != IN_QUEUE => ("View", filtered(&[("phase", "due")])),

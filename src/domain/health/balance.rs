@@ -57,14 +57,15 @@ pub enum FinalClass {
 
 /// Classifies a final notification. `cause` is its error code or reason in the statistics.
 #[must_use]
-pub fn classify(phase: Phase, cause: &str, has_lossy_limits: bool) -> FinalClass {
+pub fn classify(phase: Phase, cause: &str, channel: &ChannelOutcomes) -> FinalClass {
     match phase {
         Phase::Sent => FinalClass::Sent,
         Phase::Cancelled | Phase::Superseded => FinalClass::Stopped,
         Phase::Unconfirmed if cause == CLOSED_ON_PURPOSE => FinalClass::Stopped,
         Phase::Suppressed => match NotSent::ALL.iter().find(|one| one.as_str() == cause) {
-            Some(guard) => classify_guard(*guard, has_lossy_limits),
+            Some(guard) => classify_guard(*guard, channel.has_lossy_limits),
             // The provider refused it as an opt-out, and this is its code.
+            None if channel.ignores_suppression => FinalClass::Lost,
             None => FinalClass::Stopped,
         },
         Phase::Failed | Phase::Expired | Phase::Unconfirmed => FinalClass::Lost,
@@ -144,6 +145,8 @@ pub struct ChannelOutcomes {
     pub policy: Policy,
     /// Whether what `per_recipient` and `regions` suppress is lost, rather than stopped on purpose.
     pub has_lossy_limits: bool,
+    /// Whether it is meant to reach people who opted out, so that what a provider suppresses is lost.
+    pub ignores_suppression: bool,
     pub groups: Vec<FinalGroup>,
     /// The most that expired, ran out of attempts or ended unconfirmed within an hour. It is read only if
     /// [`Self::depends_on_peak`].
@@ -153,7 +156,7 @@ pub struct ChannelOutcomes {
 impl ChannelOutcomes {
     fn of_class(&self, class: FinalClass) -> impl Iterator<Item = &FinalGroup> {
         let groups = self.groups.iter();
-        groups.filter(move |one| classify(one.phase, &one.cause, self.has_lossy_limits) == class)
+        groups.filter(move |one| classify(one.phase, &one.cause, self) == class)
     }
 
     #[must_use]

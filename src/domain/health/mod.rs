@@ -103,6 +103,8 @@ codes! {
         InDoubt = "in_doubt",
         /// A provider's log cannot be searched.
         LookupsFailing = "lookups_failing",
+        /// A provider without recent messages rejects its credentials.
+        CredentialsRejected = "credentials_rejected",
         /// No request can be built for accepted notifications.
         Unrenderable = "unrenderable",
         /// Open notifications belong to a channel or provider that is not configured.

@@ -151,6 +151,7 @@ impl Shop {
         let outcomes = ChannelOutcomes {
             channel: String::new(),
             policy: self.policy,
+            ignores_suppression: false,
             has_lossy_limits: self.policy == Policy::AtLeastOnce,
             groups: groups
                 .map(|(phase, cause, count)| FinalGroup {

@@ -20,6 +20,37 @@ pub use phone::{
     without_rcs_prefix,
 };
 
+const NO_DEFAULT_REGION: &str = "is a phone number without a plus: write it as +442079460018, or set the channel's default_region, to \"international\" if all numbers begin with a country code, or to a region such as \"GB\" if they are national. A region can misread foreign numbers";
+
+/// How a channel reads a phone number without a plus.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DefaultRegion {
+    /// Preferably as a number of this region.
+    National(Region),
+    /// It always begins with its country code.
+    International,
+}
+
+impl DefaultRegion {
+    /// Parses the value of `default_region`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        if text.eq_ignore_ascii_case("international") {
+            return Some(Self::International);
+        }
+        region(text).map(Self::National)
+    }
+
+    /// The region for numbers that people type or export. "international" is a promise about producers only.
+    #[must_use]
+    pub const fn national(self) -> Option<Region> {
+        match self {
+            Self::National(region) => Some(region),
+            Self::International => None,
+        }
+    }
+}
+
 /// The canonical form of a recipient: E.164 for a phone number, [`mailbox::address`] for email.
 ///
 /// Rows store it and the suppression list hashes it, so it must never change for any recipient.
@@ -38,19 +69,43 @@ pub fn read(
     }
 }
 
-/// Like [`read`], for a new message: a scheme that names another medium, such as `whatsapp:`, is rejected. In an
-/// opt-out list or a log, it still identifies the person.
+/// Like [`read`], for a recipient as a channel's producers write it.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_on_channel(
+    kind: Kind,
+    text: &str,
+    region: Option<DefaultRegion>,
+    smtputf8: bool,
+) -> Result<String, &'static str> {
+    if (kind, region) == (Kind::Sms, Some(DefaultRegion::International)) {
+        return phone::international_phone(text);
+    }
+    match read(
+        kind,
+        text,
+        region.and_then(DefaultRegion::national),
+        smtputf8,
+    ) {
+        Err(phone::NO_COUNTRY) => Err(NO_DEFAULT_REGION),
+        result => result,
+    }
+}
+
+/// Like [`read_on_channel`], for a new message: a scheme that names another medium, such as `whatsapp:`, is rejected.
+/// In an opt-out list or a log, it still identifies the person.
 ///
 /// # Errors
 /// As [`read`].
 pub fn read_new(
     kind: Kind,
     text: &str,
-    region: Option<Region>,
+    region: Option<DefaultRegion>,
     smtputf8: bool,
 ) -> Result<String, &'static str> {
     bare_for(Some(kind), text)?;
-    read(kind, text, region, smtputf8)
+    read_on_channel(kind, text, region, smtputf8)
 }
 
 #[cfg(test)]

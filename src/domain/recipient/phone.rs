@@ -14,7 +14,8 @@ use super::bare;
 const MAX_LENGTH: usize = 80;
 
 const NO_NUMBER: &str = "is not a single phone number in international form, such as +442079460018, without extension or letters";
-const NO_COUNTRY: &str = "is a phone number without a plus and country code, and there is no default region: write it as +442079460018, or set the region (default_region of the channel; some commands have --region)";
+pub(super) const NO_COUNTRY: &str = "is a phone number without a plus and country code, and there is no default region: write it as +442079460018, or name its country (default_region of the channel; some commands have --region)";
+const NOT_INTERNATIONAL: &str = "does not begin with a country code, as default_region = \"international\" requires: write it as 442079460018 or +442079460018";
 const AMBIGUOUS: &str = "is ambiguous without a plus, a number of the default region or one of another country: write it with plus and country code, such as +442079460018";
 const SHORTENED: &str = "was shortened by a spreadsheet, such as 4.42E+11, which lost digits: export the column as text";
 
@@ -52,6 +53,19 @@ pub fn phone(number: &str, default_region: Option<Region>) -> Result<String, &'s
     } else {
         Err(NO_NUMBER)
     }
+}
+
+/// Like [`phone`], for a number that begins with its country code, with or without a plus.
+pub(super) fn international_phone(number: &str) -> Result<String, &'static str> {
+    let bare = bare(number)?;
+    if has_plus(&bare) {
+        return phone(number, None);
+    }
+    // A trunk prefix, or an area code in brackets.
+    if !bare.starts_with(|c| matches!(c, '1'..='9')) {
+        return Err(NOT_INTERNATIONAL);
+    }
+    phone(&format!("+{bare}"), None)
 }
 
 /// The number in Twilio's `rcs:+44…`. It upgrades SMS to RCS by itself, and replies then arrive that way.

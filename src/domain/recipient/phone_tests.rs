@@ -217,3 +217,36 @@ fn a_region_is_two_letters_with_a_numbering_plan() {
         assert_eq!(region(invalid), None, "{invalid}");
     }
 }
+
+#[test]
+fn an_international_channel_reads_a_number_without_its_plus_as_that_number_or_not_at_all() {
+    use crate::domain::message::notification::Kind::Sms;
+    use crate::domain::recipient::{DefaultRegion, read_new};
+
+    let read = |text: &str, region| read_new(Sms, text, DefaultRegion::parse(region), false);
+    for (digits, misreading) in [
+        ("4534412345", "US"),
+        ("6581234567", "US"),
+        ("33612345678", "IT"),
+    ] {
+        assert_eq!(read(digits, "international"), Ok(format!("+{digits}")));
+        assert_ne!(read(digits, misreading), Ok(format!("+{digits}")));
+    }
+    for national in ["020 7946 0018", "(453) 441-2345", "00442079460018"] {
+        assert_eq!(read(national, "international"), Err(NOT_INTERNATIONAL));
+    }
+    let refusal = read("4534412345", "").expect_err("no region");
+    assert!(refusal.contains("\"international\"") && refusal.contains("\"GB\""));
+    let mut random = fastrand::Rng::with_seed(7);
+    for _ in 0..2000 {
+        let digits: String = (0..random.usize(8..14)).map(|_| random.digit(10)).collect();
+        let with_plus = format!("+{digits}");
+        for text in [&digits, &with_plus] {
+            assert_eq!(
+                read(text, "international").ok(),
+                phone(&with_plus, None).ok(),
+                "{text}"
+            );
+        }
+    }
+}

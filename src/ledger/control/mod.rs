@@ -5,6 +5,7 @@ pub mod audit;
 pub mod blocks;
 pub mod breakers;
 pub mod bulk_action;
+mod credentials;
 pub mod decisions;
 pub mod log_controls;
 pub mod lookup_failures;

@@ -84,6 +84,8 @@ pub struct Filter {
     pub subset: Option<Subset>,
     /// For [`Subset::Lost`]: the channels on which a send limit causes a loss.
     pub lossy_limits: Vec<String>,
+    /// For [`Subset::Lost`]: the channels on which a provider's opt-out does.
+    pub lossy_opt_outs: Vec<String>,
     /// On this channel.
     pub channel: Option<String>,
     /// Last sent, or to be sent, through this provider.

@@ -110,6 +110,7 @@ macro_rules! matching {
                     when 'refused' then error.reason <> 'attempts_exhausted'
                     when 'lost' then case phase
                         when 'suppressed' then n.channel = any($31) and error.reason = any($32)
+                            or n.channel = any($33) and error.reason = 'opted_out'
                         -- Unless it was cancelled ahead, closed by a person or a cancellation, or superseded.
                         when 'unconfirmed' then not (attempt = 0 and recipient = no_recipient())
                             and (select h.event = 'person' or h.actor = 'ledger' from history h
@@ -133,6 +134,7 @@ macro_rules! matching {
             $filter.subset.map(Subset::as_str),                  // $30
             &$filter.lossy_limits,                               // $31
             &balance::lost_suppressions() as &[&str],            // $32
+            &$filter.lossy_opt_outs,                             // $33
         )
     };
 }

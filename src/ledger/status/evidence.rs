@@ -1,6 +1,8 @@
-//! Whether each provider's receipts and log still work.
+//! Whether each provider's receipts, log and credentials still work.
 
 use std::time::Duration;
+
+use chrono::{DateTime, Utc};
 
 use crate::domain::health::receipts::ReceiptHistory;
 use crate::ledger::control::lookup_failures::WHOLE_LOG;
@@ -13,6 +15,7 @@ pub struct EvidenceStatus {
     pub receipts: ReceiptHistory,
     /// How long its log has been failing, if it is.
     pub log_failing_for: Option<Duration>,
+    pub credentials_rejected_since: Option<DateTime<Utc>>,
 }
 
 impl Ledger {
@@ -24,6 +27,7 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select name as "provider!", r.requests as "rejected?", r.last_at as "last_rejected_at?",
                 (select failing_for from lookup_failure where provider = name and notification_id = $2) as failing_for,
+                (select min(rejected_since) from credentials_test where provider = name) as credentials_rejected_since,
                 -- The status `sent` has those without a receipt.
                 (select coalesce(sum(reported), 0) >= 20 from (
                     select sum(count) filter (where status <> 'sent') as reported, sum(count) as total from stats_rollup
@@ -45,6 +49,7 @@ impl Ledger {
                 last_rejected_at: row.last_rejected_at,
             },
             log_failing_for: row.failing_for.map(age),
+            credentials_rejected_since: row.credentials_rejected_since,
         });
         Ok(statuses.collect())
     }

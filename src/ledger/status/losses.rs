@@ -47,6 +47,7 @@ impl Ledger {
                     false => Policy::AtMostOnce,
                 },
                 has_lossy_limits: names.lossy_limits.contains(channel),
+                ignores_suppression: names.ignores_suppression(channel),
                 groups: own.flat_map(final_groups).collect(),
                 peak_hour: 0,
             };

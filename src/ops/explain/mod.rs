@@ -275,6 +275,9 @@ async fn message_id(
         let of_provider = names.smtp_senders.get(&row.provider)?.as_ref();
         let from = from
             .as_ref()
+            .or(names
+                .provider_senders
+                .get(&(row.channel.clone(), row.provider.clone())))
             .or(of_provider)
             .or(names.senders.get(&row.channel))?;
         let (_, domain) = mailbox::split(from).1.rsplit_once('@')?;

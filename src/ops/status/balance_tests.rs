@@ -63,6 +63,7 @@ impl Day {
         status.health.outcomes.push(ChannelOutcomes {
             channel: "sms".into(),
             policy,
+            ignores_suppression: false,
             has_lossy_limits: policy == Policy::AtLeastOnce,
             groups: Vec::new(),
             peak_hour: 0,

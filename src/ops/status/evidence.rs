@@ -1,4 +1,4 @@
-//! Findings about receipts and logs that no longer provide evidence.
+//! Findings about receipts, logs and credentials that no longer work.
 
 use chrono::{DateTime, Utc};
 
@@ -69,6 +69,20 @@ pub(super) fn failing_lookups(status: &EvidenceStatus) -> Option<HealthFinding> 
     (time.as_secs_f64() >= OVERDUE_AFTER.as_seconds_f64()).then(|| HealthFinding {
         provider: Some(provider.clone()),
         ..HealthFinding::new(FindingCode::LookupsFailing, Level::Warning, text)
+    })
+}
+
+pub(super) fn rejected_credentials(status: &EvidenceStatus) -> Option<HealthFinding> {
+    let (provider, since) = (&status.provider, status.credentials_rejected_since?);
+    let text = [
+        format!("{provider} rejects its credentials"),
+        "It has accepted no message for an hour, and failed two tests. It cannot send when it is needed: replace its key.".to_owned(),
+        "nuncio check".to_owned(),
+    ];
+    Some(HealthFinding {
+        provider: Some(provider.clone()),
+        since: Some(since),
+        ..HealthFinding::new(FindingCode::CredentialsRejected, Level::Warning, text)
     })
 }
 

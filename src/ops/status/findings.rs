@@ -158,6 +158,7 @@ const fn runbook(code: FindingCode) -> &'static str {
             "runbook.md#task-a-channel-or-provider-is-not-configured-any-more"
         }
         FindingCode::DeadLetters => "runbook.md#task-messages-in-a-dead-letter-queue",
+        FindingCode::CredentialsRejected => "runbook.md#task-rotate-a-key",
         FindingCode::Silent => "runbook.md#task-a-channel-is-silent",
         FindingCode::Dropped => "runbook.md#task-a-limit-drops-messages",
         FindingCode::ReceiptsRejected => "runbook.md#task-receipts-are-missing",
@@ -204,6 +205,7 @@ impl StatusSnapshot {
         }
         for status in &self.health.evidence {
             all.extend(evidence::failing_lookups(status));
+            all.extend(evidence::rejected_credentials(status));
             if posts_receipts(&status.provider) {
                 all.extend(evidence::missing_receipts(status, &self.health, now));
             }

@@ -19,26 +19,50 @@ pub(crate) const SERVICE: Service = Service {
     // The delay of the first event (queued or pending) is undocumented. A carrier's report can take 3 days and is not awaited.
     capability: Some(receipts_only(true)),
     remark: "It has no log to search: without its events, nuncio cannot settle a lost response.",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    validity: Some(ValidityLimits::between(5, 72 * 3600)),
+    suppression: SuppressionScope::SenderList,
+    inbound_texts: InboundTexts::Webhook,
+    test_permission: Some("sms-voice:DescribeAccountAttributes"),
+    extra_fields: &[
+        ExtraField::single(
+            "DestinationCountryParameters/IN_ENTITY_ID",
+            ValueRule::Word(64),
+        ),
+        ExtraField::single(
+            "DestinationCountryParameters/IN_TEMPLATE_ID",
+            ValueRule::Word(64),
+        ),
+        ExtraField::new(
+            "Context",
+            FieldShape::Map {
+                max: 4,
+                names: ValueRule::Word(100),
+            },
+            ValueRule::Text(800),
+        ),
+    ],
+    ..VendorFacts::NONE
 };
 
 struct AwsSms {
     aws: Aws,
     configuration_set: Option<String>,
-    validity: Option<u64>,
     topic: Option<SnsTopic>,
 }
 
 fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup {
     let aws = Aws::read(section, common, "sms-voice", "sms-voice");
     let configuration_set = configuration_set(section);
-    let validity = validity(section, 5..=72 * 3600);
     let topic = SnsTopic::read(section, common);
     AdapterSetup::new(receipts_only(topic.is_some()), || {
         Some(Arc::new(AwsSms {
             aws: aws?,
             configuration_set,
-            validity,
             topic,
         }))
     })
@@ -71,7 +95,7 @@ impl Adapter for AwsSms {
             origination_identity: message.sender().ok(),
             message_body: message.content.text.as_deref().unwrap_or_default(),
             configuration_set_name: self.configuration_set.as_deref(),
-            time_to_live: self.validity,
+            time_to_live: message.validity,
             context: Reference {
                 reference: message.send_key,
             },
@@ -152,6 +176,19 @@ impl Adapter for AwsSms {
         #[derive(Serialize)]
         struct Nothing {}
         Some(self.call("PinpointSMSVoiceV2.DescribeAccountAttributes", &Nothing {}))
+    }
+
+    fn credentials_fault(&self, response: &Response) -> CredentialsFault {
+        AwsError::of(response).credentials_fault()
+    }
+
+    fn account_restriction(&self, body: &serde_json::Value) -> Option<&'static str> {
+        let mut attributes = body["AccountAttributes"].as_array()?.iter();
+        let is_sandbox =
+            attributes.any(|it| it["Name"] == "ACCOUNT_TIER" && it["Value"] == "SANDBOX");
+        is_sandbox.then_some(
+            "the account is in the sandbox, and reaches only verified numbers: request production access for this region",
+        )
     }
 
     fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {

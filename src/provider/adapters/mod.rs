@@ -12,7 +12,7 @@ mod paging;
 #[cfg(test)]
 pub(crate) mod pigeon;
 pub mod postmark;
-mod prelude;
+pub(super) mod prelude;
 pub mod resend;
 pub mod sendgrid;
 pub mod ses;

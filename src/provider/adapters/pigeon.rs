@@ -19,6 +19,7 @@ pub(crate) const SERVICE: Service = Service {
     carries: &[Kind::Sms],
     capability: Some(CAPABILITY),
     remark: "Does not fly at night.",
+    facts: VendorFacts::NONE,
     read,
 };
 

@@ -1,6 +1,5 @@
 //! The imports and helpers that vendor adapters share.
 
-use std::ops::RangeInclusive;
 pub(super) use std::sync::Arc;
 pub(super) use std::time::Duration;
 
@@ -20,7 +19,12 @@ pub(super) use crate::domain::sanitize::sanitize;
 pub(super) use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 pub(super) use crate::provider::attachments::{AttachmentLimits, Base64};
 pub(super) use crate::provider::base_url::BaseUrl;
+pub(super) use crate::provider::credentials::CredentialsFault;
 pub(super) use crate::provider::email::EmailFeature;
+pub(super) use crate::provider::extra::{ExtraField, FieldShape, ValueRule};
+pub(super) use crate::provider::facts::{
+    InboundTexts, SuppressionScope, ValidityLimits, VendorFacts,
+};
 pub(super) use crate::provider::listing::LogListing;
 pub(super) use crate::provider::log::record_id;
 pub(super) use crate::provider::response::clean_id;
@@ -33,7 +37,7 @@ pub(super) use crate::provider::{
 pub(super) use crate::section::{Section, values};
 
 /// The name of the tag, variable or parameter that carries the send key.
-pub(super) const REFERENCE: &str = "ref";
+pub(in crate::provider) const REFERENCE: &str = "ref";
 
 /// The subtype of a bounce or complaint with which SES, and Resend on top of it, drop an email after an earlier one.
 pub(super) const SUPPRESSION_LIST: &str = "OnAccountSuppressionList";
@@ -78,18 +82,4 @@ impl ReferenceTag {
         let name = REFERENCE;
         Self { name, value }
     }
-}
-
-/// Reads `validity`: how long the service may retry delivery, in seconds. It is constant because the time left until
-/// `expires_at` would change the request bytes between attempts.
-pub(super) fn validity(section: &mut Section<'_, '_>, range: RangeInclusive<u64>) -> Option<u64> {
-    section.optional("validity", |value| {
-        let seconds = values::duration(value)?.as_secs();
-        let (min, max) = (range.start(), range.end());
-        let error = || format!("expected {min} to {max} seconds, found {seconds}");
-        range
-            .contains(&seconds)
-            .then_some(seconds)
-            .ok_or_else(error)
-    })
 }

@@ -28,6 +28,13 @@ pub struct FakeRequest {
 }
 
 impl FakeRequest {
+    /// Whether it is the test that a starting worker makes at Postmark, SES, SendGrid, Twilio or Infobip.
+    pub fn is_credentials_test(&self) -> bool {
+        ["/server", "/v2/email/account", "/v3/scopes"].contains(&&*self.path)
+            || self.query_param("PageSize") == "1"
+            || self.path == "/sms/3/logs" && self.query_param("limit") == "1"
+    }
+
     /// A header's value, or an empty string.
     pub fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name);
@@ -173,7 +180,7 @@ impl Fake {
         }
     }
 
-    /// Queues a fault for the next request.
+    /// Queues a fault for the next request that is no credentials test.
     pub fn inject(&self, fault: Fault) {
         self.state().faults.push_back(fault);
     }
@@ -202,7 +209,8 @@ async fn respond(
         body,
     };
     let mut state = state.lock().expect("no handler panicked");
-    let reply = match state.faults.pop_front() {
+    let fault = (!seen.is_credentials_test()).then(|| state.faults.pop_front());
+    let reply = match fault.flatten() {
         None => handler(&mut state, &seen),
         Some(Fault::Refuse(reply)) => reply,
         Some(Fault::LoseRequest) => return Err(io::Error::other("the request is lost")),

@@ -43,7 +43,7 @@ impl Account {
         }));
         let shared = log.clone();
         let fake = Fake::serve(move |state, request| {
-            if request.method == "GET" {
+            if request.method == "GET" && !request.is_credentials_test() {
                 let mut taken = state.accepted.iter();
                 let message =
                     taken.find(|one| one.reference == request.query_param("metadata_ref"));

@@ -19,6 +19,7 @@ use serde::Deserialize;
 use super::aws::credentials::IamRole;
 use crate::domain::send::outcome::NotSent;
 use crate::provider::base_url::{BaseUrl, label};
+use crate::provider::credentials::CredentialsFault;
 use crate::provider::request::RequestSigner;
 use crate::provider::settings::CommonSettings;
 use crate::provider::token::TokenSource;
@@ -256,6 +257,18 @@ impl AwsError {
                 | "ValidationError"
                 | "ValidationException"
         )
+    }
+
+    /// What it shows as the response to a credentials test. The status is the same for a wrong key and a missing action.
+    #[must_use]
+    pub fn credentials_fault(&self) -> CredentialsFault {
+        match &*self.name {
+            "AccessDenied" | "AccessDeniedException" | "NotAuthorized" => {
+                CredentialsFault::MissingPermission
+            }
+            _ if self.not_sent() == Some(NotSent::Account) => CredentialsFault::Rejected,
+            _ => CredentialsFault::Inconclusive,
+        }
     }
 
     /// Classifies the errors that all services share. `None` for any other.

@@ -31,7 +31,23 @@ pub(crate) const SERVICE: Service = Service {
     capability: Some(capability(SETTLE, RETENTION, true)),
     remark: "The delay and the retention of its message list are not documented; nuncio assumes 15 minutes \
              (`settle`) and 7 days (`retention`).",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    suppression: SuppressionScope::Sender,
+    test_permission: Some("read access to SMS messages"),
+    extra_fields: &[ExtraField::new(
+        "tags",
+        FieldShape::Pairs {
+            max: 19,
+            names: ValueRule::Word(32),
+            keys: ["name", "value"],
+        },
+        ValueRule::Word(64),
+    )],
+    ..VendorFacts::NONE
 };
 
 /// `sms.accepted` arrives immediately.

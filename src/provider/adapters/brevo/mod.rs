@@ -49,7 +49,18 @@ pub(crate) const SERVICE: Service = Service {
     remark: "Its guide and its SDKs disagree on the name of the idempotency key, so nuncio relies on it only if you \
         have verified one (`idempotency_key`). The delay of its log is not documented; nuncio assumes 15 \
         minutes (`settle`).",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    suppression: SuppressionScope::Sender,
+    extra_fields: &[ExtraField::new(
+        "tags",
+        FieldShape::List(9),
+        ValueRule::WithoutUuid(255),
+    )],
+    ..VendorFacts::NONE
 };
 
 /// The first event (`request`) arrives immediately, the delivery within minutes.
@@ -274,6 +285,11 @@ impl Adapter for Brevo {
 
     fn credentials_test(&self) -> Option<Request> {
         Some(Request::get(self.base.at("v3/account")).with_credentials(&self.key))
+    }
+
+    fn account_restriction(&self, body: &Value) -> Option<&'static str> {
+        (body["relay"]["enabled"] == false)
+            .then_some("transactional email is not activated: ask Brevo's support to activate it")
     }
 
     fn basic_auth(&self) -> Option<&BasicAuth> {

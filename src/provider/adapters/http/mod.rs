@@ -18,7 +18,7 @@ mod receipt_auth;
 mod receipts;
 mod records;
 mod rules;
-mod template;
+pub(in crate::provider) mod template;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -36,7 +36,9 @@ use crate::domain::evidence::scope_header::ScopeHeader;
 use crate::domain::message::notification::Kind;
 use crate::domain::send::outcome::Outcome;
 use crate::provider::attachments::AttachmentLimits;
+use crate::provider::credentials::CredentialsFault;
 use crate::provider::email::EmailFeature;
+use crate::provider::facts::VendorFacts;
 use crate::provider::listing::LogListing;
 use crate::provider::service::Service;
 use crate::provider::settings::{AdapterSetup, CommonSettings};
@@ -61,6 +63,7 @@ pub(crate) const SERVICE: Service = Service {
     carries: &[Kind::Sms, Kind::Email],
     capability: None,
     remark: "any HTTP API, described in the configuration",
+    facts: VendorFacts::NONE,
     read,
 };
 
@@ -121,6 +124,14 @@ impl Adapter for HttpProvider {
     fn check_credentials(&self, response: &Response) -> Result<(), String> {
         let source = self.call.token_source();
         source.map_or(Ok(()), |source| source.is_granted(response))
+    }
+
+    /// A token server rejects a client or a grant with either status (RFC 6749, section 5.2).
+    fn credentials_fault(&self, response: &Response) -> CredentialsFault {
+        match response.status {
+            400 | 401 => CredentialsFault::Rejected,
+            _ => CredentialsFault::Inconclusive,
+        }
     }
 
     fn reasons(&self, response: &Response) -> Vec<String> {

@@ -85,7 +85,7 @@ pub(super) fn percent_encode(text: &str) -> String {
 }
 
 /// One compiled template.
-pub(super) struct Template {
+pub(in crate::provider) struct Template {
     form: TemplateKind,
     /// The variables that it reads, such as `to` and `metadata.order`.
     names: BTreeSet<String>,
@@ -136,7 +136,7 @@ impl Template {
     }
 
     /// Compiles a template for a header, body or field, and test-renders it.
-    pub(super) fn parse(source: &str, variables: &[&[&str]]) -> Result<Self, String> {
+    pub(in crate::provider) fn parse(source: &str, variables: &[&[&str]]) -> Result<Self, String> {
         without_variable(source)?;
         let single = source
             .strip_prefix("{{")
@@ -233,7 +233,7 @@ impl Template {
     }
 
     /// [`Template::value`] as text.
-    pub(super) fn text(&self, variables: &Value) -> Result<Option<String>, String> {
+    pub(in crate::provider) fn text(&self, variables: &Value) -> Result<Option<String>, String> {
         Ok(self.value(variables)?.map(|value| value.to_string()))
     }
 

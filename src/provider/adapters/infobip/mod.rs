@@ -31,7 +31,30 @@ pub(crate) const SERVICE: Service = Service {
     capability: Some(capability(SETTLE, true)),
     remark: "How long it refuses a used message id is not documented; nuncio relies on 10 minutes. Nor is the \
              delay of its log; nuncio assumes 15 minutes (`settle`).",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    validity: Some(ValidityLimits::between(1, 48 * 3600)),
+    suppression: SuppressionScope::Sender,
+    inbound_texts: InboundTexts::Webhook,
+    test_permission: Some("sms:logs:read"),
+    extra_fields: &[
+        ExtraField::single(
+            "messages/0/options/regional/indiaDlt/principalEntityId",
+            ValueRule::Word(64),
+        ),
+        ExtraField::single(
+            "messages/0/options/regional/indiaDlt/contentTemplateId",
+            ValueRule::Word(64),
+        ),
+        ExtraField::single(
+            "messages/0/options/campaignReferenceId",
+            ValueRule::Text(255),
+        ),
+    ],
+    ..VendorFacts::NONE
 };
 
 /// A delivery report arrives when the carrier or the phone has the SMS, usually within a minute.
@@ -49,7 +72,6 @@ const fn capability(settle: Duration, has_receipts: bool) -> Capability {
 struct Infobip {
     base: BaseUrl,
     key: Credentials,
-    validity: Option<u64>,
     receipts: Option<BasicAuth>,
     capability: Capability,
 }
@@ -67,7 +89,6 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
         let value = format!("App {}", key.expose_secret()).into();
         Credentials::header(AUTHORIZATION, &value)
     });
-    let validity = validity(section, 1..=48 * 3600);
     let settle = section.optional("settle", values::duration);
     let receipts = BasicAuth::read(section, common);
     let capability = capability(settle.unwrap_or(SETTLE), receipts.is_some());
@@ -75,7 +96,6 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
         Some(Arc::new(Infobip {
             base: base?,
             key: key?,
-            validity,
             receipts,
             capability,
         }))
@@ -201,7 +221,7 @@ impl Adapter for Infobip {
             content: InfobipContent {
                 text: message.content.text.as_deref().unwrap_or_default(),
             },
-            options: self.validity.map(|amount| InfobipOptions {
+            options: message.validity.map(|amount| InfobipOptions {
                 validity_period: ValidityPeriod {
                     amount,
                     time_unit: "SECONDS",

@@ -41,7 +41,19 @@ pub(crate) const SERVICE: Service = Service {
     capability: Some(capability(RETENTION, true)),
     remark: "Its log is kept for a day on free accounts, longer on others (`retention`). A sending key \
              cannot read it, so set a `log_key`.",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    validity: Some(ValidityLimits::between(5 * 60, 86_400)),
+    suppression: SuppressionScope::Domain { key: "domain" },
+    extra_fields: &[ExtraField::new(
+        "o:tag",
+        FieldShape::List(3),
+        ValueRule::Ascii(128),
+    )],
+    ..VendorFacts::NONE
 };
 
 /// `accepted` arrives immediately, the delivery usually within a minute.
@@ -131,15 +143,26 @@ impl Mailgun {
             sha256: Sha256::digest(&bytes).into(),
             bytes: &bytes,
         };
+        let validity = deliver_within(message);
         let fields = [
             ("to", Some(message.to)),
             ("v:ref", Some(reference)),
             HIDE_REFERENCE,
+            ("o:deliver-within", validity.as_deref()),
         ];
         let url = self.base.at(&format!("v3/{}/messages.mime", self.domain));
         let fields = fields.into_iter().chain(tracking_fields(message));
         Ok(Request::multipart(url, fields, &[file]).with_credentials(&self.sending))
     }
+}
+
+/// The validity in whole minutes, such as `30m` or `1h30m`.
+fn deliver_within(message: &Message<'_>) -> Option<String> {
+    let minutes = message.validity? / 60;
+    Some(match minutes / 60 {
+        0 => format!("{minutes}m"),
+        hours => format!("{hours}h{}m", minutes % 60),
+    })
 }
 
 /// Only the two specific options are documented to override the domain's settings.
@@ -166,6 +189,7 @@ impl Adapter for Mailgun {
             .collect();
         let headers = headers.iter().map(|(name, value)| (&**name, Some(*value)));
         let (to, reply_to) = (message.recipient(), message.joined_reply_to());
+        let validity = deliver_within(message);
         let fields = [
             ("from", Some(message.sender()?)),
             ("to", Some(&*to)),
@@ -175,6 +199,7 @@ impl Adapter for Mailgun {
             ("h:Reply-To", reply_to.as_deref()),
             ("v:ref", Some(&reference)),
             HIDE_REFERENCE,
+            ("o:deliver-within", validity.as_deref()),
         ];
         let url = self.base.at(&format!("v3/{}/messages", self.domain));
         let files = message.attachments(|attachment, bytes| {
@@ -306,6 +331,16 @@ impl Adapter for Mailgun {
     fn check_credentials(&self, response: &Response) -> Result<(), String> {
         let is_refused = response.status == 400 && response.json::<MailgunResponse>().is_some();
         is_refused.then_some(()).ok_or_else(|| response.text(""))
+    }
+
+    fn account_restriction(&self, body: &serde_json::Value) -> Option<&'static str> {
+        if self.domain.starts_with("sandbox") && self.domain.ends_with(".mailgun.org") {
+            return Some(
+                "a sandbox domain reaches only authorized recipients: add your own domain",
+            );
+        }
+        let is_disabled = body["message"].as_str()?.contains("not allowed to send");
+        is_disabled.then_some("the domain may not send: verify it, and activate the account")
     }
 
     fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {

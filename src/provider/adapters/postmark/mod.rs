@@ -21,6 +21,8 @@ const SETTLE: Duration = Duration::from_secs(5 * 60);
 /// The default `retention`, and Postmark's. Accounts can choose 7 to 365 days.
 const RETENTION: Duration = Duration::from_secs(45 * 86_400);
 
+const DEFAULT_STREAM: &str = "outbound";
+
 const TOKEN: HeaderName = HeaderName::from_static("x-postmark-server-token");
 
 /// Without it, Postmark replaces the Message-ID.
@@ -34,7 +36,27 @@ pub(crate) const SERVICE: Service = Service {
     carries: &[Kind::Email],
     capability: Some(capability(SETTLE, RETENTION, true)),
     remark: "The delay of its log is not documented; nuncio assumes 5 minutes (`settle`).",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    suppression: SuppressionScope::Stream {
+        key: "message_stream",
+        default: DEFAULT_STREAM,
+    },
+    extra_fields: &[
+        ExtraField::single("Tag", ValueRule::Text(1000)),
+        ExtraField::new(
+            "Metadata",
+            FieldShape::Map {
+                max: 9,
+                names: ValueRule::Word(20),
+            },
+            ValueRule::Text(80),
+        ),
+    ],
+    ..VendorFacts::NONE
 };
 
 /// The first event is the delivery or bounce, usually within a minute.
@@ -248,7 +270,7 @@ impl Adapter for Postmark {
     }
 
     fn is_hidden_by(&self, header: ScopeHeader, value: &str) -> bool {
-        let searched = self.stream.as_deref().unwrap_or("outbound");
+        let searched = self.stream.as_deref().unwrap_or(DEFAULT_STREAM);
         header == ScopeHeader::PostmarkReference
             || (header == ScopeHeader::PostmarkStream && value != searched)
     }
@@ -259,6 +281,19 @@ impl Adapter for Postmark {
 
     fn credentials_test(&self) -> Option<Request> {
         Some(self.signed(Request::get(self.base.at("server"))))
+    }
+
+    fn credentials_fault(&self, response: &Response) -> CredentialsFault {
+        match response.json::<PostmarkResponse<'_>>() {
+            Some(PostmarkResponse { error_code: 10, .. }) => CredentialsFault::Rejected,
+            _ => CredentialsFault::of_status(response.status),
+        }
+    }
+
+    fn account_restriction(&self, body: &serde_json::Value) -> Option<&'static str> {
+        (body["DeliveryType"] == "Sandbox").then_some(
+            "a sandbox server delivers no email: create a live server, and use its token",
+        )
     }
 
     fn basic_auth(&self) -> Option<&BasicAuth> {

@@ -26,7 +26,22 @@ pub(crate) const SERVICE: Service = Service {
     capability: Some(capability(true)),
     remark: "Its list of emails cannot be searched by nuncio's reference: after 24 hours, only receipts can \
              settle a lost response.",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    suppression: SuppressionScope::Account,
+    extra_fields: &[ExtraField::new(
+        "tags",
+        FieldShape::Pairs {
+            max: 74,
+            names: ValueRule::Word(256),
+            keys: ["name", "value"],
+        },
+        ValueRule::Word(256),
+    )],
+    ..VendorFacts::NONE
 };
 
 /// `email.sent` arrives within seconds.
@@ -222,6 +237,17 @@ impl Adapter for Resend {
             _ if response.is_success() => Ok(()),
             _ => Err(response.text("")),
         }
+    }
+
+    /// An invalid or suspended key may get a 400 or 403.
+    fn credentials_fault(&self, response: &Response) -> CredentialsFault {
+        let is_about_key = |error: ResendError| {
+            error.name.ends_with("_api_key") || error.message.contains("API key is invalid")
+        };
+        if response.json().is_some_and(is_about_key) {
+            return CredentialsFault::Rejected;
+        }
+        CredentialsFault::of_status(response.status)
     }
 
     fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {

@@ -42,7 +42,18 @@ pub(crate) const SERVICE: Service = Service {
     capability: Some(capability(SETTLE, true)),
     remark: "The delay of its log is not documented; nuncio assumes 15 minutes (`settle`). The API key needs \
              permission to read Email Logs.",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    suppression: SuppressionScope::Account,
+    extra_fields: &[ExtraField::new(
+        "categories",
+        FieldShape::List(10),
+        ValueRule::Ascii(255),
+    )],
+    ..VendorFacts::NONE
 };
 
 /// `processed` arrives within seconds.
@@ -332,6 +343,14 @@ impl Adapter for SendGrid {
 
     fn credentials_test(&self) -> Option<Request> {
         Some(Request::get(self.base.at("v3/scopes")).with_credentials(&self.key))
+    }
+
+    fn account_restriction(&self, body: &Value) -> Option<&'static str> {
+        let may_send = body["scopes"]
+            .as_array()?
+            .iter()
+            .any(|scope| scope == "mail.send");
+        (!may_send).then_some("the API key lacks the scope mail.send: give it access to Mail Send")
     }
 
     fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {

@@ -21,7 +21,24 @@ pub(crate) const SERVICE: Service = Service {
     // The `Send` event arrives within seconds.
     capability: Some(receipts_only(true)),
     remark: "It has no log to search: without its events, nuncio cannot settle a lost response.",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    suppression: SuppressionScope::Account,
+    test_permission: Some("ses:GetAccount"),
+    untracked_permission: Some("ses:ApplyTrackingConfigurationOverrides"),
+    extra_fields: &[ExtraField::new(
+        "EmailTags",
+        FieldShape::Pairs {
+            max: 49,
+            names: ValueRule::Word(256),
+            keys: ["Name", "Value"],
+        },
+        ValueRule::Word(256),
+    )],
+    ..VendorFacts::NONE
 };
 
 struct Ses {
@@ -217,6 +234,21 @@ impl Adapter for Ses {
     fn credentials_test(&self) -> Option<Request> {
         let url = self.aws.base.at("v2/email/account");
         Some(self.aws.signed(Request::get(url)))
+    }
+
+    fn credentials_fault(&self, response: &Response) -> CredentialsFault {
+        AwsError::of(response).credentials_fault()
+    }
+
+    fn account_restriction(&self, body: &serde_json::Value) -> Option<&'static str> {
+        if body["SendingEnabled"] == false || body["EnforcementStatus"] == "SHUTDOWN" {
+            return Some(
+                "sending is paused or shut down in this region: see the account dashboard of SES, and reply to AWS's support case",
+            );
+        }
+        (body["ProductionAccessEnabled"] == false).then_some(
+            "the account is in the sandbox, and reaches only verified addresses: request production access for this region",
+        )
     }
 
     fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {

@@ -9,6 +9,7 @@ use super::refusal::{RejectionScope, is_session_limit};
 use super::reply::{refused, smtp_response};
 use crate::domain::recipient::mailbox::split;
 use crate::provider::client::RequestFailure;
+use crate::provider::credentials::{CredentialsError, CredentialsFault};
 use crate::provider::request::RETURN_PATH;
 use crate::provider::{Request, Response};
 
@@ -25,6 +26,23 @@ pub(super) enum SmtpFailure {
     NoToken(RequestFailure),
     /// The final dot was written, or may have been.
     Unknown(String),
+}
+
+impl From<SmtpFailure> for CredentialsError {
+    fn from(failure: SmtpFailure) -> Self {
+        if let SmtpFailure::NoToken(failure) = failure {
+            return failure.into();
+        }
+        let fault = if failure.is_unauthenticated() {
+            CredentialsFault::Rejected
+        } else {
+            CredentialsFault::Inconclusive
+        };
+        Self {
+            fault,
+            text: failure.into_message(),
+        }
+    }
 }
 
 impl SmtpFailure {

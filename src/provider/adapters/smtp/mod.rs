@@ -28,6 +28,7 @@ use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::provider::attachments::AttachmentLimits;
 use crate::provider::base_url::{PLAIN_HTTP_ERROR, is_transport_allowed};
 use crate::provider::email::EmailFeature;
+use crate::provider::facts::VendorFacts;
 use crate::provider::service::Service;
 use crate::provider::settings::{AdapterSetup, CommonSettings};
 use crate::provider::{
@@ -53,6 +54,7 @@ pub(crate) const SERVICE: Service = Service {
     remark: "A relay may take minutes to confirm an email that it has accepted (RFC 5321 allows ten). A longer \
              `request_timeout` leaves fewer messages in doubt. Postfix's log settles them, with `nuncio reconcile \
              --full --file`. A relay with an HTTP search can be given a `lookup`.",
+    facts: VendorFacts::NONE,
     read,
 };
 

@@ -20,6 +20,7 @@ use super::session::SmtpConnector;
 use crate::domain::send::outcome::Doubt;
 use crate::lock::Mutex;
 use crate::provider::client::RequestFailure;
+use crate::provider::credentials::CredentialsError;
 use crate::provider::{Request, Response, Transport};
 
 /// How many recipient domains are remembered. A relay that no longer trusts us still accepts mail for its own domain.
@@ -306,10 +307,10 @@ impl Transport for SmtpRelay {
         ))
     }
 
-    fn test<'a>(&'a self, senders: &'a [&'a str]) -> BoxFuture<'a, Result<(), String>> {
+    fn test<'a>(&'a self, senders: &'a [&'a str]) -> BoxFuture<'a, Result<(), CredentialsError>> {
         let result = self.try_senders(senders);
         result
-            .map(|result| result.map_err(SmtpFailure::into_message))
+            .map(|result| result.map_err(CredentialsError::from))
             .boxed()
     }
 }

@@ -54,7 +54,20 @@ pub(crate) const SERVICE: Service = Service {
     capability: Some(capability(SETTLE, RETENTION, true)),
     remark: "Its log cannot distinguish two identical SMS to one recipient. The delay of the log is not \
              documented; nuncio assumes 15 minutes (`settle`).",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    validity: Some(ValidityLimits::between(1, 36_000)),
+    suppression: SuppressionScope::Sender,
+    inbound_texts: InboundTexts::WebhookOrLog,
+    test_permission: Some("/twilio/messaging/messages/list"),
+    extra_fields: &[ExtraField::single(
+        "RiskCheck",
+        ValueRule::OneOf(&["enable", "disable"]),
+    )],
+    ..VendorFacts::NONE
 };
 
 /// The first receipt reports that the SMS left Twilio's queue, usually within seconds.
@@ -71,7 +84,6 @@ struct Twilio {
     /// The path of the account's messages, relative to `base`.
     messages: String,
     credentials: Credentials,
-    validity: Option<String>,
     /// The signing secrets and the webhook URL.
     receipts: Option<(Vec<SecretString>, Url)>,
     capability: Capability,
@@ -89,7 +101,6 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     let key = section.optional("api_key_sid", values::line);
     let user = key.or_else(|| account.clone()).unwrap_or_default().into();
     let credentials = section.secret_as("secret", |secret| Credentials::basic(&user, secret));
-    let validity = validity(section, 1..=36_000);
     let settle = section.optional("settle", values::duration);
     let retention = section.optional("retention", values::long_duration);
     let receipts = webhook::secrets(section, common).zip(common.receipts.clone());
@@ -103,7 +114,6 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
             base: base?,
             messages: format!("2010-04-01/Accounts/{}/Messages.json", account?),
             credentials: credentials?,
-            validity: validity.map(|seconds| seconds.to_string()),
             receipts,
             capability,
         }))
@@ -171,6 +181,7 @@ impl Adapter for Twilio {
             url.set_fragment(Some(CONNECTION_OVERRIDES));
             url.to_string()
         });
+        let validity = message.validity.map(|seconds| seconds.to_string());
         let fields = [
             ("To", Some(message.to)),
             (
@@ -183,7 +194,7 @@ impl Adapter for Twilio {
             ),
             ("Body", message.content.text.as_deref()),
             ("StatusCallback", callback.as_deref()),
-            ("ValidityPeriod", self.validity.as_deref()),
+            ("ValidityPeriod", validity.as_deref()),
         ];
         Ok(Request::form(self.base.at(&self.messages), fields).with_credentials(&self.credentials))
     }
@@ -274,6 +285,28 @@ impl Adapter for Twilio {
     fn credentials_test(&self) -> Option<Request> {
         let url = self.base.query(&self.messages, [("PageSize", "1")]);
         Some(Request::get(url).with_credentials(&self.credentials))
+    }
+
+    /// A restricted key without the permission gets a 401 too.
+    fn credentials_fault(&self, response: &Response) -> CredentialsFault {
+        match response.json::<TwilioError>() {
+            Some(TwilioError { code: 70051, .. }) => CredentialsFault::MissingPermission,
+            _ => CredentialsFault::of_status(response.status),
+        }
+    }
+
+    fn account_request(&self) -> Option<Request> {
+        let account = self.messages.replace("/Messages.json", ".json");
+        Some(Request::get(self.base.at(&account)).with_credentials(&self.credentials))
+    }
+
+    fn account_restriction(&self, body: &Value) -> Option<&'static str> {
+        if body["status"] == "suspended" || body["status"] == "closed" {
+            return Some("the account is suspended or closed: see its billing in Twilio's console");
+        }
+        (body["type"] == "Trial").then_some(
+            "a trial account texts only verified numbers: upgrade it in Twilio's console",
+        )
     }
 
     fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {

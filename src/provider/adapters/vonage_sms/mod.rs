@@ -32,7 +32,23 @@ pub(crate) const SERVICE: Service = Service {
     capability: Some(receipts_only(true)),
     remark: "Its log costs money for each record, so nuncio reads it only to reconcile: without receipts, it cannot \
              settle a lost response on its own.",
+    facts: FACTS,
     read,
+};
+
+const FACTS: VendorFacts = VendorFacts {
+    validity: Some(ValidityLimits {
+        allowed: 20..=7 * 86_400,
+        advised_min: 30 * 60,
+    }),
+    suppression: SuppressionScope::Sender,
+    inbound_texts: InboundTexts::Webhook,
+    extra_fields: &[
+        ExtraField::single("entity-id", ValueRule::Word(64)),
+        ExtraField::single("content-id", ValueRule::Word(64)),
+        ExtraField::single("account-ref", ValueRule::Text(255)),
+    ],
+    ..VendorFacts::NONE
 };
 
 struct VonageSms {
@@ -40,8 +56,6 @@ struct VonageSms {
     /// The API key, which names the account in a report.
     account: String,
     credentials: Credentials,
-    /// Milliseconds.
-    ttl: Option<String>,
     /// The signing secrets and the webhook URL.
     receipts: Option<(Vec<SecretString>, Url)>,
 }
@@ -50,14 +64,12 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     let base = BaseUrl::read(section, common, &format!("https://{API_HOST}"));
     let key = section.secret("api_key").unwrap_or_default();
     let credentials = section.secret_as("api_secret", |secret| Credentials::basic(&key, secret));
-    let validity = validity(section, 20..=7 * 86_400);
     let receipts = webhook::secrets(section, common).zip(common.receipts.clone());
     AdapterSetup::new(receipts_only(receipts.is_some()), || {
         Some(Arc::new(VonageSms {
             base: base?,
             account: key.expose_secret().to_owned(),
             credentials: credentials?,
-            ttl: validity.map(|seconds| (seconds * 1000).to_string()),
             receipts,
         }))
     })
@@ -104,6 +116,7 @@ impl Adapter for VonageSms {
         let text = message.content.text.as_deref().unwrap_or_default();
         let reference = message.send_key.to_string();
         let callback = self.receipts.as_ref().map(|(_, url)| url.as_str());
+        let ttl = message.validity.map(|seconds| (seconds * 1000).to_string());
         let fields = [
             ("from", Some(message.sender()?.trim_start_matches('+'))),
             ("to", Some(message.to.trim_start_matches('+'))),
@@ -111,7 +124,7 @@ impl Adapter for VonageSms {
             ("type", Some(if is_gsm(text) { "text" } else { "unicode" })),
             ("client-ref", Some(&reference)),
             ("callback", callback),
-            ("ttl", self.ttl.as_deref()),
+            ("ttl", ttl.as_deref()),
         ];
         Ok(Request::form(self.base.at("sms/json"), fields).with_credentials(&self.credentials))
     }
@@ -162,6 +175,11 @@ impl Adapter for VonageSms {
 
     fn credentials_test(&self) -> Option<Request> {
         Some(Request::get(self.base.at("account/get-balance")).with_credentials(&self.credentials))
+    }
+
+    fn account_restriction(&self, body: &Value) -> Option<&'static str> {
+        (body["value"].as_f64()? <= 0.0)
+            .then_some("the account has no credit: top it up, unless it is postpaid")
     }
 
     fn receipts(&self, webhook: &WebhookRequest<'_>) -> Result<WebhookAction, WebhookError> {

@@ -295,7 +295,7 @@ async fn start_receipt_listener(system: &mut System) {
     mail.kind = "email";
     mail.more = "from = \"shop@example.com\"\n".to_owned();
     mail.service = Some(
-        "kind = \"postmark\"\nserver_token = \"token\"\nreceipts = { user = \"nuncio\", password = \"password\" }"
+        "kind = \"postmark\"\nserver_token = \"token\"\ntest_url = \"http://{address}\"\nreceipts = { user = \"nuncio\", password = \"password\" }"
             .to_owned(),
     );
     let mut config = system.world.config().channel(mail);

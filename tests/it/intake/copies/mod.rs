@@ -333,8 +333,11 @@ async fn the_date_of_an_email_counts_only_for_restore_detection() {
 #[tokio::test]
 async fn no_copy_is_accepted_if_the_provider_cannot_carry_one() {
     let mut office = Office::new("").await;
-    let resend = "kind = \"resend\"\napi_key = \"hush\"\n";
-    office.config.end = office.config.end.replace(&office.relay.provider(), resend);
+    let resend = format!(
+        "kind = \"resend\"\napi_key = \"hush\"\ntest_url = \"http://{}\"\n",
+        office.world.sandbox.address
+    );
+    office.config.end = office.config.end.replace(&office.relay.provider(), &resend);
     // Ann's copy is an ordinary email. Only the blind copy shows someone else.
     let message = invoice(json!({ "to": ANN, "cc": null }));
     assert_eq!(office.intake().await.result(&message, &[]).await, "no_form");

@@ -68,6 +68,8 @@ fn message<'a>(to: &'a str, content: &'a Content) -> Message<'a> {
         expires_at: None,
         auto_submitted: false,
         untracked: false,
+        overrides: &[],
+        validity: None,
     }
 }
 

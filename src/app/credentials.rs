@@ -1,0 +1,102 @@
+//! Tests the credentials of idle providers, so that a spare's revoked key is noticed before an outage. The result is
+//! only a finding: routing never reads it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::RunningProcess;
+use crate::ledger::{Ledger, LedgerError};
+use crate::periodic::repeat;
+use crate::provider::client::Client;
+use crate::provider::credentials::{CredentialsFault, CredentialsTest};
+use crate::provider::{Adapter, Provider};
+
+/// The time between tests, and without an accepted message before one. Frequent failed logins could lock an account.
+const TEST_INTERVAL: Duration = Duration::from_secs(3600);
+/// Workers that start or load a new secret within this time share one test.
+const START_INTERVAL: Duration = Duration::from_secs(3);
+/// The pause before the test that confirms a rejection. With the default request timeout, that ends within 15 s.
+const CONFIRM_AFTER: Duration = Duration::from_secs(4);
+/// Also how long the finding can outlast the statistics of an accepted message.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+
+impl RunningProcess {
+    pub(super) fn start_credentials_tests(&self) {
+        for provider in &self.config.providers {
+            let adapter = &provider.adapter;
+            let has_test = adapter.transport().is_some() || adapter.credentials_test().is_some();
+            if !has_test {
+                continue;
+            }
+            let monitor = CredentialsMonitor {
+                provider: provider.clone(),
+                ledger: self.ledger.clone(),
+                client: self.client.clone(),
+                last_adapter: None,
+            };
+            let stop = self.background_stop.clone();
+            self.spawn_background(repeat(stop, Duration::ZERO, monitor, |monitor| {
+                Box::pin(async move {
+                    if let Err(error) = monitor.run_once().await {
+                        tracing::warn!(%error, "cannot record the test of a provider's credentials");
+                    }
+                    POLL_INTERVAL
+                })
+            }));
+        }
+    }
+}
+
+struct CredentialsMonitor {
+    provider: Provider,
+    ledger: Ledger,
+    client: Client,
+    /// The adapter of the last complete pass. Another one has new secrets.
+    last_adapter: Option<Arc<dyn Adapter>>,
+}
+
+impl CredentialsMonitor {
+    async fn run_once(&mut self) -> Result<(), LedgerError> {
+        let (name, adapter) = (&self.provider.name, self.provider.current_adapter());
+        let interval = match self.last_adapter.take() {
+            Some(last) if Arc::ptr_eq(&last, &adapter) => TEST_INTERVAL,
+            Some(_) | None => START_INTERVAL,
+        };
+        if self.ledger.has_recent_sends(name, TEST_INTERVAL).await? {
+            self.ledger.set_credentials_rejected(name, false).await?;
+        } else if self.ledger.claim_credentials_test(name, interval).await? {
+            self.test().await?;
+        }
+        self.last_adapter = Some(adapter);
+        Ok(())
+    }
+
+    async fn test(&self) -> Result<(), LedgerError> {
+        let name = &self.provider.name;
+        let mut fault = self.find_fault().await;
+        if fault == Some(CredentialsFault::Rejected) {
+            sleep(CONFIRM_AFTER).await;
+            fault = self.find_fault().await;
+        }
+        match fault {
+            Some(CredentialsFault::Rejected) => {
+                self.ledger.set_credentials_rejected(name, true).await?;
+                tracing::warn!(provider = %name, "the provider rejects its credentials: run `nuncio check`");
+            }
+            None | Some(CredentialsFault::MissingPermission) => {
+                self.ledger.set_credentials_rejected(name, false).await?
+            }
+            Some(CredentialsFault::Inconclusive) => {}
+        }
+        Ok(())
+    }
+
+    async fn find_fault(&self) -> Option<CredentialsFault> {
+        match self.provider.test_credentials(&[], &self.client).await {
+            CredentialsTest::Failed(error) => Some(error.fault),
+            CredentialsTest::Passed(_) | CredentialsTest::Unsupported => None,
+        }
+    }
+}

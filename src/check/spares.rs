@@ -1,0 +1,82 @@
+//! What a channel loses without a spare or receipts, and what a spare risks.
+
+use super::CheckReport;
+use crate::config::{Channel, Config};
+use crate::domain::evidence::capability::ReceiptSupport;
+use crate::domain::message::notification::Kind;
+use crate::provider::Provider;
+use crate::provider::facts::InboundTexts;
+
+pub(crate) const WITHOUT_SPARE: &str = "in an outage, messages wait or expire";
+pub(crate) const WITHOUT_RECEIPTS: &str = "late and failed deliveries go unnoticed";
+
+/// One line for each thing that a channel lacks.
+pub(super) fn limitations(channel: &Channel) -> Vec<String> {
+    let mut lines = Vec::new();
+    let has_spare = channel.providers.len() > 1;
+    if !has_spare {
+        lines.push(format!("no spare: {WITHOUT_SPARE}"));
+    }
+    let silent = channel.providers.iter().filter(|it| !has_receipts(it));
+    let silent = silent.map(|it| &*it.name).collect::<Vec<_>>().join(", ");
+    if !silent.is_empty() {
+        lines.push(format!("no receipts from {silent}: {WITHOUT_RECEIPTS}"));
+    }
+    let keys = match (
+        channel.resends.undelivered,
+        channel.resends.undelivered_after,
+    ) {
+        (false, None) => return lines,
+        (true, None) => "`resend.undelivered` does",
+        (false, Some(_)) => "`resend.undelivered_after` does",
+        (true, Some(_)) => "`resend.undelivered` and `resend.undelivered_after` do",
+    };
+    if !has_spare {
+        lines.push(format!("{keys} nothing without a spare"));
+    } else if !silent.is_empty() {
+        lines.push(format!(
+            "{keys} nothing without receipts, for messages sent through {silent}"
+        ));
+    }
+    lines
+}
+
+/// Warns of channels whose spare would reach people who opted out at another provider.
+pub(super) fn check_opt_outs(config: &Config, report: &mut CheckReport) {
+    for channel in config
+        .channels
+        .iter()
+        .filter(|it| it.providers.len() > 1 && !it.ignores_suppression)
+    {
+        for provider in &channel.providers {
+            let inbound = provider.facts.inbound_texts;
+            if inbound == InboundTexts::WebhookOrLog && provider.reconcile.is_some() {
+                continue;
+            }
+            let name = &provider.name;
+            let has_webhook = match channel.kind {
+                Kind::Sms => inbound != InboundTexts::Unsupported,
+                Kind::Email => provider.adapter.transport().is_none(),
+            };
+            if has_webhook && has_receipts(provider) {
+                let what = format!("whether {name} posts the opt-outs of {}", channel.name);
+                report.skip(what, "the account's webhook settings decide that");
+                continue;
+            }
+            let remedy = if has_webhook {
+                "set up its `receipts`"
+            } else {
+                "import any that it keeps with `nuncio suppress`"
+            };
+            report.warnings.push(format!(
+                "channel {} has a spare, and opt-outs at {name} cannot reach nuncio, so a failover sends to people \
+                 who opted out there: {remedy}, or give the channel one provider",
+                channel.name
+            ));
+        }
+    }
+}
+
+fn has_receipts(provider: &Provider) -> bool {
+    provider.adapter.capability().receipts != ReceiptSupport::None
+}

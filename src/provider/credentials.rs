@@ -1,0 +1,99 @@
+//! The test of a provider's credentials, which sends no message.
+
+use thiserror::Error;
+use tokio::time::timeout;
+
+use super::client::{Client, RequestFailure};
+use super::{Provider, Response};
+use crate::domain::send::outcome::NotSent;
+
+/// What a failed test shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CredentialsFault {
+    /// They are wrong, expired or revoked.
+    Rejected,
+    /// They are valid, but may not make the test's request. They may still send.
+    MissingPermission,
+    /// Nothing about them, as in an outage.
+    Inconclusive,
+}
+
+impl CredentialsFault {
+    /// By HTTP semantics alone.
+    pub(super) const fn of_status(status: u16) -> Self {
+        match status {
+            401 => Self::Rejected,
+            403 => Self::MissingPermission,
+            _ => Self::Inconclusive,
+        }
+    }
+}
+
+/// A failed test.
+#[derive(Debug, Error)]
+#[error("{text}")]
+pub struct CredentialsError {
+    pub fault: CredentialsFault,
+    /// Contains no secret.
+    pub text: String,
+}
+
+impl From<RequestFailure> for CredentialsError {
+    fn from(failure: RequestFailure) -> Self {
+        let fault = if matches!(
+            failure,
+            RequestFailure::NoToken {
+                cause: NotSent::Account,
+                ..
+            }
+        ) {
+            CredentialsFault::Rejected
+        } else {
+            CredentialsFault::Inconclusive
+        };
+        Self {
+            fault,
+            text: failure.to_string(),
+        }
+    }
+}
+
+/// The result of [`Provider::test_credentials`].
+pub enum CredentialsTest {
+    /// Only sending a message would verify them.
+    Unsupported,
+    /// With the response, if the provider uses HTTP.
+    Passed(Option<Response>),
+    Failed(CredentialsError),
+}
+
+impl Provider {
+    /// Tests the current credentials, and whether an SMTP relay accepts `senders`.
+    pub async fn test_credentials(&self, senders: &[&str], client: &Client) -> CredentialsTest {
+        let (adapter, limit) = (self.current_adapter(), self.request_timeout);
+        if let Some(transport) = adapter.transport() {
+            return match timeout(limit, transport.test(senders)).await {
+                Ok(Ok(())) => CredentialsTest::Passed(None),
+                Ok(Err(error)) => CredentialsTest::Failed(error),
+                Err(_) => CredentialsTest::Failed(CredentialsError {
+                    fault: CredentialsFault::Inconclusive,
+                    text: "no response within the request timeout".into(),
+                }),
+            };
+        }
+        let Some(request) = adapter.credentials_test() else {
+            return CredentialsTest::Unsupported;
+        };
+        let response = match client.exchange(request, limit).await {
+            Ok(response) => response,
+            Err(failure) => return CredentialsTest::Failed(failure.into()),
+        };
+        match adapter.check_credentials(&response) {
+            Ok(()) => CredentialsTest::Passed(Some(response)),
+            Err(text) => CredentialsTest::Failed(CredentialsError {
+                fault: adapter.credentials_fault(&response),
+                text,
+            }),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! What a vendor documents about its accounts. The configuration, `nuncio init` and `nuncio check` rely on it.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::extra::ExtraField;
+
+/// The facts about one vendor, which its adapter states.
+pub struct VendorFacts {
+    /// `None` if a request cannot limit how long the vendor tries to deliver.
+    pub validity: Option<ValidityLimits>,
+    pub suppression: SuppressionScope,
+    pub inbound_texts: InboundTexts,
+    /// The permission that the credentials test needs, besides that to send.
+    pub test_permission: Option<&'static str>,
+    /// The permission without which it denies the emails of a channel with `tracking = false`.
+    pub untracked_permission: Option<&'static str>,
+    /// The keys that `extra` permits.
+    pub extra_fields: &'static [ExtraField],
+}
+
+impl VendorFacts {
+    /// Nothing is known.
+    pub const NONE: Self = Self {
+        validity: None,
+        suppression: SuppressionScope::Unknown,
+        inbound_texts: InboundTexts::Unsupported,
+        test_permission: None,
+        untracked_permission: None,
+        extra_fields: &[],
+    };
+}
+
+/// What an entry on the vendor's own suppression list blocks, whatever `ignores_suppression` says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SuppressionScope {
+    Unknown,
+    /// Every message of the account. No setting separates channels.
+    Account,
+    /// The messages of one sender.
+    Sender,
+    /// The messages of all senders that the account has assigned to one list.
+    SenderList,
+    /// The messages of the domain that this key of the provider names.
+    Domain {
+        key: &'static str,
+    },
+    /// The messages of the stream that this key names. Other credentials have other streams.
+    Stream {
+        key: &'static str,
+        default: &'static str,
+    },
+}
+
+/// How nuncio can learn of an SMS such as STOP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InboundTexts {
+    Unsupported,
+    Webhook,
+    WebhookOrLog,
+}
+
+/// The values of `validity` that a vendor takes, in seconds. It is a constant, because the time left until `expires_at`
+/// would change the request's bytes between attempts.
+pub struct ValidityLimits {
+    pub allowed: RangeInclusive<u64>,
+    /// The vendor advises against less.
+    pub advised_min: u64,
+}
+
+impl ValidityLimits {
+    /// For a vendor that gives no advice.
+    pub(super) const fn between(min: u64, max: u64) -> Self {
+        Self {
+            allowed: min..=max,
+            advised_min: min,
+        }
+    }
+
+    /// Returns the whole seconds of an allowed value.
+    pub(crate) fn check(&self, validity: Duration) -> Result<u64, String> {
+        let seconds = validity.as_secs();
+        if self.allowed.contains(&seconds) {
+            return Ok(seconds);
+        }
+        let (min, max) = (self.allowed.start(), self.allowed.end());
+        Err(format!("expected {min} to {max} seconds, found {seconds}"))
+    }
+}
