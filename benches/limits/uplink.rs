@@ -120,8 +120,9 @@ async fn serve_http(latency: Duration) -> (SocketAddr, Arc<AtomicU64>) {
     let address = listener.local_addr().expect("the socket is bound");
     let requests = Arc::new(AtomicU64::new(0));
     let counter = requests.clone();
-    let respond = move |_: Bytes| async move {
-        let number = counter.fetch_add(1, Relaxed);
+    let respond = move |body: Bytes| async move {
+        // The credentials test has no body.
+        let number = counter.fetch_add(u64::from(!body.is_empty()), Relaxed);
         sleep(latency).await;
         json!({ "id": format!("email-{number}") }).to_string()
     };

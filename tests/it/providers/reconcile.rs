@@ -143,6 +143,10 @@ async fn twilio_reconciliation_settles_doubt_updates_statuses_and_reports_foreig
 
 /// Each email is accepted, and then has the event that its subject names. One event per page.
 fn mailgun(state: &mut ServiceState, seen: &FakeRequest) -> Reply {
+    // The credentials test.
+    if seen.method == "POST" && seen.body.is_empty() {
+        return Reply::json(400, json!({ "message": "from parameter is missing" }));
+    }
     if seen.method == "POST" {
         let request = json!({ "event": field(seen, "subject"), "at": Utc::now().timestamp() });
         let id = state.accept(&field(seen, "v:ref"), &field(seen, "to"), request);

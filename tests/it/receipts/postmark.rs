@@ -28,7 +28,8 @@ impl Postmark {
         let lookups = Arc::<AtomicUsize>::default();
         let counter = lookups.clone();
         let fake = Fake::serve(move |state, request| {
-            counter.fetch_add(usize::from(request.method == "GET"), Ordering::Relaxed);
+            let is_lookup = request.method == "GET" && !request.is_credentials_test();
+            counter.fetch_add(usize::from(is_lookup), Ordering::Relaxed);
             postmark(state, request)
         })
         .await;

@@ -10,6 +10,9 @@ use crate::providers::fake::{Fake, Reply};
 /// A fake Twilio that responds to a numeric text with that error code.
 async fn twilio() -> Fake {
     Fake::serve(|state, request| {
+        if request.is_credentials_test() {
+            return Reply::json(200, json!({ "messages": [] }));
+        }
         let form = request.form().into_iter();
         let text = form
             .filter(|(name, _)| name == "Body")

@@ -26,6 +26,9 @@ pub(super) async fn twilio(
     refuses: impl Fn(&str) -> bool + Send + Sync + 'static,
 ) -> Fake {
     Fake::serve(move |state, request| {
+        if request.is_credentials_test() {
+            return Reply::json(200, json!({ "messages": [] }));
+        }
         let (_, text) = request
             .form()
             .into_iter()
