@@ -17,6 +17,7 @@ use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ops::applications::{COPIES_MAY_BE_LOST, count_phases, may_lack_copies, representative};
 use crate::ops::explain::elsewhere::{Elsewhere, ElsewhereJson};
+use crate::ops::explain::requests::RequestList;
 use crate::ops::explain::status::{actions, status_lines};
 use crate::ops::explain::timeline::timeline;
 use crate::ops::explain::{self, Explanation, ExplanationJson};
@@ -37,7 +38,7 @@ const BY_MESSAGE_ID: &str = "An email is not found by its Message-ID. Use its Id
 /// Show one notification: its status, its history, and what you can do about it.
 #[derive(Clone, Debug, Args)]
 pub struct ExplainArgs {
-    /// The notification's key, or one of its send keys.
+    /// The notification's key, one of its send keys, or a provider's id for it.
     pub key: String,
     /// Its channel. [default: every channel that is configured or has open notifications]
     #[arg(long, value_name = "NAME")]
@@ -77,6 +78,12 @@ pub async fn run(
 ) -> Result<u8, OpsError> {
     let channel = args.channel.as_deref();
     let mut rows = explain::rows(ledger, names, &args.key, channel).await?;
+    if rows.is_empty() {
+        rows = ledger
+            .rows_by_id(ledger.find_by_provider_id(&args.key).await?)
+            .await?;
+        rows.retain(|row| channel.is_none_or(|name| name == row.channel));
+    }
     let warning = gap_warning(ledger, &args.key, &rows).await?;
     let summaries = match args.json || args.content {
         true => Vec::new(),
@@ -187,6 +194,7 @@ fn render(explanation: &Explanation) -> String {
     let row = &explanation.row;
     let mut text = render_details(
         row,
+        &explanation.requests,
         explanation.details(),
         &explanation.history,
         explanation.content.as_ref(),
@@ -209,6 +217,7 @@ fn render(explanation: &Explanation) -> String {
 /// Renders details, status and history for a terminal. With `content`, the recipient is shown unmasked.
 pub(super) fn render_details(
     row: &Row,
+    requests: &RequestList,
     details: Vec<(&str, RichText)>,
     lines: &[HistoryEntry],
     content: Option<&Content>,
@@ -216,6 +225,9 @@ pub(super) fn render_details(
     let (key, channel) = (format::key(&row.key), format::name(&row.channel));
     let mut text = format!("{key} on {channel}\n");
     let mut field = |label: &str, value: String| text += &format!("  {label:<13} {value}\n");
+    for line in requests.lines(row) {
+        field("request", line.to_string());
+    }
     let recipient = content.map(|_| format::name(&row.recipient));
     field(
         "to",

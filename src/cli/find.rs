@@ -115,6 +115,14 @@ fn overview(report: &RecipientReport) -> String {
     };
     let mut text = format!("{to}: {}{more}.\n\n", plural(found.len(), "notification"));
     text += &indented(&notification_table(found));
+    for one in found.iter().filter(|one| one.requests.is_notable()) {
+        let _ = writeln!(text, "\nRequests of {}:", format::key(&one.row.key));
+        text.extend(
+            one.notable_requests()
+                .iter()
+                .map(|line| format!("  {line}\n")),
+        );
+    }
     for one in found.iter().filter(|one| one.row.sends > 1) {
         let (key, times) = (format::key(&one.row.key), one.row.sends);
         let _ = writeln!(text, "\n{key} was requested {times} times:");
@@ -207,6 +215,7 @@ fn export(path: &Path, report: &RecipientReport) -> io::Result<()> {
             history.join("\n"),
             row.reason.clone().unwrap_or_default(),
             row.error_code.clone().unwrap_or_default(),
+            Vec::from_iter(one.notable_requests().iter().map(ToString::to_string)).join("\n"),
         ]
     };
     let rows: Vec<Vec<String>> = report.notifications.iter().map(columns).collect();
@@ -230,6 +239,7 @@ fn export(path: &Path, report: &RecipientReport) -> io::Result<()> {
         "HISTORY (UTC)",
         "REASON",
         "ERROR CODE",
+        "RESENDS AND FAILURES (UTC)",
     ];
     let bytes = workbook::render("nuncio", &header, &rows)?;
     // An existing file may be evidence, so it is never replaced. The new one holds personal data.

@@ -27,6 +27,7 @@ use crate::output::{csv, format};
 /// ACCEPTED counts notifications by when they were received, and the other columns by when they were sent or ended.
 /// P50 and P95 are percentiles of the time from due to sent. Running processes collect the figures, and the output
 /// says how current they are. The largest email domains and number prefixes are named, and the rest is "other".
+/// By provider, SENT and the delivery columns count each accepted request of a resent notification.
 /// Exits with 2 if there are none for the period.
 #[derive(Clone, Debug, Args)]
 pub struct StatsArgs {
@@ -197,14 +198,23 @@ const COLUMNS: [Column; 13] = [
     ("segments", true, |totals| totals.segments),
 ];
 
-/// The last column of the CSV, whose other columns must keep their positions.
+/// With [`RESENDS`], the last columns of the CSV, whose other columns must keep their positions.
 const DEFERRED: Column = ("deferred", false, |totals| totals.deferred);
+
+const RESENDS: [Column; 2] = [
+    ("resent", false, |totals| totals.resent),
+    ("sent_twice", false, |totals| totals.sent_twice),
+];
 
 fn render(report: &StatsReport, by: &[Dimension]) -> String {
     let (coverage, total) = (&report.coverage, report.total());
     let mut out = String::new();
     if !report.groups.is_empty() {
-        let columns = COLUMNS[..3].iter().chain(&[DEFERRED]).chain(&COLUMNS[3..]);
+        let columns = COLUMNS[..3]
+            .iter()
+            .chain(&[DEFERRED])
+            .chain(&COLUMNS[3..])
+            .chain(&RESENDS);
         let columns = columns.filter(|(_, always, value)| *always || value(&total) > 0);
         let names = by.iter().map(|one| one.as_str());
         let names = names.chain(columns.clone().map(|(name, ..)| *name));
@@ -264,7 +274,12 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
         "p99_seconds",
         DEFERRED.0,
     ];
-    let mut out = names.chain(extra).collect::<Vec<_>>().join(",") + "\n";
+    let mut out = names
+        .chain(extra)
+        .chain(RESENDS.map(|(name, ..)| name))
+        .collect::<Vec<_>>()
+        .join(",")
+        + "\n";
     for group in &report.groups {
         let totals = &group.totals;
         let labels = by
@@ -279,7 +294,8 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
         let cells = labels
             .chain(counts.map(|count| count.to_string()))
             .chain(times)
-            .chain([totals.deferred.to_string()]);
+            .chain([totals.deferred.to_string()])
+            .chain(RESENDS.map(|(_, _, value)| value(totals).to_string()));
         out += &(cells.collect::<Vec<_>>().join(",") + "\n");
     }
     out

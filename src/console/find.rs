@@ -14,12 +14,13 @@ use super::Console;
 use super::decide::invalid;
 use super::forms::form::SubmittedForm;
 use super::list::{self, Total};
-use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use super::render::page::{ConsoleError, ConsolePage, is_json, redirect, wants_json};
 use super::render::paging::{Pager, Paging};
 use crate::import::region::{Regions, region};
 use crate::ledger::query::filter::Filter;
 use crate::ops::explain;
-use crate::ops::find::{FindRequest, RecipientReport, find};
+use crate::ops::find::{FindRequest, FoundNotification, RecipientReport, find};
+use crate::output::rich_text::RichText;
 
 #[derive(Deserialize)]
 pub(super) struct SearchQuery {
@@ -42,6 +43,9 @@ struct FoundPage<'a> {
 struct RecipientPage {
     now: DateTime<Utc>,
     conclusion: Vec<String>,
+    /// For each notification.
+    #[serde(skip_serializing_if = "is_json")]
+    request_lines: Vec<Vec<RichText>>,
     #[serde(flatten)]
     report: RecipientReport,
     #[serde(flatten)]
@@ -153,6 +157,11 @@ impl Console {
                 false => self.total(&filter).await?,
             },
             now: self.ledger.now().await?,
+            request_lines: report
+                .notifications
+                .iter()
+                .map(FoundNotification::notable_requests)
+                .collect(),
             conclusion,
             report,
             paging,

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::Console;
 use super::forms::form::AuthorizedForm;
-use super::render::page::{ConsoleError, ConsolePage, NoticeQuery};
+use super::render::page::{ConsoleError, ConsolePage, NoticeQuery, is_json};
 use crate::domain::message::identity::notification_of;
 use crate::domain::message::notification::Content;
 use crate::ledger::query::row::Row;
@@ -23,6 +23,8 @@ use crate::output::rich_text::RichText;
 struct NotificationPage<'a> {
     #[serde(flatten)]
     explanation: ExplanationJson<'a>,
+    #[serde(skip_serializing_if = "is_json")]
+    request_lines: Vec<RichText>,
     facts: Vec<(&'static str, RichText)>,
     events: Vec<TimelineEntry>,
     ways: Vec<OperatorAction>,
@@ -83,6 +85,7 @@ impl Console {
         let extended = explanation.content.iter().flat_map(|it| &it.extended);
         let page = NotificationPage {
             explanation: explanation.json(),
+            request_lines: explanation.requests.lines(row),
             facts: explanation.details(),
             extended: extended.flat_map(|more| more.labelled()).collect(),
             events: timeline(row, &explanation.history),

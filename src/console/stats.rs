@@ -201,6 +201,11 @@ impl Console {
             scope: scope.clone(),
         };
         let report = self.ledger.stats(&query(by)).await?;
+        // The groups of providers count requests, but the total counts notifications, like the chart.
+        let mut total = report.total();
+        if by.contains(&Dimension::Provider) && total.resent > 0 {
+            total = self.ledger.stats(&query(&[])).await?.total();
+        }
         let series = (self
             .ledger
             .stats_series(&query(&[]), period.step_duration()))
@@ -210,7 +215,7 @@ impl Console {
         Ok(DeliveryView {
             period: period.name,
             warnings: report.coverage.warnings(),
-            total: linked_row(scope, since, all, report.total()),
+            total: linked_row(scope, since, all, total),
             chart: outcome_chart(start, period, points),
             periods: Vec::new(),
             scope: scope.clone(),

@@ -56,6 +56,9 @@ struct StatusEventData<'e> {
     metadata: &'e BTreeMap<String, String>,
     phase: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    provider: Option<&'e str>,
+    possible_duplicates: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
     proof: Option<&'e str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     delivery: Option<&'static str>,
@@ -87,6 +90,8 @@ pub(super) fn encode(event: &PendingEvent) -> Option<EncodedEvent> {
         seq: about.seq,
         metadata: &about.metadata,
         phase: about.phase.as_str(),
+        provider: about.provider.as_deref(),
+        possible_duplicates: about.possible_duplicates,
         proof: about.settled_by.as_deref(),
         delivery: about.delivery.map(|delivery| delivery.as_str()),
         reason: about.reason.as_deref(),

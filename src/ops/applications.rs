@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::OpsError;
 use super::decision::Decision;
+use super::explain::requests::{RequestJson, RequestList};
 use super::explain::status::status_lines;
 use super::json::{HistoryJson, RowJson};
 use super::resolve::{ResolveRequest, apply_verified};
@@ -22,6 +23,7 @@ pub const MAX_COPIES: usize = 1000;
 
 #[derive(Serialize)]
 struct StatusResponse<'a> {
+    requests: Vec<RequestJson<'a>>,
     #[serde(flatten)]
     row: RowJson<'a>,
     standing: Vec<RichText>,
@@ -61,7 +63,9 @@ pub async fn status(
         standing = vec![text!["Unconfirmed: ", COPIES_MAY_BE_LOST, "."]];
     }
     let copies = all.take(MAX_COPIES);
+    let requests = RequestList::read(ledger, row).await?;
     let status = StatusResponse {
+        requests: requests.json(),
         copies: (!others.is_empty()).then(|| copies.map(RowJson::from).collect()),
         more_copies: (!others.is_empty()).then_some(others.len() >= MAX_COPIES),
         row: row_json,

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use super::explain::requests::{RequestJson, RequestList};
 use super::json::{HistoryJson, RowJson};
 use super::suppress::is_suppressed;
 use crate::ledger::query::filter::{Filter, Moment};
@@ -12,6 +13,7 @@ use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
+use crate::output::rich_text::RichText;
 
 pub(crate) struct FindRequest {
     /// In canonical form.
@@ -39,12 +41,22 @@ pub(crate) struct RecipientReport {
 
 pub(crate) struct FoundNotification {
     pub(crate) row: Row,
+    pub(crate) requests: RequestList,
     pub(crate) history: Vec<HistoryEntry>,
     /// A label that equal texts share: A, B, and so on by age.
     pub(crate) same_text: Option<String>,
 }
 
 impl FoundNotification {
+    /// Its requests, if there are several or one was not delivered.
+    pub(crate) fn notable_requests(&self) -> Vec<RichText> {
+        if self.requests.is_notable() {
+            self.requests.lines(&self.row)
+        } else {
+            Vec::new()
+        }
+    }
+
     pub(crate) fn requested_at(&self) -> Option<DateTime<Utc>> {
         self.row.first_request_at.filter(|_| self.row.sends > 0)
     }
@@ -55,6 +67,7 @@ struct FoundJson<'a> {
     #[serde(flatten)]
     row: RowJson<'a>,
     requested_at: Option<DateTime<Utc>>,
+    requests: Vec<RequestJson<'a>>,
     same_text: Option<&'a str>,
     history: Vec<HistoryJson>,
 }
@@ -66,6 +79,7 @@ impl Serialize for FoundNotification {
         let mut json = FoundJson {
             row: RowJson::from(&self.row),
             requested_at: self.requested_at(),
+            requests: self.requests.json(),
             same_text: self.same_text.as_deref(),
             history: history
                 .map(|line| HistoryJson::new(line, &self.row))
@@ -87,6 +101,7 @@ pub(crate) async fn find(
     let more = ids.len() > limit as usize;
     ids.truncate(limit as usize);
     let texts = ledger.text_hashes(&ids).await?;
+    let mut requests = ledger.requests(&ids).await?;
     let filter = Filter {
         ids: Some(ids),
         ..Filter::default()
@@ -104,6 +119,7 @@ pub(crate) async fn find(
             .get(&row.id)
             .map(|text| letter(*labels.entry(text).or_insert(next)));
         notifications.push(FoundNotification {
+            requests: RequestList::new(&row, requests.remove(&row.id).unwrap_or_default()),
             row,
             history,
             same_text,
@@ -152,7 +168,8 @@ impl RecipientReport {
             };
             let key = format::key(&one.row.key);
             lines.push(format!(
-                "{key} was sent again {times} while in doubt: a possible duplicate."
+                "{key} was sent again {times} {}: a possible duplicate.",
+                one.requests.resend_reason()
             ));
         }
         if lines.is_empty() {

@@ -103,7 +103,7 @@ pub(super) struct LogSession<'a> {
     pub(super) log: &'a ProviderLog,
     pub(super) lease: &'a Lease,
     /// Throttled requests are repeated while another lookup has succeeded within this time.
-    progress_within: Duration,
+    pub(super) progress_within: Duration,
 }
 
 /// Counts a lookup as active until it is dropped.
@@ -150,7 +150,7 @@ impl Resolver {
         let searched = self.keep_lease(row, lease, search).await;
         case.since_read = lease.since.elapsed();
         let result = match searched {
-            Ok(read) => read,
+            Ok(read) => self.record_copies(row, lease, read).await?,
             Err(Interrupted::NoPermit) => {
                 let is_late = case.is_overdue() && !lease.stop.is_cancelled();
                 return Ok(is_late.then(|| failed("none came before the deadline for the resend")));
@@ -196,7 +196,7 @@ impl Resolver {
     }
 
     /// Renews a row's lease until `work` is done. Abandons the work if the row is lost.
-    async fn keep_lease<T>(
+    pub(super) async fn keep_lease<T>(
         &self,
         row: &StaleRow,
         lease: &Lease,
@@ -273,10 +273,7 @@ impl LogSession<'_> {
     ) -> Result<LookupResult, Interrupted> {
         // After the deadline, the controls must not use up the time in which the row can be found.
         if !case.needs_controls() || case.is_overdue() {
-            match self.read_row(row, channel).await? {
-                LookupResult::Found(ids) if case.capability.look_up.is_by_recipient() => {
-                    return self.resolver.own_records(self, row, channel, ids).await;
-                }
+            match self.read_own(row, channel).await? {
                 LookupResult::Absent if case.needs_controls() => {}
                 result @ (LookupResult::Found(_)
                 | LookupResult::Absent
@@ -284,6 +281,29 @@ impl LogSession<'_> {
             }
         }
         self.look_up_with_controls(row, channel, case).await
+    }
+
+    /// [`LogSession::read_row`], without the messages that other notifications to its recipient explain.
+    pub(super) async fn read_own(
+        &self,
+        row: &StaleRow,
+        channel: &Channel,
+    ) -> Result<LookupResult, Interrupted> {
+        let is_by_recipient = self
+            .log
+            .provider
+            .adapter
+            .capability()
+            .look_up
+            .is_by_recipient();
+        match self.read_row(row, channel).await? {
+            LookupResult::Found(ids) if is_by_recipient => {
+                self.resolver.own_records(self, row, channel, ids).await
+            }
+            result @ (LookupResult::Found(_)
+            | LookupResult::Absent
+            | LookupResult::Failed { .. }) => Ok(result),
+        }
     }
 
     /// Searches for a row's requests.

@@ -34,6 +34,7 @@ use crate::worker::templates::TemplateCache;
 
 mod budget;
 mod controls;
+mod earlier_requests;
 mod evidence;
 mod listing;
 mod listing_cost;
@@ -228,6 +229,8 @@ impl Resolver {
             };
             let own = backlog.iter().find(|one| one.provider == row.provider);
             case.failing_for = own.and_then(|one| one.log_failing_for).unwrap_or_default();
+            let row = &mut row.clone();
+            Box::pin(self.look_up_earlier_keys(row, channel, &lease, &mut case)).await?;
             let verdict = resolve(&case, &channel.schedule, 1.0);
             Ok(verdict::CheckResult {
                 description: verdict::describe(row, &case, &verdict),
@@ -283,16 +286,17 @@ impl Resolver {
 
     async fn settle(
         &self,
-        row: StaleRow,
+        mut row: StaleRow,
         lease: &Lease,
     ) -> Result<verdict::CheckResult, LedgerError> {
         // Only rows of these channels are taken over.
         let Some(channel) = self.channels.get(&row.notification.channel) else {
             return Ok(verdict::CheckResult::nothing(&row));
         };
-        let Some((case, requested)) = self.decide(&row, channel, lease).await? else {
+        let Some((mut case, requested)) = self.decide(&row, channel, lease).await? else {
             return self.defer(&row).await;
         };
+        Box::pin(self.look_up_earlier_keys(&mut row, channel, lease, &mut case)).await?;
         let decided = resolve(&case, &channel.schedule, fastrand::f64());
         if decided == Verdict::LookUp && !requested {
             return self.defer(&row).await;

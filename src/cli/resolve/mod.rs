@@ -25,6 +25,7 @@ use crate::ledger::control::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ops::cancel::OtherCopies;
 use crate::ops::decision::{Decision, Declined, Remedy};
+use crate::ops::explain::requests::RequestList;
 use crate::ops::explain::timeline::details;
 use crate::ops::resolve::{self, ResolveOutcome, ResolveRequest};
 use crate::ops::status::queues::BrokerConfigLoader;
@@ -261,7 +262,9 @@ async fn decide_one(
         };
         if terminal.is_interactive(json) {
             let history = ledger.history(row.id).await?;
-            terminal.print(&render_details(&row, details(&row), &history, None))?;
+            let requests = RequestList::read(ledger, &row).await?;
+            let details = details(&row, &requests);
+            terminal.print(&render_details(&row, &requests, details, &history, None))?;
             for warning in warnings {
                 terminal.print(&format!("\n{warning}\n"))?;
             }

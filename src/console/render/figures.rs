@@ -111,7 +111,9 @@ fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
         href: (filter.filter(|_| value > 0)).map(|(rest, since)| {
             // Only failures can be listed by the time at which statistics count them.
             let time = match condition.1 {
-                "any" | "sent" | "delivered" | "forwarded" => ("since", since),
+                "any" | "sent" | "delivered" | "forwarded" | "resent" | "sent_twice" => {
+                    ("since", since)
+                }
                 _ => ("ended_since", since),
             };
             links::list(&[&[condition], rest, &[time]].concat())
@@ -173,6 +175,12 @@ fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
             "Superseded",
             totals.superseded,
             ("phase", "superseded"),
+        )),
+        optional(figure("Resent", totals.resent, ("phase", "resent"))),
+        optional(figure(
+            "Sent twice",
+            totals.sent_twice,
+            ("phase", "sent_twice"),
         )),
     ]
 }

@@ -18,7 +18,7 @@ codes! {
     /// What statistics can be grouped by. Its name is used on the command line and in JSON.
     Dimension {
         Channel = "channel",
-        /// The provider of the last attempt.
+        /// The provider of each accepted request, or else of the last attempt.
         Provider = "provider",
         /// See [`crate::domain::recipient::country`].
         Country = "country",
@@ -60,7 +60,7 @@ impl GroupKey {
 }
 
 /// Counts of notifications by their current status. All but `accepted` count a notification at the time it was sent or
-/// became final.
+/// became final. By provider, `sent` and the delivery statuses count each accepted request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Totals {
     /// Recorded in the ledger.
@@ -92,7 +92,11 @@ pub struct Totals {
     pub cancelled: u64,
     /// Closed in doubt.
     pub unconfirmed: u64,
-    /// SMS segments of those sent.
+    /// Sent again after a request that was, or may have been, accepted.
+    pub resent: u64,
+    /// With at least two accepted requests, not counting those that did not arrive.
+    pub sent_twice: u64,
+    /// SMS segments of all accepted requests.
     pub segments: u64,
     /// From due to sent.
     pub time_to_send: Histogram,
@@ -115,6 +119,8 @@ impl Totals {
         self.superseded += other.superseded;
         self.cancelled += other.cancelled;
         self.unconfirmed += other.unconfirmed;
+        self.resent += other.resent;
+        self.sent_twice += other.sent_twice;
         self.segments += other.segments;
         self.time_to_send.merge(&other.time_to_send);
     }
@@ -152,6 +158,8 @@ impl Totals {
             "superseded" => &mut [&mut self.superseded],
             "cancelled" => &mut [&mut self.cancelled],
             "unconfirmed" => &mut [&mut self.unconfirmed],
+            RESENT => &mut [&mut self.resent],
+            SENT_TWICE => &mut [&mut self.sent_twice],
             _ => &mut [],
         };
         for counter in counters {
@@ -162,6 +170,14 @@ impl Totals {
 
 /// The status under which every notification is counted, at the time it was recorded.
 const ACCEPTED: &str = "accepted";
+
+/// Further statuses of a final notification: see [`Totals`].
+const RESENT: &str = "resent";
+const SENT_TWICE: &str = "sent_twice";
+
+/// Precedes a [`status`] in the signed counts that turn its notifications into requests. Readers that do not know it
+/// count notifications.
+pub const REQUEST_PREFIX: &str = "request_";
 
 /// The status under which a final notification is counted, in addition to being accepted.
 #[must_use]

@@ -6,9 +6,10 @@ use std::collections::HashMap;
 use chrono::{DateTime, Utc};
 
 use super::period::{MINUTE, RESOLUTIONS, floor};
-use super::{ACCEPTED, Histogram, status};
+use super::{ACCEPTED, Histogram, REQUEST_PREFIX, RESENT, SENT_TWICE, status};
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
+use crate::domain::request::{ProviderRequest, RequestOutcome};
 use crate::domain::send::failure::DEFERRED;
 
 /// The state of a notification, as far as statistics depend on it.
@@ -36,6 +37,35 @@ pub struct Snapshot<'s> {
     pub last_request_at: Option<DateTime<Utc>>,
     /// When it became final.
     pub settled_at: Option<DateTime<Utc>>,
+    /// Its accepted requests, oldest first, if it was resent. Some may be missing.
+    pub requests: Option<&'s [AcceptedRequest]>,
+}
+
+/// A request of a resent notification, as far as statistics depend on it. The ledger stores it as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct AcceptedRequest {
+    provider: String,
+    /// See [`status`].
+    status: String,
+    /// The error code or reason of a failure. Otherwise empty.
+    error: String,
+}
+
+impl AcceptedRequest {
+    /// `None` unless a provider has accepted the request.
+    #[must_use]
+    pub fn of(request: &ProviderRequest) -> Option<Self> {
+        let failure = request.delivery.filter(|it| it.is_failure());
+        let error = failure.map(|it| request.error_code.as_deref().unwrap_or(it.as_str()));
+        Some(Self {
+            provider: request
+                .provider
+                .clone()
+                .filter(|_| request.outcome == RequestOutcome::Accepted)?,
+            status: status(Phase::Sent, request.delivery, None).to_owned(),
+            error: error.unwrap_or_default().to_owned(),
+        })
+    }
 }
 
 /// Identifies a row of the rollups. Empty strings stand for no value.
@@ -54,7 +84,7 @@ pub struct RollupKey {
     /// The error code or reason.
     pub error: String,
     /// See [`status`].
-    pub status: &'static str,
+    pub status: Cow<'static, str>,
 }
 
 /// The level of the rows of named destinations, which also distinguish countries and errors.
@@ -99,7 +129,7 @@ impl RollupDelta {
     /// Adds a notification's contribution, or subtracts it if `sign` is -1.
     pub fn record(&mut self, row: &Snapshot<'_>, sign: i64) {
         let error = row.settled_at.and(row.error_code.or(row.reason));
-        let key = |at, status| {
+        let key = |at, status: &'static str| {
             let key = RollupKey {
                 seconds: MINUTE.seconds,
                 detail: detail(true, true),
@@ -108,7 +138,7 @@ impl RollupDelta {
                 provider: row.provider.to_owned(),
                 country: row.country.unwrap_or_default().into(),
                 error: error.unwrap_or_default().to_owned(),
-                status,
+                status: status.into(),
             };
             (key, row.destination.map(str::to_owned))
         };
@@ -134,6 +164,65 @@ impl RollupDelta {
             let wait = (at - due_at).to_std().unwrap_or_default();
             values.time_to_send.record(wait, sign);
             values.segments += sign * i64::from(row.segments);
+        }
+        let Some(requests) = row.requests else { return };
+        self.0.entry(key(at, RESENT)).or_default().count += sign;
+        let copies = requests
+            .iter()
+            .filter(|it| !matches!(&*it.status, "undelivered" | "bounced"));
+        if is_sent && copies.count() > 1 {
+            self.0.entry(key(at, SENT_TWICE)).or_default().count += sign;
+        }
+        self.record_requests(row, requests, &key(at, status).0, sign);
+    }
+
+    /// Adds the difference between a notification, which is counted under `counted`, and its requests.
+    fn record_requests(
+        &mut self,
+        row: &Snapshot<'_>,
+        requests: &[AcceptedRequest],
+        counted: &RollupKey,
+        sign: i64,
+    ) {
+        let mut add = |provider: &str, status: &str, error: &str, count: i64, segments: u32| {
+            let key = RollupKey {
+                provider: provider.to_owned(),
+                status: format!("{REQUEST_PREFIX}{status}").into(),
+                error: error.to_owned(),
+                ..counted.clone()
+            };
+            let values = self
+                .0
+                .entry((key, row.destination.map(str::to_owned)))
+                .or_default();
+            values.count += sign * count;
+            values.segments += sign * i64::from(segments);
+        };
+        let mut others = requests.to_vec();
+        if row.phase == Phase::Sent {
+            let own = others
+                .iter()
+                .rposition(|it| it.provider == row.provider)
+                .map(|index| others.remove(index));
+            let (status, error) = own
+                .as_ref()
+                .map_or(("sent", ""), |it| (&*it.status, &*it.error));
+            // A higher status that no other request has is from a receipt that an earlier release took.
+            let is_unrecorded = Delivery::from_name(status) < Delivery::from_name(&counted.status)
+                && others.iter().all(|it| it.status != counted.status);
+            if !is_unrecorded && (status != counted.status || !error.is_empty()) {
+                add(row.provider, &counted.status, &counted.error, -1, 0);
+                add(row.provider, status, error, 1, 0);
+            }
+        }
+        for other in &others {
+            add(
+                &other.provider,
+                &other.status,
+                &other.error,
+                1,
+                row.segments,
+            );
         }
     }
 
@@ -180,5 +269,96 @@ impl RollupDelta {
         }
         rows.retain(|_, values| !values.is_zero());
         rows.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    /// The requests by provider and status of a notification that is sent at `p`, and its segments.
+    fn counted(delivery: Option<Delivery>, requests: &[(&str, &str)]) -> (String, i64) {
+        let requests: Vec<_> = requests
+            .iter()
+            .map(|&(provider, status)| AcceptedRequest {
+                provider: provider.into(),
+                status: status.into(),
+                error: String::new(),
+            })
+            .collect();
+        let at = DateTime::UNIX_EPOCH;
+        let row = Snapshot {
+            channel: "sms",
+            provider: "p",
+            country: None,
+            destination: None,
+            segments: 2,
+            phase: Phase::Sent,
+            delivery,
+            reason: None,
+            error_code: None,
+            accepted_at: at,
+            send_at: None,
+            last_request_at: None,
+            settled_at: Some(at),
+            requests: Some(&requests),
+        };
+        let mut delta = RollupDelta::default();
+        delta.record(&row, 1);
+        let (mut counts, mut segments) = (BTreeMap::<String, i64>::new(), 0);
+        for ((key, _), values) in delta.0 {
+            let status = key.status.trim_start_matches(REQUEST_PREFIX);
+            if ![ACCEPTED, RESENT].contains(&status) {
+                *counts
+                    .entry(format!("{} {status}", key.provider))
+                    .or_default() += values.count;
+            }
+            segments += values.segments;
+        }
+        let lines = counts
+            .iter()
+            .filter(|(_, count)| **count != 0)
+            .map(|(name, count)| format!("{name} {count}"));
+        (lines.collect::<Vec<_>>().join(", "), segments)
+    }
+
+    #[test]
+    fn each_accepted_request_counts_at_its_provider() {
+        let delivered = Some(Delivery::Delivered);
+        for (delivery, requests, expected, segments) in [
+            (None, &[][..], "p sent 1", 2),
+            (delivered, &[], "p delivered 1", 2),
+            // An earlier release took the receipt.
+            (delivered, &[("p", "sent")], "p delivered 1", 2),
+            (
+                delivered,
+                &[("q", "delivered"), ("p", "sent")],
+                "p sent 1, p sent_twice 1, q delivered 1",
+                4,
+            ),
+            (
+                delivered,
+                &[("p", "delivered"), ("p", "delivered")],
+                "p delivered 2, p sent_twice 1",
+                4,
+            ),
+            (
+                delivered,
+                &[("p", "undelivered"), ("q", "delivered")],
+                "p undelivered 1, q delivered 1",
+                4,
+            ),
+            // The row's `undelivered` is withheld.
+            (
+                Some(Delivery::Accepted),
+                &[("p", "undelivered"), ("q", "sent")],
+                "p undelivered 1, q sent 1",
+                4,
+            ),
+        ] {
+            assert_eq!(counted(delivery, requests), (expected.to_owned(), segments));
+        }
     }
 }

@@ -82,7 +82,7 @@ impl<'a> RelayMatcher<'a> {
         };
         let near: Vec<_> = candidates.into_iter().flatten().filter(could_be).collect();
         let has_queue_id = |row: &ComparedRow| {
-            let mut ids = row.provider_id.iter().chain(&row.earlier_ids);
+            let mut ids = row.provider_id.iter().chain(row.other_ids());
             ids.any(|id| Some(&**id) == email.queue_id)
         };
         if let Some((row, _)) = near.iter().find(|(row, _)| has_queue_id(row)) {

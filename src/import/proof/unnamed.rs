@@ -13,6 +13,7 @@ use super::verdicts::{
 };
 use super::{ExportLine, ExportStatus, Period, ProofFile};
 use crate::domain::evidence::matching::{Candidate, Pairing, Senders, UnnamedRecord, by_recipient};
+use crate::domain::request::ProviderRequest;
 use crate::ledger::query::row::Row;
 use crate::ledger::reconcile::pages::ComparedRow;
 
@@ -46,7 +47,7 @@ pub(super) fn add_verdicts(
             .map(|index| (ids[*index], candidates[*index].is_in_doubt))
             .collect();
         let lines = group.records.iter().map(|index| lines[*index]);
-        settle(file, &members, lines.collect(), found);
+        settle(file, others, &members, lines.collect(), found);
     }
     // Without its content, only an id or key identifies a notification.
     for row in rows
@@ -102,10 +103,13 @@ fn candidates<'a>(
             add(&row.recipient, row.id, true, request_period(row));
         }
         // The file also lists what was sent under earlier keys.
-        let resends = others
-            .compared
-            .get(&row.id)
-            .map_or(0, |it| it.first_generation - 1);
+        let resends = others.compared.get(&row.id).map_or(0, |it| {
+            let is_delivery_resend = |request: &ProviderRequest| {
+                request.resend_reason.is_some()
+                    && request.provider.as_ref() == Some(&others.provider)
+            };
+            it.first_generation - 1 + u32::from(it.requests.iter().any(is_delivery_resend))
+        });
         let earlier = resends.max(u32::from(row.generation > 1)) as usize;
         let listed = others.earlier_ids(row.id).iter();
         for _ in listed
@@ -136,6 +140,7 @@ fn candidates<'a>(
 /// `group` has the id of each candidate, and whether it is in doubt.
 fn settle(
     file: &ProofFile,
+    others: &LedgerContext,
     group: &[(Uuid, bool)],
     lines: Vec<&ExportLine>,
     found: &mut ExportVerdicts,
@@ -157,7 +162,16 @@ fn settle(
         (status == ExportStatus::Failed, line.at)
     });
     let sent = messages.partition_point(|one| one.outcome().1 != ExportStatus::Failed);
-    let pairing = Pairing::of(group.len(), sent, messages.len() - sent);
+    // The lines of a notification with several requests must not be taken for its neighbour's.
+    let resends = group
+        .iter()
+        .filter(|(_, is_in_doubt)| *is_in_doubt && group.len() > 1)
+        .map(|(id, _)| others.requests(*id).len().saturating_sub(1));
+    let pairing = Pairing::of(
+        group.len() + resends.sum::<usize>(),
+        sent,
+        messages.len() - sent,
+    );
     let is_clear = !may_be_events && pairing != Pairing::Unclear;
     for (index, &(id, is_in_doubt)) in group.iter().enumerate() {
         if !is_in_doubt {

@@ -10,6 +10,7 @@ use super::{ExportLine, ExportStatus, ProofFile, unnamed};
 use crate::domain::evidence::matching::identify;
 use crate::domain::message::identity::{generation_of, notification_of};
 use crate::domain::phase::Phase;
+use crate::domain::request::ProviderRequest;
 use crate::ledger::query::row::Row;
 use crate::ledger::reconcile::pages::ComparedRow;
 
@@ -19,6 +20,8 @@ pub(super) const DELIVERED_WITHIN: TimeDelta = TimeDelta::hours(1);
 /// What the ledger knows about notifications that are not in doubt.
 #[derive(Debug, Default)]
 pub(crate) struct LedgerContext {
+    /// The provider that the file is from.
+    pub(crate) provider: String,
     /// The phases of the notifications that lines name.
     pub(crate) phases: HashMap<Uuid, Phase>,
     /// Notifications by provider id.
@@ -41,6 +44,34 @@ impl LedgerContext {
         let open = self.phases.iter();
         open.filter(|(_, phase)| matches!(phase, Phase::Queued | Phase::Unconfirmed))
             .map(|(id, _)| *id)
+    }
+
+    /// A resent notification's current requests to the file's provider.
+    pub(super) fn requests(&self, id: Uuid) -> Vec<&ProviderRequest> {
+        self.compared
+            .get(&id)
+            .map(|row| row.requests_at(&self.provider))
+            .unwrap_or_default()
+    }
+
+    /// The row with the times of those requests, and the first of its send keys that is in doubt.
+    fn as_requested(&self, row: &Row) -> Row {
+        let mut row = row.clone();
+        let requests = self.requests(row.id);
+        if let (Some(first), Some(last), Some(compared)) = (
+            requests.first(),
+            requests.last(),
+            self.compared.get(&row.id),
+        ) {
+            let keys = compared.current_requests().filter_map(|it| it.send_key);
+            row.generation = keys.map(generation_of).fold(row.generation, Ord::min);
+            if row.provider == self.provider {
+                row.first_request_at = row.first_request_at.min(first.requested_at);
+            } else {
+                (row.first_request_at, row.last_request_at) = (first.requested_at, last.ended_at);
+            }
+        }
+        row
     }
 
     /// The ids of a notification's messages that an operator has resent.
@@ -112,6 +143,7 @@ impl<'f> ExportedMessage<'f> {
 }
 
 pub(crate) fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -> ExportVerdicts {
+    let rows = &Vec::from_iter(rows.iter().map(|row| others.as_requested(row)));
     let mut found = ExportVerdicts::default();
     let in_doubt: HashMap<Uuid, &Row> = rows.iter().map(|row| (row.id, row)).collect();
     let exists = |id: &Uuid| in_doubt.contains_key(id) || others.phases.contains_key(id);
@@ -168,6 +200,15 @@ fn is_current_generation(
     others: &LedgerContext,
     line: &ExportLine,
 ) -> Option<bool> {
+    if let Some(compared) = others.compared.get(&row.id)
+        && let Some(request) =
+            compared.request_named(line.key, line.ids.first().map(String::as_str))
+        && (compared.is_replaced(request)
+            || request.provider.as_ref() != Some(&others.provider)
+                && line.status == ExportStatus::Failed)
+    {
+        return Some(false);
+    }
     if row.generation == 1 {
         return Some(true);
     }

@@ -116,6 +116,7 @@ impl Ledger {
         by: &str,
         reason: &str,
         about: &str,
+        provider: Option<&str>,
         each: &[DecisionItem],
     ) -> Result<i64, LedgerError> {
         let number = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
@@ -139,6 +140,11 @@ impl Ledger {
                 select written.id, u.place, u.id, u.phase, u.attempt, u.sends, u.action, u.proof, u.provider_id
                 from written, unnest($4::uuid[], $5::text[], $6::int[], $7::int[], $8::text[], $9::text[], $10::text[])
                     with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, place)
+            ), outdated as (
+                -- An id is used again after a restore.
+                delete from decision_provider where decision_id = (select id from written)
+            ), attributed as (
+                insert into decision_provider (decision_id, provider) select id, $11::text from written where $11 is not null
             )
             select id from written
             "#,
@@ -152,8 +158,18 @@ impl Ledger {
             &actions as &[&str],
             &proofs as &[Option<&str>],
             &provider_ids as &[Option<&str>],
+            provider,
         );
         self.fetch_one(query).await
+    }
+
+    /// The provider whose export a decision is based on.
+    pub async fn decision_provider(&self, id: i64) -> Result<Option<String>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select provider from decision_provider where decision_id = $1 limit 1",
+            id
+        );
+        self.fetch_optional(query).await
     }
 
     /// Records the operator's confirmation. Idempotent.
@@ -324,6 +340,9 @@ impl Ledger {
                 delete from decided where ctid = any(array(
                     select ctid from decided where decision_id = any(array(select id from old)) limit $2))
                 returning 1
+             ), providers as (
+                delete from decision_provider p
+                where not exists (select from decision d where d.id = p.decision_id and d.id not in (table old))
              ), empty as (
                 delete from decision d using old
                 where d.id = old.id and not exists (select from decided where decision_id = d.id)

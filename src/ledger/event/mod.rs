@@ -59,6 +59,10 @@ pub struct EventDetails {
     pub metadata: std::collections::BTreeMap<String, String>,
     pub accepted_at: DateTime<Utc>,
     pub phase: Phase,
+    /// The provider that reported the event's delivery status, or else the row's. `None` if no request was made.
+    pub provider: Option<String>,
+    /// The resends that were counted when the event was read.
+    pub possible_duplicates: u32,
     /// What proves that it was sent.
     pub settled_by: Option<String>,
     /// When it became final.
@@ -148,7 +152,11 @@ impl Ledger {
                 u.id as "notification_id!",
                 e.channel as "channel?", e.key as "key?", e.stream, e.seq, e.accepted_at as "accepted_at?",
                 case when $4 then nullif(e.recipient, no_recipient()) end as recipient,
-                content_metadata(e.content) as metadata,
+                content_metadata(e.content) as metadata, e.possible_duplicates as "possible_duplicates?",
+                coalesce(case when h.phase is null and (e.possible_duplicates > 0 or e.generation > 1) then (
+                    select r.provider from provider_request r where r.notification_id = u.id and r.delivery = h.delivery
+                    order by r.delivery_at = h.delivery_at desc limit 1) end,
+                    case when e.sends > 0 or e.settled_by is not null then e.provider end) as provider,
                 (select message_key from message_copy where notification_id = u.id limit 1) as message_key,
                 e.delivery as "delivery_now: Delivery", e.delivery_at as delivery_now_at,
                 n.phase as "phase_now: Phase", n.settled_by as settled_by_now, n.settled_at as settled_now_at,
@@ -193,6 +201,8 @@ impl Ledger {
                     .unwrap_or_default(),
                 accepted_at,
                 phase: row.phase.or(row.phase_now).unwrap_or(Phase::Sending),
+                provider: row.provider,
+                possible_duplicates: count(row.possible_duplicates.unwrap_or_default()),
                 settled_by: row.settled_by.or(row.settled_by_now),
                 settled_at: row.phase.map_or(row.settled_now_at, finalized),
                 delivery: row.delivery.or(row.delivery_now),

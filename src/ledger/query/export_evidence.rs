@@ -28,6 +28,8 @@ pub struct Requested {
     /// The provider of its last attempt.
     pub provider: String,
     pub provider_id: Option<String>,
+    /// The providers of its recorded requests, if it was resent.
+    pub providers: Vec<String>,
     /// The provider itself, not an operator, said that it was sent.
     pub is_confirmed: bool,
     /// When requests for it can have been made.
@@ -46,7 +48,7 @@ impl Ledger {
         self.run(async |connection| {
             sqlx::query!(
                 r#"select u.id as "provider_id!", o.id as "owner!"
-                   from unnest($2::text[], $3::text[]) as u(id, recipient), record_owners($1, u.id, u.recipient) o"#,
+                   from unnest($2::text[], $3::text[]) as u(id, recipient), message_owners($1, u.id, u.recipient) o"#,
                 provider,
                 &ids as &[&str],
                 &recipients as &[Option<&str>],
@@ -84,6 +86,14 @@ impl Ledger {
                 select id, recipient, last_request_at from entry where due_at is not null and attempt > 0
                 union all
                 select id, recipient, last_request_at from entry where parked_at is not null
+                union all
+                -- A resend may come long after the acceptance.
+                select resent.* from moments, lateral (
+                    select e.id, e.recipient, e.last_request_at
+                    from provider_request r join entry e on e.id = r.notification_id
+                    where r.recorded_at > at - make_interval(secs => $2) and r.recorded_at < at + make_interval(secs => $2)
+                        and r.outcome = 'unknown'
+                    order by r.recorded_at limit $3) resent
             ) similar_rows
             where last_request_at is not null and lower(recipient) = (select recipient from own)
             union select $1
@@ -113,8 +123,11 @@ impl Ledger {
                         -- The provider also has the earlier generations of a resent notification.
                         coalesce(case when generation = 1 then first_request_at end, accepted_at) as "first!",
                         -- A lease may end long after the response.
-                        least(last_request_at, settled_at) as last
-                    from notification
+                        greatest(least(last_request_at, settled_at), resent.ended_at) as last, resent.providers
+                    from notification n cross join lateral (
+                        select max(r.ended_at) as ended_at, array_agg(r.provider) as providers from provider_request r
+                        where n.possible_duplicates > 0 and r.notification_id = n.id
+                            and r.outcome in ('unknown', 'accepted')) resent
                     where id = any(array(
                         select id from entry where accepted_at between $1 and $3 and (accepted_at > $1 or id > $2)
                         order by accepted_at, id limit $4
@@ -142,6 +155,7 @@ impl Ledger {
                     phase: row.phase,
                     provider: row.provider,
                     provider_id: row.provider_id,
+                    providers: row.providers.unwrap_or_default(),
                     is_confirmed: row.is_confirmed,
                     between: (row.first, row.last.unwrap_or(row.first).max(row.first)),
                 });

@@ -38,7 +38,7 @@ impl Moment {
 }
 
 codes! {
-    /// A part of some phases that a finding counts. Operators name it like a phase.
+    /// A part of some phases that a finding or statistics count. Operators name it like a phase.
     Subset {
         /// See [`crate::domain::health::balance`].
         Lost = "lost",
@@ -50,6 +50,10 @@ codes! {
         Retrying = "retrying",
         /// Sending, and in doubt.
         Resolving = "resolving",
+        /// Sent again after a request that was, or may have been, accepted.
+        Resent = "resent",
+        /// Providers have confirmed at least two of its messages, not counting those that did not arrive.
+        SentTwice = "sent_twice",
     }
 }
 
@@ -62,6 +66,8 @@ impl Subset {
             Self::Refused => &[Phase::Failed],
             Self::Due | Self::Retrying => &[Phase::Queued],
             Self::Resolving => &[Phase::Sending],
+            Self::Resent => &Phase::ALL,
+            Self::SentTwice => &[Phase::Sent],
         }
     }
 }

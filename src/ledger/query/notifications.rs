@@ -107,6 +107,11 @@ macro_rules! matching {
                             where d.notification_id = n.id and d.attempt = n.attempt limit 1))
                         and greatest(accepted_at, send_at) < now() - interval '15 minutes'
                     when 'resolving' then doubt_since is not null or lease_end(due_at, last_request_at) <= now()
+                    when 'resent' then possible_duplicates > 0
+                        or generation > 1 and (select true from sent_again a where a.notification_id = n.id)
+                    when 'sent_twice' then (possible_duplicates > 0 or generation > 1) and (
+                        select count(*) > 1 from notification_requests(n.id) r
+                        where r.outcome = 'accepted' and coalesce(r.delivery, '') not in ('undelivered', 'bounced'))
                     when 'refused' then error.reason <> 'attempts_exhausted'
                     when 'lost' then case phase
                         when 'suppressed' then n.channel = any($31) and error.reason = any($32)

@@ -9,6 +9,7 @@ use super::runs::RunClaim;
 use crate::domain::evidence::matching::{DueTimes, Period};
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::phase::Phase;
+use crate::domain::request::ProviderRequest;
 use crate::domain::stored_text::RESENT_ON_ABSENCE;
 use crate::ledger::claim::content::{read_content, read_segments};
 use crate::ledger::{Ledger, LedgerError, count};
@@ -45,7 +46,7 @@ pub struct ComparedRow {
     pub text: Option<String>,
     /// The segments of an SMS.
     pub segments: u32,
-    /// `keep_content` has erased it, so only its id or reference identifies it.
+    /// `keep_content` has erased it, so only its id or reference can end its doubt.
     pub content_erased: bool,
     pub phase: Phase,
     /// The fencing token for a transition.
@@ -65,6 +66,8 @@ pub struct ComparedRow {
     pub provider_id: Option<String>,
     /// The ids of the messages that an operator has resent, where they are known.
     pub earlier_ids: Vec<String>,
+    /// Its requests, if it was resent. Some may be missing.
+    pub requests: Vec<ProviderRequest>,
     pub delivery: Option<Delivery>,
     /// An attempt's outcome is unknown.
     pub is_in_doubt: bool,
@@ -94,7 +97,12 @@ impl ComparedRow {
     pub fn request_period(&self) -> Period {
         let first = self.first_request_at.filter(|_| self.generation == 1);
         let first = first.unwrap_or(self.accepted_at);
-        (first, self.last_request_at.unwrap_or(first).max(first))
+        // The row does not have the time of a delivery resend.
+        let ends = self.requests.iter().filter_map(|it| it.ended_at);
+        (
+            first,
+            ends.chain(self.last_request_at).fold(first, Ord::max),
+        )
     }
 }
 
@@ -213,6 +221,25 @@ impl Ledger {
         positions: Range<i64>,
         ids: &[Uuid],
     ) -> Result<Vec<ComparedRow>, LedgerError> {
+        let mut rows = self.read_entries(claim, positions, ids).await?;
+        let resent = rows.iter().filter(|row| row.counted_messages() > 1);
+        let resent: Vec<Uuid> = resent.map(|row| row.id).collect();
+        if !resent.is_empty() {
+            let mut requests = self.requests(&resent).await?;
+            for row in &mut rows {
+                row.requests = requests.remove(&row.id).unwrap_or_default();
+            }
+        }
+        Ok(rows)
+    }
+
+    /// [`Ledger::read_rows`] without their requests.
+    async fn read_entries(
+        &self,
+        claim: Option<RunClaim>,
+        positions: Range<i64>,
+        ids: &[Uuid],
+    ) -> Result<Vec<ComparedRow>, LedgerError> {
         self.run(async |connection| {
             sqlx::query!(
                 r#"
@@ -268,6 +295,7 @@ impl Ledger {
                 provider: row.provider,
                 provider_id: row.provider_id,
                 earlier_ids: row.earlier_ids,
+                requests: Vec::new(),
                 due: DueTimes {
                     send_at: row.send_at,
                     after_gap: row.after_gap,

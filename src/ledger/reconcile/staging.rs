@@ -121,6 +121,31 @@ impl Ledger {
         self.fetch_one(query).await
     }
 
+    /// Stages the notifications with a delivery resend in the period. Their own request may be a day older.
+    pub async fn stage_delivery_resends(
+        &self,
+        claim: RunClaim,
+        selection: RowSelection<'_>,
+    ) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "insert into reconcile_row (run, notification_id, position)
+             select $1, e.id, reconcile_position(e.recipient, e.id::text)
+             from provider_request r join entry e on e.id = r.notification_id
+             where r.recorded_at between $4::timestamptz - interval '2 days' and $5
+                and r.resend_reason is not null and r.provider = $3 and r.ended_at >= $4
+                and e.last_request_at < $4 and e.recipient <> no_recipient()
+                and exists (select from reconcile_run where id = $1 and owner = $2)
+             on conflict do nothing",
+            claim.id,               // $1
+            claim.owner,            // $2
+            selection.provider,     // $3
+            selection.period.start, // $4
+            selection.period.end,   // $5
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
     /// Stages records with distinct identities, and the notifications that they name. A record is merged with an
     /// earlier one of the same identity.
     pub async fn stage_records(
@@ -155,7 +180,7 @@ impl Ledger {
                     where by_id and provider_id = split_part(u.identity, chr(10), 1) and (run = $1) is true
                     union all
                     select e.id, reconcile_position(e.recipient, e.id::text), e.recipient = no_recipient()
-                    from record_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where by_id
+                    from message_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where by_id
                     limit 1
                 ) o on true
                 where exists (select from reconcile_run where id = $1 and owner = $2)

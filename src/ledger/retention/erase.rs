@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::tombstone::Tombstone;
 use crate::domain::message::notification::Kind;
+use crate::domain::request::Requests;
 use crate::domain::sanitize::redact;
 use crate::domain::stored_text::ERASED_DETAIL;
 use crate::ledger::claim::content::read_content;
@@ -145,7 +146,18 @@ impl Ledger {
             transaction.commit().await?;
             Ok(done)
         });
-        Ok(done.await?.unsigned_abs())
+        let done = done.await?;
+        // The records of requests have no personal data, but a resend must not stay pending.
+        let pending = sqlx::query_scalar!(
+            "select notification_id from provider_request where notification_id = any($1) and outcome = 'pending'",
+            &ids
+        );
+        let pending = self.fetch_all(pending).await?;
+        if !pending.is_empty() {
+            self.edit_requests(&pending, &mut Requests::close_needless_resend)
+                .await?;
+        }
+        Ok(done.unsigned_abs())
     }
 
     /// Scans one page of quarantined messages after id `after`. Returns those that match the pattern, and the next cursor

@@ -122,7 +122,13 @@ impl Ledger {
                                 offset 0)
                             else settled_at < $2 and phase not in ('queued', 'sending', 'parked') end
                     order by accepted_at limit $3 for update skip locked))
-                returning case when phase = 'sending' then 'sent' else phase end as phase, accepted_at
+                returning case when phase = 'sending' then 'sent' else phase end as phase, accepted_at, id,
+                    sends > 1 or possible_duplicates > 0 or generation > 1 as is_resent
+            ), requests as (
+                -- At once, because a new notification with the same key has the same id.
+                delete from provider_request where notification_id = any(array(select id from deleted))
+            ), counted as (
+                delete from stats_resend where notification_id = any(array(select id from deleted where is_resent))
             )
             select phase as "phase!: Phase", count(*) as "rows!", max(accepted_at) as "last!"
             from deleted group by phase
@@ -201,7 +207,7 @@ impl Ledger {
         self.fetch_one(query).await
     }
 
-    /// Deletes up to `limit` each of the error details, failed requests and receipt codes of pruned notifications.
+    /// Deletes up to `limit` each of the error details, requests and receipt codes of pruned notifications.
     /// Returns whether there may be more.
     pub async fn prune_error_details(
         &self,
@@ -224,7 +230,20 @@ impl Ledger {
                         and not exists (select from entry where id = r.notification_id)
                     limit $2))
                 returning 1
-             ), codes as (
+             ), records as (
+                -- Earlier releases prune notifications without them.
+                delete from provider_request where ctid = any(array(
+                    select ctid from provider_request r
+                    where recorded_at < now() - make_interval(secs => $1)
+                        and not exists (select from entry where id = r.notification_id)
+                    limit $2))
+                returning 1
+            ), counted as (
+                delete from stats_resend where ctid = any(array(
+                    select ctid from stats_resend r where not exists (select from entry where id = r.notification_id)
+                    limit $2))
+                returning 1
+            ), codes as (
                 delete from receipt_code where ctid = any(array(
                     select ctid from receipt_code c
                     where at < now() - make_interval(secs => $1)
@@ -233,7 +252,7 @@ impl Ledger {
                 returning 1
              )
              select greatest((select count(*) from details), (select count(*) from codes),
-                (select count(*) from requests)) as "deleted!""#,
+                (select count(*) from requests), (select count(*) from records), (select count(*) from counted)) as "deleted!""#,
             seconds(age),
             i64::from(limit),
         );

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::rows::RowState;
+use super::rows::{Resends, RowState};
 use super::state::Cursor;
 use super::write::Step;
 use crate::domain::stats::rollup::RollupDelta;
@@ -177,12 +177,17 @@ impl Ledger {
         let claims = current.iter().chain(before.copied());
         let claims = claims.filter_map(|row| row.claim).collect();
         let acceptances = self.acceptances(claims).await?;
+        let resends = self.resends(current).await?;
+        let counted: Resends = previous
+            .iter()
+            .filter_map(RowState::counted_requests)
+            .collect();
         let mut delta = RollupDelta::default();
         let mut in_flight = Vec::new();
         for row in current {
-            delta.record(&row.snapshot(row, &acceptances), 1);
+            delta.record(&row.snapshot(row, &acceptances, &resends), 1);
             if let Some(before) = replaced.get(&row.id) {
-                delta.record(&before.snapshot(row, &acceptances), -1);
+                delta.record(&before.snapshot(row, &acceptances, &counted), -1);
             }
             if row.claim.is_some() && !acceptances.contains_key(&row.id) {
                 in_flight.push(row);
@@ -197,6 +202,8 @@ impl Ledger {
             deltas: delta.into_rows(cursor.frozen_before, now),
             consumed,
             in_flight,
+            recounted: counted.keys().chain(resends.keys()).copied().collect(),
+            resends,
         };
         let version = self.write_step(cursor, step).await?;
         cursor.version = version.unwrap_or_default();

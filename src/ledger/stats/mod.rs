@@ -21,7 +21,7 @@ pub use self::coverage::Coverage;
 use super::query::filter::Moment;
 use super::{Ledger, LedgerError};
 use crate::domain::stats::period::{self, DAY, MINUTE, RESOLUTIONS, Resolution, Span};
-use crate::domain::stats::{Dimension, GroupKey, Histogram, Totals, rollup};
+use crate::domain::stats::{Dimension, GroupKey, Histogram, REQUEST_PREFIX, Totals, rollup};
 
 /// A period, a grouping and filters.
 #[derive(Clone, Debug)]
@@ -189,6 +189,7 @@ impl Ledger {
     ) -> Result<Sums, LedgerError> {
         let [channel, provider, country, domain, prefix, error] =
             Dimension::ALL.map(|one| query.by.contains(&one));
+        let counts_requests = provider || query.scope.provider.is_some();
         let with_destinations = domain || prefix || query.selects_destination();
         let detail = rollup::detail(
             country || query.scope.country.is_some() || with_destinations,
@@ -203,8 +204,9 @@ impl Ledger {
                 case when $7 then nullif(country, '') end as country,
                 case when $8 then nullif(error, '') end as error,
                 case when $14 then domain end as domain, case when $15 then prefix end as prefix,
-                date_part('epoch', at)::bigint / $9::int * $9 as step, status as "status!",
-                sum(count)::bigint as "count!", sum(segments)::bigint as "segments!",
+                date_part('epoch', at)::bigint / $9::int * $9 as step, replace(status, $19, '') as "status!",
+                coalesce(sum(count) filter (where $20 or not starts_with(status, $19)), 0)::bigint as "count!",
+                sum(segments)::bigint as "segments!",
                 coalesce(string_agg(time_to_send, '') filter (where sign > 0), '') as "time_to_send!",
                 coalesce(string_agg(time_to_send, '') filter (where sign < 0), '') as "named_time_to_send!"
             from unnest($1::int[], $2::timestamptz[], $3::timestamptz[]) as s(seconds, since, until)
@@ -212,7 +214,9 @@ impl Ledger {
             where ($10::text is null or channel = $10) and ($11::text is null or provider = $11)
                 and ($12::text is null or country = $12) and ($13::text is null or error = $13)
                 and ($16::text is null or domain = $16) and ($17::text is null or prefix = $17)
-            group by 1, 2, 3, 4, 5, 6, 7, 8 having sum(count) <> 0 or sum(segments) <> 0
+            group by 1, 2, 3, 4, 5, 6, 7, 8
+            having sum(count) filter (where $20 or not starts_with(status, $19)) <> 0 or sum(segments) <> 0
+                or max(octet_length(time_to_send)) > 0 and bool_or(starts_with(status, $19)) and $20
             "#,
             &seconds,             // $1
             &since,               // $2
@@ -232,6 +236,8 @@ impl Ledger {
             query.scope.domain,   // $16
             query.scope.prefix,   // $17
             with_destinations,    // $18
+            REQUEST_PREFIX,       // $19
+            counts_requests,      // $20
         );
         let mut sums = Sums::new();
         for row in self.fetch_all(statement).await? {

@@ -8,12 +8,15 @@ use uuid::Uuid;
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
 use crate::domain::recipient::country;
-use crate::domain::stats::rollup::Snapshot;
+use crate::domain::stats::rollup::{AcceptedRequest, Snapshot};
 use crate::ledger::claim::content::read_segments;
 use crate::ledger::{Ledger, LedgerError};
 
 /// When first claims were accepted, by notification.
 pub(super) type Acceptances = HashMap<Uuid, DateTime<Utc>>;
+
+/// The accepted requests of resent notifications.
+pub(super) type Resends = HashMap<Uuid, Vec<AcceptedRequest>>;
 
 /// A row of `entry` or of `stats_change`.
 pub(super) struct RowState {
@@ -34,6 +37,10 @@ pub(super) struct RowState {
     send_at: Option<DateTime<Utc>>,
     last_request_at: Option<DateTime<Utc>>,
     settled_at: Option<DateTime<Utc>>,
+    /// Only in a current state: it was resent.
+    is_resent: bool,
+    /// Only in a previous state: the requests that were counted, as JSON.
+    counted_requests: Option<String>,
     /// Empty in a previous state.
     channel: String,
     /// Only in the current state of an SMS that may have several segments.
@@ -42,7 +49,12 @@ pub(super) struct RowState {
 
 impl RowState {
     /// This state of the notification whose current state is `current`.
-    pub fn snapshot<'s>(&'s self, current: &'s Self, acceptances: &Acceptances) -> Snapshot<'s> {
+    pub fn snapshot<'s>(
+        &'s self,
+        current: &'s Self,
+        acceptances: &Acceptances,
+        resends: &'s Resends,
+    ) -> Snapshot<'s> {
         let accepted = self.claim.and_then(|_| acceptances.get(&self.id).copied());
         Snapshot {
             channel: &current.channel,
@@ -58,7 +70,16 @@ impl RowState {
             send_at: self.send_at,
             last_request_at: self.last_request_at,
             settled_at: self.settled_at.or(accepted),
+            requests: resends.get(&self.id).map(Vec::as_slice),
         }
+    }
+
+    /// The requests with which a previous state was counted.
+    pub fn counted_requests(&self) -> Option<(Uuid, Vec<AcceptedRequest>)> {
+        Some((
+            self.id,
+            serde_json::from_str(self.counted_requests.as_deref()?).ok()?,
+        ))
     }
 
     /// Zero once its recipient is erased, so its segments stay where they were counted.
@@ -86,6 +107,8 @@ impl Ledger {
                     limit 1) as destination,
                 case when is_batch_claim(phase, due_at) then owner end as claim,
                 error.reason, error.code, send_at, last_request_at, settled_at,
+                (possible_duplicates > 0 or generation > 1 and (select true from sent_again where notification_id = e.id))
+                    is true as "is_resent!", null::text as counted_requests,
                 -- Up to 70 bytes of text are one segment.
                 case when starts_with(recipient, '+') and strpos(recipient, '@') = 0
                     and octet_length(content) > 70 + length('{"text":""}') then content end as content,
@@ -126,7 +149,8 @@ impl Ledger {
                 delivery::delivery as "delivery: Delivery", claim,
                 (select name from stats_destination
                     where name = phone_prefix and since <= accepted_at and until > accepted_at limit 1) as destination,
-                error.reason, error.code, send_at, last_request_at, settled_at, null::bytea as content,
+                error.reason, error.code, send_at, last_request_at, settled_at, null::bytea as content, false as "is_resent!",
+                (select accepted_requests from stats_resend r where r.notification_id = changed.id limit 1) as counted_requests,
                 changes as "changes!"
             from (
                 select notification_id as id, array_agg(position) as changes from stats_change
@@ -142,6 +166,27 @@ impl Ledger {
             limit,
         );
         self.fetch_all(query).await
+    }
+
+    /// The accepted requests of those current states that were resent. A change of one also logs a change of its row.
+    pub(super) async fn resends(&self, rows: &[RowState]) -> Result<Resends, LedgerError> {
+        let ids: Vec<Uuid> = rows
+            .iter()
+            .filter(|row| row.is_resent)
+            .map(|row| row.id)
+            .collect();
+        if ids.is_empty() {
+            return Ok(Resends::new());
+        }
+        let requests = self.requests(&ids).await?;
+        let accepted = |id| {
+            requests
+                .get(id)
+                .into_iter()
+                .flatten()
+                .filter_map(AcceptedRequest::of)
+        };
+        Ok(ids.iter().map(|id| (*id, accepted(id).collect())).collect())
     }
 
     /// The acceptances of the first claims among these states. Reading whole batches costs Postgres far less than the

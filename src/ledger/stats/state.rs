@@ -156,7 +156,8 @@ impl Ledger {
                 .await?;
         }
         let statement = sqlx::query!(
-            "insert into stats_state (trigger_oid, updated_at, frozen_before, missing_before)
+            "with discarded as (delete from stats_resend where not exists (select from stats_state))
+             insert into stats_state (trigger_oid, updated_at, frozen_before, missing_before)
              select t.oid, now() + make_interval(secs => $3), $1, coalesce((
                 -- The kept rollups count if they reach up to the new ones.
                 select min(at) from stats_rollup where seconds = $2 and detail = 0

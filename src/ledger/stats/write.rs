@@ -3,7 +3,7 @@
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::rows::RowState;
+use super::rows::{Resends, RowState};
 use super::state::{Cursor, PRECEDENCE_SECONDS};
 use crate::domain::stats::Histogram;
 use crate::domain::stats::rollup::{RollupKey, RollupValues};
@@ -16,6 +16,10 @@ pub(super) struct Step<'s> {
     pub consumed: Vec<(Uuid, i64)>,
     /// First claims without an outcome. Their acceptance will fire no trigger, so they are marked as changed.
     pub in_flight: Vec<&'s RowState>,
+    /// The notifications whose stored requests are outdated.
+    pub recounted: Vec<Uuid>,
+    /// The requests that were counted instead.
+    pub resends: Resends,
 }
 
 /// A rollup row as a statement parameter.
@@ -58,6 +62,7 @@ impl Ledger {
         let accepted: Vec<_> = in_flight().map(|row| row.accepted_at).collect();
         let providers: Vec<&str> = in_flight().map(|row| &*row.provider).collect();
         let prefixes: Vec<_> = in_flight().map(|row| row.phone_prefix.as_deref()).collect();
+        let resends = serde_json::to_string(&step.resends).unwrap_or_default();
         let query = sqlx::query_scalar!(
             r#"
             with fence as (
@@ -105,6 +110,11 @@ impl Ledger {
                         select ctid from stats_change where notification_id = c.id and position = c.number
                         offset 0) found
                     where exists (select from fence)))
+            ), recounted as (
+                delete from stats_resend where notification_id = any($12) and exists (select from fence)
+            ), resent as (
+                insert into stats_resend (notification_id, accepted_requests)
+                select key::uuid, value from json_each_text($13::text::json) where exists (select from fence)
             ), marked as (
                 insert into stats_change (position, notification_id, accepted_at, provider, phone_prefix)
                 select 0, * from unnest($7::uuid[], $8::timestamptz[], $9::text[], $10::text[])
@@ -123,6 +133,8 @@ impl Ledger {
             &providers as &[&str],        // $9
             &prefixes as &[Option<&str>], // $10
             PRECEDENCE_SECONDS,           // $11
+            &step.recounted,              // $12
+            resends,                      // $13
         );
         self.fetch_optional(query).await
     }

@@ -8,6 +8,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use crate::domain::health::acknowledgement::Acknowledgement;
 use crate::domain::health::failure_run::LOOKBACK;
 use crate::domain::health::rates::{Cohort, MAX_WINDOW, RECEIPT_GRACE};
+use crate::domain::stats::REQUEST_PREFIX;
 use crate::domain::stats::Totals;
 use crate::domain::stats::period::{DAY, HOUR, Resolution, ceil, cover, floor};
 use crate::ledger::stats::StatsQuery;
@@ -54,7 +55,8 @@ impl Ledger {
             r#"select start as "start!", channel as "channel!", provider as "provider!", nullif(country, '') as country,
                 domain, array_agg(status) as "statuses!", array_agg(count) as "counts!"
              from (
-                select start, channel, provider, country, nullif(domain, 'other') as domain, status, sum(count)::bigint as count
+                select start, channel, provider, country, nullif(domain, 'other') as domain,
+                    replace(status, $8, '') as status, sum(count)::bigint as count
                 from (
                     select start, r.*
                     from unnest($3::timestamptz[], $4::int[], $5::timestamptz[], $6::timestamptz[]) s(start, seconds, since, until)
@@ -72,6 +74,7 @@ impl Ledger {
             &Vec::from_iter(spans.iter().map(|span| span.since)),
             &Vec::from_iter(spans.iter().map(|span| span.until)),
             bounds.last(),
+            REQUEST_PREFIX,
         );
         let cohorts = self.fetch_all(query).await?.into_iter().map(|row| {
             let mut totals = Totals::default();

@@ -75,6 +75,10 @@ impl Ledger {
             r#"
             select notification_id as "id!" from provider_message where provider_id = $1
             union
+            select notification_id from provider_request where provider_id = $1
+            union
+            select notification_id from resent_message where provider_id = $1
+            union
             select ids[array_position(provider_ids, $1)]
             from (select ids, provider_ids from acceptance order by at desc limit $2) recent
             where $1 = any(provider_ids)
@@ -119,8 +123,10 @@ impl Ledger {
                     where accepted_at >= $7 and accepted_at <= $5 order by accepted_at limit $6)) near_by
                 where provider_id = $2
             )
-            select e.id from entry e
+            select e.id as "id!" from entry e
             where e.id = any(array(select id from known)) and e.provider = $1 and e.id <> $3
+            union all
+            select notification_id from provider_request where provider_id = $2 and provider = $1 and notification_id <> $3
             limit 1
             "#,
             provider,

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 use super::BulkPlan;
+use super::evidence::earlier_providers;
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
@@ -37,7 +38,8 @@ pub(crate) async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsEr
             provider_id: change.provider_id.clone(),
         });
     let items: Vec<DecisionItem> = items.collect();
-    let id = ledger.store_decision(&plan.by, &plan.reason, &plan.about, &items);
+    let provider = plan.file.as_ref().map(|file| &*file.provider);
+    let id = ledger.store_decision(&plan.by, &plan.reason, &plan.about, provider, &items);
     Ok(id.await?)
 }
 
@@ -60,6 +62,7 @@ pub(crate) async fn apply(
         names,
         decision: &stored,
         reason: stored.tag(),
+        provider: ledger.decision_provider(id).await?.unwrap_or_default(),
     };
     let mut done = u64::from(stored.total - stored.left());
     loop {
@@ -81,6 +84,8 @@ struct Applier<'a> {
     names: &'a ConfiguredNames,
     decision: &'a BulkDecision,
     reason: String,
+    /// The provider of its proof file. Empty without one.
+    provider: String,
 }
 
 /// An item's position, its result, and the reason for a refusal.
@@ -96,6 +101,7 @@ impl Applier<'_> {
             .rows_by_id(page.iter().map(|item| item.id).collect());
         let mut rows: HashMap<Uuid, Row> =
             rows.await?.into_iter().map(|row| (row.id, row)).collect();
+        let earlier = earlier_providers(self.ledger, rows.values()).await?;
         let (mut results, mut changed_since, mut present) = (Vec::new(), Vec::new(), Vec::new());
         let stopped = self.cancel_resends(page, &rows).await?;
         for item in page {
@@ -157,6 +163,12 @@ impl Applier<'_> {
                     attempt: row.attempt,
                     provider: self.names.replacement_provider(row),
                 }),
+                Ok(change)
+                    if item.action == Action::Sent
+                        && earlier.contains(&(row.id, self.provider.clone())) =>
+                {
+                    moves.push(change.with(self.provider.as_str().into()))
+                }
                 Ok(change) => moves.push(change),
             }
             tried.push((item, row));

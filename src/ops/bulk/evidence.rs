@@ -15,7 +15,7 @@ use crate::import::proof::{
 };
 use crate::ledger::Ledger;
 use crate::ledger::query::export_evidence::{NEARBY, Requested};
-use crate::ledger::query::filter::Filter;
+use crate::ledger::query::filter::{Filter, Subset};
 use crate::ledger::query::row::Row;
 use crate::ops::OpsError;
 
@@ -39,7 +39,10 @@ pub(super) async fn gather(
     period: Option<Period>,
     rows: &[Row],
 ) -> Result<LedgerContext, OpsError> {
-    let mut others = LedgerContext::default();
+    let mut others = LedgerContext {
+        provider: provider.to_owned(),
+        ..LedgerContext::default()
+    };
     let in_doubt: HashSet<Uuid> = rows.iter().map(|row| row.id).collect();
     let channels: HashSet<&String> = rows.iter().map(|row| &row.channel).collect();
     let recipients = rows.iter().map(|row| normalize_recipient(&row.recipient));
@@ -51,7 +54,7 @@ pub(super) async fn gather(
     }
     let mut logged_ids = VecDeque::new();
     for period in search_periods(period, rows, NEARBY + file.tolerance) {
-        let visit = |one: Requested| {
+        let visit = |mut one: Requested| {
             let (to, is_own) = (
                 normalize_recipient(&one.recipient),
                 one.provider == provider,
@@ -62,7 +65,11 @@ pub(super) async fn gather(
                 None => recipients.contains(&to),
             };
             if !is_own && !may_be_listed {
-                return;
+                if !one.providers.iter().any(|name| name == provider) {
+                    return;
+                }
+                // The file may have another of its requests.
+                one.provider_id = None;
             }
             let logged = file.relay.as_ref().zip(one.provider_id.as_deref());
             if let Some(message_id) = logged.and_then(|(log, queue_id)| log.find(queue_id, &to)) {
@@ -186,6 +193,46 @@ fn search_periods(of_file: Option<Period>, rows: &[Row], margin: TimeDelta) -> V
     periods
 }
 
+/// The providers that may have sent each of these notifications, except its current one.
+pub(super) async fn earlier_providers(
+    ledger: &Ledger,
+    rows: impl IntoIterator<Item = &Row>,
+) -> Result<HashSet<(Uuid, String)>, OpsError> {
+    let ids: Vec<Uuid> = rows
+        .into_iter()
+        .filter(|row| row.possible_duplicates > 0)
+        .map(|row| row.id)
+        .collect();
+    let mut earlier = HashSet::new();
+    for page in ids.chunks(CONTENT_PAGE_SIZE) {
+        for row in ledger.compared_rows(page).await? {
+            let providers = row.current_requests().filter_map(|it| it.provider.clone());
+            earlier.extend(
+                providers
+                    .filter(|name| *name != row.provider)
+                    .map(|name| (row.id, name)),
+            );
+        }
+    }
+    Ok(earlier)
+}
+
+/// The notifications in doubt that a resend has moved away from the selected provider.
+pub(super) async fn moved(ledger: &Ledger, selection: &Filter) -> Result<Vec<Row>, OpsError> {
+    let Some(provider) = &selection.provider else {
+        return Ok(Vec::new());
+    };
+    let filter = Filter {
+        provider: None,
+        subset: selection.subset.or(Some(Subset::Resent)),
+        ..selection.clone()
+    };
+    let mut rows = super::plan::rows(ledger, &filter, &[Phase::Sending, Phase::Parked]).await?;
+    let earlier = earlier_providers(ledger, &rows).await?;
+    rows.retain(|row| earlier.contains(&(row.id, provider.clone())));
+    Ok(rows)
+}
+
 /// Notifications in the file that were requeued or closed while in doubt.
 pub(super) async fn settled(
     ledger: &Ledger,
@@ -205,11 +252,20 @@ pub(super) async fn settled(
         let filter = Filter {
             ids: Some(page.to_vec()),
             phases: vec![Phase::Queued, Phase::Unconfirmed],
+            provider: None,
             ..request.filter.clone()
         };
         let limit = u32::try_from(page.len()).unwrap_or(u32::MAX);
         rows.extend(ledger.rows(&filter, limit).await?);
     }
-    rows.retain(|row| row.attempt > 0);
+    let has_provider = |row: &Row| {
+        let compared = others.compared.get(&row.id);
+        request
+            .filter
+            .provider
+            .as_ref()
+            .is_none_or(|name| compared.is_some_and(|it| it.has_used(name)))
+    };
+    rows.retain(|row| row.attempt > 0 && has_provider(row));
     Ok(rows)
 }

@@ -241,7 +241,11 @@ fn phases(action: Action, request: &BulkRequest) -> &'static [Phase] {
     }
 }
 
-async fn rows(ledger: &Ledger, filter: &Filter, possible: &[Phase]) -> Result<Vec<Row>, OpsError> {
+pub(super) async fn rows(
+    ledger: &Ledger,
+    filter: &Filter,
+    possible: &[Phase],
+) -> Result<Vec<Row>, OpsError> {
     let requested = &filter.phases;
     let phases = possible
         .iter()

@@ -9,9 +9,10 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::evidence::{gather, settled};
+use super::evidence::{earlier_providers, gather, moved, settled};
 use super::{BulkPlan, BulkRequest};
 use crate::config::ConfiguredNames;
+use crate::domain::phase::Phase;
 use crate::import::proof::{
     Controls, Coverage, Covers, ExportStatus, ExportVerdict, ExportVerdicts, NOT_A_RELAY,
     ProofFile, ProofOptions, request_period, verdicts,
@@ -134,6 +135,9 @@ pub(crate) struct ProofReport {
     pub others: BTreeMap<&'static str, usize>,
     /// Notifications that are in the file more than once.
     pub sent_twice: Vec<Uuid>,
+    /// The provider that the file is from.
+    #[serde(skip)]
+    pub provider: String,
     /// Why `rest` cannot be applied.
     pub rest_refused: Option<String>,
     #[serde(skip)]
@@ -190,7 +194,11 @@ pub(super) async fn plan_by_file(
     mut rows: Vec<Row>,
     plan: &mut BulkPlan,
 ) -> Result<(), OpsError> {
-    let providers: HashSet<&str> = rows.iter().map(|row| &*row.provider).collect();
+    let mut providers: HashSet<&str> = rows.iter().map(|row| &*row.provider).collect();
+    let earlier = earlier_providers(ledger, &rows).await?;
+    if request.filter.provider.is_none() {
+        providers.extend(earlier.iter().map(|(_, name)| &**name));
+    }
     if providers.len() > 1 {
         let mut providers: Vec<String> = providers.into_iter().map(format::name).collect();
         providers.sort_unstable();
@@ -211,6 +219,9 @@ pub(super) async fn plan_by_file(
         })
         .unwrap_or_default()
         .to_owned();
+    // Only these can be the rest. The file says nothing about the last request of a moved notification.
+    let in_doubt = rows.len();
+    rows.extend(moved(ledger, &request.filter).await?);
     let hints = export.hints(ledger, names, channel).await?;
     let mut file = export.read(&hints, &rows)?;
     let is_other_kind =
@@ -226,7 +237,7 @@ pub(super) async fn plan_by_file(
     let others = gather(ledger, &provider, &file, period, &rows).await?;
     file.resolve_recipients(&others.sent);
     file.add_open_lines(&others);
-    let in_doubt = rows.len();
+
     // The file can also prove that a requeued or closed notification was sent.
     rows.extend(settled(ledger, request, &others).await?);
     let found = verdicts(&file, &rows, &others);
@@ -279,8 +290,13 @@ pub(super) async fn plan_by_file(
                 let proof = format!("{}, line {line}: {status}", export.name);
                 plan.add(names, request, row, Decision::Sent { proof, provider_id });
             }
+            Some(ExportVerdict::Unclear { .. })
+                if matches!(row.phase, Phase::Sending | Phase::Parked) =>
+            {
+                report.unclear.push(row.id)
+            }
             _ if index >= in_doubt => {}
-            Some(ExportVerdict::Unclear { .. }) => report.unclear.push(row.id),
+            Some(ExportVerdict::Unclear { .. }) => {}
             Some(ExportVerdict::Failed { .. }) => {
                 report.failed += 1;
                 rest.push(row);
@@ -318,7 +334,7 @@ pub(super) async fn plan_by_file(
             }
         }
     }
-    plan.file = Some(report);
+    plan.file = Some(ProofReport { provider, ..report });
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Gathers everything known about one notification.
 
 pub(crate) mod elsewhere;
+pub(crate) mod requests;
 pub(crate) mod status;
 pub(crate) mod timeline;
 
@@ -8,6 +9,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
+use self::requests::{RequestJson, RequestList};
 use super::json::{HistoryJson, RowJson};
 use super::lookup;
 use super::status::OVERDUE_AFTER;
@@ -70,6 +72,7 @@ fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
 /// A notification, its history, and the circumstances that affect it.
 pub(crate) struct Explanation {
     pub row: Row,
+    pub requests: RequestList,
     pub history: Vec<HistoryEntry>,
     pub has_channel: bool,
     /// Present only if an operator asked to see it. The recipient is then shown unmasked.
@@ -113,6 +116,7 @@ struct RedactedResponse {
 
 #[derive(Serialize)]
 pub(crate) struct ExplanationJson<'a> {
+    requests: Vec<RequestJson<'a>>,
     #[serde(flatten)]
     row: RowJson<'a>,
     #[serde(flatten)]
@@ -187,6 +191,7 @@ impl Explanation {
             reconcile: reconcile_commands(names, &row),
         };
         Ok(Self {
+            requests: RequestList::read(ledger, &row).await?,
             history: ledger.history(row.id).await?,
             has_channel: names.channels.contains(&row.channel),
             row,
@@ -197,7 +202,7 @@ impl Explanation {
 
     /// [`timeline::details`], and an email's Message-ID.
     pub(crate) fn details(&self) -> Vec<(&'static str, RichText)> {
-        let mut fields = timeline::details(&self.row);
+        let mut fields = timeline::details(&self.row, &self.requests);
         let id = self.circumstances.message_id.clone();
         fields.extend(id.map(|id| ("Message-ID", id.into())));
         fields
@@ -248,6 +253,7 @@ impl Explanation {
             row_json.to.clone_from(&row.recipient);
         }
         ExplanationJson {
+            requests: self.requests.json(),
             row: row_json,
             circumstances: &self.circumstances,
             send_keys: (1..=row.generation).map(|n| row.send_key(n)).collect(),

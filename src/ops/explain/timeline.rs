@@ -3,13 +3,14 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use super::requests::RequestList;
 use crate::domain::evidence::receipt::Delivery;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 
 /// Labelled fields, except the recipient, the send keys and the content.
-pub(crate) fn details(row: &Row) -> Vec<(&'static str, RichText)> {
+pub(crate) fn details(row: &Row, requests: &RequestList) -> Vec<(&'static str, RichText)> {
     let at = |time| RichText::ago(time, row.now);
     let mut fields = vec![("accepted", at(row.accepted_at))];
     fields.extend((row.message_key.iter()).map(|key| ("message key", format::key(key).into())));
@@ -33,7 +34,13 @@ pub(crate) fn details(row: &Row) -> Vec<(&'static str, RichText)> {
         fields.push(("reason", format::name(reason).into()));
     }
     if let Some(code) = &row.error_code {
-        fields.push(("error code", format::name(code).into()));
+        let mut code = format::name(code);
+        code.extend(
+            requests
+                .failure_cause(row)
+                .map(|cause| format!(" ({})", cause.describe())),
+        );
+        fields.push(("error code", code.into()));
     }
     if let Some(response) = row.current_text() {
         let response = format::text(response, &row.recipient);
@@ -46,7 +53,7 @@ pub(crate) fn details(row: &Row) -> Vec<(&'static str, RichText)> {
     let sends = format!("{} (requests that count towards max_sends)", row.sends);
     fields.push(("sends", sends.into()));
     if let times @ 1.. = row.possible_duplicates {
-        let duplicates = format!("{times} possible: sent again while in doubt");
+        let duplicates = format!("{times} possible: sent again {}", requests.resend_reason());
         fields.push(("duplicates", duplicates.into()));
     }
     fields

@@ -67,7 +67,7 @@ impl Run<'_> {
         }
         if self.purpose == Purpose::Settle {
             // The listing replaces this provider's lookups. Others that share its account have their own rules.
-            judgements.retain(|it| it.row.provider == scope.provider);
+            judgements.retain(|it| it.row.has_used(&scope.provider));
         }
         if self.purpose != Purpose::DryRun {
             for batch in judgements.chunks_mut(WRITE_BATCH) {
@@ -128,7 +128,7 @@ impl Run<'_> {
         let moves: HashMap<Uuid, Move> = moves.into_iter().map(|it| (it.id(), it)).collect();
         let writes = batch
             .iter()
-            .filter(|it| it.proof.is_some() || it.receipt.is_some());
+            .filter(|it| it.proof.is_some() || it.receipt.is_some() || !it.requests.is_empty());
         let ids: Vec<Uuid> = writes.map(|it| it.row.id).collect();
         if ids.is_empty() {
             return Ok(0);
@@ -143,13 +143,19 @@ impl Run<'_> {
                 .is_some_and(|it| *it > row.first_generation);
             if was_resent || lost.is_some_and(|proof| proof.basis != Basis::Named) {
                 judgement.receipt = None;
+                judgement.requests.clear();
             } else if let Some(receipt) = judgement.receipt.clone() {
                 let provider = provider.clone();
                 receipts.push(IncomingReceipt { provider, receipt });
-            } else if lost.is_some() {
+            } else if lost.is_some() && judgement.requests.is_empty() {
                 // Another decision was written meanwhile, but the proof still counts.
                 receipts.extend(moves.get(&row.id).and_then(|it| it.as_evidence(provider)));
             }
+            // Among equal requests, the ledger gives a new id to the latest.
+            receipts.extend(judgement.requests.iter().rev().map(|it| IncomingReceipt {
+                provider: provider.clone(),
+                receipt: it.receipt(),
+            }));
             if judgement.proof.is_some() {
                 let label = result(&row.channel.as_str().into(), "sent");
                 self.reconciler.metrics.verdicts.get_or_create(&label).inc();

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use uuid::Uuid;
 
-use super::relay;
 use super::scope::Scope;
+use super::{relay, requests};
 use crate::domain::evidence::matching::{
     Candidate, MatchGroup, Pairing, Period, RecipientMatches, Senders, UnnamedRecord, by_recipient,
     identify, is_same_text,
@@ -37,12 +37,12 @@ pub(super) struct Link<'p> {
 }
 
 impl Link<'_> {
-    /// Whether this record of `provider` names a request from before a resend moved the row to another.
+    /// Whether this record of `provider` belongs to a request from before a resend moved the row to another.
     pub(super) fn precedes_move(&self, row: &ComparedRow, provider: &str) -> bool {
-        self.basis == Basis::Named
-            && row.provider != provider
+        let has_earlier_key = self.basis == Basis::Named
             && row.possible_duplicates > 0
-            && self.record.reference.map_or(1, generation_of) < row.generation
+            && self.record.reference.map_or(1, generation_of) < row.generation;
+        row.provider != provider && (has_earlier_key || row.has_used(provider))
     }
 }
 
@@ -138,7 +138,7 @@ impl<'p> Assignment<'p> {
         let indexes: HashMap<Uuid, usize> = rows.iter().map(|row| row.id).zip(0..).collect();
         let mut by_id: HashMap<&str, Vec<&ComparedRow>> = HashMap::new();
         for row in &rows {
-            if let Some(id) = &row.provider_id {
+            for id in row.provider_id.iter().chain(row.other_ids()) {
                 by_id.entry(id).or_default().push(row);
             }
         }
@@ -150,7 +150,8 @@ impl<'p> Assignment<'p> {
                 let to = record.recipient.as_deref().unwrap_or_default();
                 let mut rows = by_id.get(record.provider_id.as_deref()?)?.iter();
                 rows.find(|it| {
-                    it.provider == scope.provider || it.recipient.eq_ignore_ascii_case(to)
+                    it.id_at(&scope.provider) == record.provider_id.as_ref()
+                        || it.recipient.eq_ignore_ascii_case(to)
                 })
                 .map(|row| row.id)
             };
@@ -165,10 +166,15 @@ impl<'p> Assignment<'p> {
             };
             let Assigned { row, links, .. } = &mut self.rows[indexes[&id]];
             let has_same_id = record.provider_id.is_some() && record.provider_id == row.provider_id;
-            if record.is_rejected && !(has_same_id && row.phase == Phase::Sent) {
+            let id = record.provider_id.as_deref();
+            let is_accepted = has_same_id || row.request_named(None, id).is_some();
+            if record.is_rejected && !(is_accepted && row.phase == Phase::Sent) {
                 continue;
             }
-            let generation = record.reference.map_or(1, generation_of);
+            let has_current_key = match row.request_named(record.reference, id) {
+                Some(request) => !row.is_replaced(request),
+                None => record.reference.map_or(1, generation_of) >= row.first_generation,
+            };
             // An application's Message-ID has no generation.
             let is_after_resend = relay.is_some()
                 && record.reference.is_none()
@@ -182,7 +188,7 @@ impl<'p> Assignment<'p> {
             links.push(Link {
                 record,
                 basis: Basis::Named,
-                is_current: has_same_id || generation >= row.first_generation || is_after_resend,
+                is_current: has_same_id || has_current_key || is_after_resend,
             });
         }
         for Assigned { links, .. } in &mut self.rows {
@@ -218,7 +224,9 @@ impl<'p> Assignment<'p> {
                     .iter()
                     .any(|it| it.record.provider_id.as_ref() == Some(id))
             };
-            let unlisted = row.earlier_ids.iter().filter(|id| !is_linked(id));
+            // Otherwise the current slot stands for the row's own message.
+            let own_id = row.provider_id.iter().filter(|_| has_current);
+            let unlisted = row.other_ids().chain(own_id).filter(|id| !is_linked(id));
             let unlisted = unlisted.filter(|_| has_ids && !scope.from_file).count();
             expected = expected.saturating_sub(links.len() + unlisted);
             if may_be_sent && !has_current {
@@ -291,7 +299,7 @@ impl<'p> Assignment<'p> {
         let capacity: usize = slots.iter().map(|slot| slot.capacity).sum();
         // Without ids, several records may be events of one message.
         let are_copies = group.by_text && records.iter().all(|it| it.provider_id.is_some());
-        let pairing = Pairing::of(slots.len(), records.len() - failed, failed);
+        let pairing = Pairing::of(capacity, records.len() - failed, failed);
         let basis = match (&slots[..], pairing) {
             ([_], _) if records.len() <= capacity => Some(Basis::Inferred),
             // As after a lookup, a surplus does not settle doubt.
@@ -299,31 +307,44 @@ impl<'p> Assignment<'p> {
                 let is_sent = self.rows[only.row].row.phase == Phase::Sent;
                 (is_sent && are_copies).then_some(Basis::Inferred)
             }
-            (_, Pairing::Interchangeable) => {
-                (capacity == slots.len()).then_some(Basis::Interchangeable)
-            }
+            (_, Pairing::Interchangeable) => Some(Basis::Interchangeable),
             (_, Pairing::Unique | Pairing::Surplus | Pairing::Unclear) => None,
         };
-        // Doubt is settled only by the log of the row's own provider, and only if no similar message can be unseen.
+        // Doubt is settled only by the log of a provider that it has used, and only if no similar message can be unseen.
         let is_whole = !scope.truncated && scope.failure.is_none() && scope.unreadable == 0;
+        let is_own = |sender: &str| own_senders.is_empty() || own_senders.contains(sender);
         let stays_in_doubt = |slot: &Slot| {
             let row = self.rows[slot.row].row;
             // A listing must prove as much as a lookup. An export may truncate, and an operator has chosen it.
             let is_exact = |record: &&'p StagedRecord| {
                 let texts = row.text.as_deref().zip(record.content.as_deref());
-                let is_own = |sender: &str| own_senders.is_empty() || own_senders.contains(sender);
+
                 texts.is_none_or(|(ours, logged)| is_same_text(ours, logged))
                     && record.sender.as_deref().is_none_or(is_own)
             };
             let is_proof = scope.from_file || records.iter().all(is_exact);
-            let may_settle = is_whole && is_proof && row.provider == scope.provider;
+            let may_settle = is_whole && is_proof && row.has_used(&scope.provider);
             slot.is_current && row.phase != Phase::Sent && !may_settle
         };
-        // It stays a candidate, so that its record is not taken for a neighbour's.
-        let is_erased = |slot: &Slot| self.rows[slot.row].row.content_erased;
-        let is_blocked = slots.iter().any(|it| stays_in_doubt(it) || is_erased(it));
+        // Without a text, a match ends no doubt. It only finds the message of a request that is known.
+        let rows = || slots.iter().map(|slot| self.rows[slot.row].row);
+        let is_expected = |record: &&StagedRecord| {
+            !scope.has_other_sender(record)
+                && record.sender.as_deref().is_none_or(is_own)
+                && rows().any(|row| requests::expects(scope, row, record))
+        };
+        let needs_no_text = || {
+            is_whole
+                && rows().all(|row| row.phase == Phase::Sent)
+                && records.iter().all(is_expected)
+        };
+        let is_blocked = slots.iter().any(stays_in_doubt)
+            || rows().any(|row| row.content_erased) && !needs_no_text();
         if let Some(basis) = basis.filter(|_| !is_blocked) {
-            for (record, slot) in records.into_iter().zip(slots.iter().cycle()) {
+            let owners = slots
+                .iter()
+                .flat_map(|slot| std::iter::repeat_n(slot, slot.capacity));
+            for (record, slot) in records.into_iter().zip(owners.cycle()) {
                 self.rows[slot.row].links.push(Link {
                     record,
                     basis,
@@ -336,8 +357,9 @@ impl<'p> Assignment<'p> {
             true => LimitationReason::SettleTime,
             false => LimitationReason::Ambiguous,
         };
-        for slot in slots.iter().filter(|slot| slot.is_current) {
-            self.rows[slot.row].is_ambiguous = true;
+        for slot in &slots {
+            let assigned = &mut self.rows[slot.row];
+            assigned.is_ambiguous |= slot.is_current || assigned.row.provider != scope.provider;
         }
         let ambiguous = records.into_iter().map(|record| (record, Some(reason)));
         self.unassigned.extend(ambiguous);

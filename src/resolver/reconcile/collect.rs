@@ -56,6 +56,9 @@ impl Run<'_> {
             progress(ReconcileProgress::Scanning);
             let ledger = &self.reconciler.ledger;
             let page = ledger.stage_rows(self.claim, selection, after).await?;
+            if page.next.is_none() {
+                ledger.stage_delivery_resends(self.claim, selection).await?;
+            }
             state.scan = page.next;
             state.earliest = state.earliest.or(page.earliest);
             self.save(state).await?;

@@ -1,6 +1,9 @@
 //! What a notification's messages prove, by the rules for receipts. Pure.
 
+use uuid::Uuid;
+
 use super::assign::{Assigned, Basis, Link};
+use super::requests::{RequestMatch, confirmed_elsewhere, match_requests};
 use super::scope::Scope;
 use crate::domain::evidence::receipt::{
     Delivery, FailureCause, Receipt, ReceiptEffect, ReceiptScope,
@@ -8,7 +11,7 @@ use crate::domain::evidence::receipt::{
 use crate::domain::evidence::reconciliation::LimitationReason;
 use crate::domain::message::identity::of_generation;
 use crate::domain::phase::Phase;
-use crate::ledger::reconcile::pages::ComparedRow;
+use crate::ledger::reconcile::pages::{ComparedRow, StagedRecord};
 
 /// The comparison of one notification with the log.
 #[derive(Clone, Debug)]
@@ -20,6 +23,8 @@ pub(super) struct Judgement<'p> {
     pub(super) proof: Option<Link<'p>>,
     /// What a receipt would have added.
     pub(super) receipt: Option<Receipt>,
+    /// The messages that add something to the records of its requests.
+    pub(super) requests: Vec<RequestMatch<'p>>,
     /// Its messages beyond the first.
     pub(super) extra_copies: usize,
     /// Those of them that the ledger did not count.
@@ -65,10 +70,18 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         Some(id) if links.iter().any(|it| it.record.provider_id.is_some()) => {
             (links.iter()).any(|it| it.record.provider_id.as_ref() == Some(id))
         }
-        Some(_) | None => best.is_some() && messages == 1,
+        Some(_) | None => best.is_some() && messages == 1 && !row.has_used(&scope.provider),
     };
     let effect = ReceiptEffect::on(row.phase, row.is_in_doubt, row.is_held);
+    let absent = || {
+        let ambiguous = is_ambiguous.then_some(LimitationReason::Ambiguous);
+        let excuse = scope.excuse_for_row(row).or(ambiguous);
+        excuse.map_or(Presence::Missing, Presence::NotCompared)
+    };
     let presence = match (best, effect) {
+        _ if !is_own && is_sent && links.is_empty() && row.id_at(&scope.provider).is_some() => {
+            absent()
+        }
         _ if !is_own && is_sent && is_shared => Presence::OtherProvider,
         _ if !is_own && is_sent => Presence::NotExpected,
         (Some(_), ReceiptEffect::None | ReceiptEffect::Settles) => Presence::Present,
@@ -80,11 +93,7 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         }
         (None, ReceiptEffect::Settles) => Presence::InDoubt,
         (None, ReceiptEffect::Corrects | ReceiptEffect::Contradicts) => Presence::NotExpected,
-        (None, ReceiptEffect::None) => {
-            let ambiguous = is_ambiguous.then_some(LimitationReason::Ambiguous);
-            let excuse = scope.excuse_for_row(row).or(ambiguous);
-            excuse.map_or(Presence::Missing, Presence::NotCompared)
-        }
+        (None, ReceiptEffect::None) => absent(),
     };
     let extra_copies = match presence == Presence::OtherProvider {
         true => 0,
@@ -113,13 +122,31 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         let suppresses = precedes_move(best) && receipt.suppression_reason().is_some();
         (settling.is_some() || suppresses).then_some(receipt)
     });
+    let proof = settling.filter(|_| effect.proves_sent());
+    let mut requests = Vec::new();
+    if !row.requests.is_empty() && (is_sent || proof.is_some()) {
+        requests = match_requests(scope, row, &links);
+    }
+    let is_matched = |link: &Link<'_>| {
+        requests
+            .iter()
+            .any(|it| std::ptr::eq(it.link.record, link.record))
+    };
+    let opt_outs = links.iter().filter(|it| it.record.opted_out_at.is_some());
+    let receipt = receipt.filter(|_| !opt_outs.chain(best).all(is_matched));
+    // A row in doubt has ignored an earlier provider's `undelivered`.
+    requests.retain(|it| proof.is_some() || it.has_news());
+    let known = extra_copies + 1 + confirmed_elsewhere(scope, row, &links);
     Judgement {
         row,
         presence,
-        proof: settling.filter(|_| effect.proves_sent()),
+        proof,
         receipt,
+        requests,
         extra_copies,
-        uncounted_copies: (extra_copies + 1).saturating_sub(row.counted_messages()),
+        uncounted_copies: known
+            .saturating_sub(row.counted_messages())
+            .min(extra_copies),
         links,
     }
 }
@@ -168,17 +195,34 @@ fn receipt(
         Some(delivery) > row.delivery && (delivery > Delivery::Accepted || contradicts);
     let opt_outs = links.iter().filter_map(|link| link.record.opted_out_at);
     let opted_out_at = opt_outs.max();
-    (is_new_information || opted_out_at.is_some()).then(|| Receipt {
-        reference: Some(of_generation(row.id, row.generation)),
-        // A second id is reported as a copy instead.
-        provider_id: (best.record.provider_id.clone()).filter(|_| row.provider_id.is_none()),
-        delivery,
-        opted_out: opted_out_at.is_some(),
-        // Never the current time: a recipient who was released since the event must not be suppressed again.
-        at: opted_out_at.or(Some(best.record.delivery_at)),
-        text: "found in its log".to_owned(),
-        error_code: best.record.error_code.clone(),
-        cause: FailureCause::of(delivery, best.record.cause),
-        beyond: ReceiptScope::Nothing,
+    (is_new_information || opted_out_at.is_some()).then(|| {
+        let record = StagedRecord {
+            // A second id is reported as a copy instead.
+            provider_id: best
+                .record
+                .provider_id
+                .clone()
+                .filter(|_| row.provider_id.is_none()),
+            opted_out_at,
+            ..best.record.clone()
+        };
+        as_receipt(&record, Some(of_generation(row.id, row.generation)))
     })
+}
+
+/// The receipt that the provider would have posted for a record.
+pub(super) fn as_receipt(record: &StagedRecord, reference: Option<Uuid>) -> Receipt {
+    let delivery = record.delivery.unwrap_or(Delivery::Accepted);
+    Receipt {
+        reference,
+        provider_id: record.provider_id.clone(),
+        delivery,
+        opted_out: record.opted_out_at.is_some(),
+        // Never the current time: a recipient who was released since the event must not be suppressed again.
+        at: record.opted_out_at.or(Some(record.delivery_at)),
+        text: "found in its log".to_owned(),
+        error_code: record.error_code.clone(),
+        cause: FailureCause::of(delivery, record.cause),
+        beyond: ReceiptScope::Nothing,
+    }
 }

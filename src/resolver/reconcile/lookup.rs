@@ -107,7 +107,7 @@ impl Resolver {
     }
 }
 
-/// The id of the record that proves the row sent, or those of several that name no other message.
+/// The ids of the records that prove the row sent. If more records than its requests name no other message, all of those.
 fn unexplained(row: &StaleRow, page: &StagedPage) -> Vec<String> {
     let scope = Scope {
         provider: row.provider.clone(),
@@ -116,17 +116,18 @@ fn unexplained(row: &StaleRow, page: &StagedPage) -> Vec<String> {
     };
     let assignment = assign(&scope, page);
     let mut left: Vec<_> = assignment.unassigned.iter().map(|it| it.0).collect();
-    let mut is_proved = false;
+    let (mut own, mut requests) = (Vec::new(), 1);
     for assigned in &assignment.rows {
+        if assigned.row.id == row.notification.id {
+            requests = assigned.row.requests_at(&row.provider).len().max(1);
+        }
         for link in &assigned.links {
             let is_own = assigned.row.id == row.notification.id && link.is_current;
-            is_proved |= is_own;
+            own.extend(is_own.then_some(link.record));
             left.extend((is_own || link.basis != Basis::Named).then_some(link.record));
         }
     }
-    if left.len() == 1 && !is_proved {
-        return Vec::new();
-    }
-    let ids = left.iter().filter_map(|it| it.provider_id.clone());
+    let found = if left.len() <= requests { own } else { left };
+    let ids = found.iter().filter_map(|it| it.provider_id.clone());
     ids.collect()
 }

@@ -5,7 +5,7 @@
 //! | stage | `collect`, `pager`, `export` | the period's notifications and the log go into working tables, with a checkpoint after each page |
 //! | opt out | `keywords` | inbound STOP and START texts to our numbers apply like pushed ones |
 //! | match | `segments`, `assign`, `relay` | records are assigned to notifications by [`crate::domain::evidence::matching`] |
-//! | decide | `judge`, `scope`, `queued` | what each notification's records prove, and what their absence means |
+//! | decide | `judge`, `requests`, `scope`, `queued` | what each notification's records prove, and what their absence means |
 //! | apply | `apply` | fenced transitions, and delivery states through the receipt recorder |
 //! | report | `tally` | counts, totals and findings |
 //!
@@ -24,6 +24,7 @@ mod lookup;
 mod pager;
 mod queued;
 mod relay;
+mod requests;
 mod scope;
 mod segments;
 mod tally;

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::assign::assign;
 use super::judge::{Presence, judge};
-use super::scope::{Scope, before, sent_at};
+use super::scope::{Scope, before};
 use super::{LogPager, Purpose, Run};
 use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::send::error_code;
@@ -36,12 +36,15 @@ impl Run<'_> {
         };
         let mut wanted: Vec<(Uuid, String)> = Vec::new();
         for assigned in assign(scope, page).rows {
-            let (row, at) = (assigned.row, sent_at(assigned.row));
+            let (row, at) = (assigned.row, scope.sent_at(assigned.row));
             if judge(scope, assigned).presence != Presence::Missing || !scope.period.contains(&at) {
                 continue;
             }
             // Whoever compares an export may have no access to the API.
-            let id = row.provider_id.clone().filter(|_| !scope.from_file);
+            let id = row
+                .id_at(&scope.provider)
+                .cloned()
+                .filter(|_| !scope.from_file);
             if id.is_some() || at > before(scope.covered.1, queue.max_wait()) {
                 unconfirmed.insert(row.id);
             }

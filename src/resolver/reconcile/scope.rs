@@ -61,11 +61,21 @@ impl Scope {
         self.from_file && !self.knows_refusals && delivery == Some(Delivery::Undelivered)
     }
 
+    /// The time by which a notification belongs to a period: that of its last request to this provider, or else to any.
+    pub(super) fn sent_at(&self, row: &ComparedRow) -> DateTime<Utc> {
+        let last = row
+            .requests_at(&self.provider)
+            .pop()
+            .and_then(|it| it.ended_at);
+        last.or(row.last_request_at).unwrap_or(row.accepted_at)
+    }
+
     /// Why the log may lack a sent notification. `None` if it should be there.
     pub(super) fn excuse_for_row(&self, row: &ComparedRow) -> Option<LimitationReason> {
-        let (first, last) = match row.is_answered && row.sends <= 1 {
-            true => (sent_at(row), sent_at(row)),
-            false => row.request_period(),
+        let (first, last) = if row.is_answered && row.sends <= 1 {
+            (self.sent_at(row), self.sent_at(row))
+        } else {
+            row.request_period()
         };
         let is_dropped = |retained: DateTime<Utc>| first - self.tolerance.0 < retained;
         if self.failure.is_some() {
@@ -132,11 +142,6 @@ impl Scope {
         all.into_iter()
             .filter_map(|(applies, reason)| applies.then_some(reason))
     }
-}
-
-/// The time by which a notification belongs to a period.
-pub(super) fn sent_at(row: &ComparedRow) -> DateTime<Utc> {
-    row.last_request_at.unwrap_or(row.accepted_at)
 }
 
 /// `duration` before `time`, but not before 1970.

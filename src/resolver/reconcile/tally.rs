@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 
 use super::judge::{Judgement, Presence};
-use super::scope::{Scope, sent_at};
+use super::scope::Scope;
 use crate::domain::evidence::matching::Period;
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::evidence::reconciliation::{
@@ -71,13 +71,18 @@ impl<'s> Tally<'s> {
         let (row, period) = (judged.row, &self.scope.period);
         let delivery = judged.receipt.as_ref().map(|receipt| receipt.delivery);
         self.counts.deliveries += u64::from(delivery > row.delivery.max(Some(Delivery::Accepted)));
+        self.counts.deliveries += judged
+            .requests
+            .iter()
+            .filter(|it| it.has_new_delivery())
+            .count() as u64;
         let is_unexpected =
             judged.presence == Presence::Contradicted || judged.uncounted_copies > 0;
         // Without a response, the request may have been made at any time of its lease.
         let (first, last) = row.request_period();
         let may_be_in_period =
             row.phase != Phase::Sent && first < period.end && period.start <= last;
-        let is_in_period = period.contains(&sent_at(row))
+        let is_in_period = period.contains(&self.scope.sent_at(row))
             || (may_be_in_period
                 && (row.is_held || row.is_in_doubt || row.phase == Phase::Sending))
             || (is_unexpected && judged.links.iter().any(|it| period.contains(&it.record.at)));
@@ -89,7 +94,11 @@ impl<'s> Tally<'s> {
             return;
         }
         let is_sent = row.phase == Phase::Sent || judged.proof.is_some();
-        let is_sent = is_sent && row.provider == self.scope.provider;
+        let provider = &self.scope.provider;
+        let is_sent = is_sent && row.provider == *provider
+            || judged
+                .proof
+                .is_some_and(|it| it.precedes_move(row, provider));
         match judged.presence {
             Presence::Present => self.counts.matched += u64::from(is_sent),
             Presence::Contradicted => {
@@ -207,7 +216,7 @@ impl<'s> Tally<'s> {
 
     fn add_finding(&mut self, kind: FindingKind, judged: &Judgement<'_>) {
         if !matches!(kind, FindingKind::Contradicted | FindingKind::Settled) {
-            self.add_discrepancy_time(sent_at(judged.row));
+            self.add_discrepancy_time(self.scope.sent_at(judged.row));
             // A copy may be hours younger than its request.
             for link in &judged.links {
                 self.add_discrepancy_time(link.record.at);
@@ -222,10 +231,17 @@ impl<'s> Tally<'s> {
         let listed = judged.links.iter().map(|link| &link.record.provider_id);
         let mut ids: Vec<String> = listed.flatten().take(MAX_IDS).cloned().collect();
         // That of a missing message, or of the copy at another provider.
-        let recorded = row.provider_id.clone().filter(|id| !ids.contains(id));
-        ids.extend(recorded);
+        let recorded = if kind == FindingKind::Missing {
+            row.id_at(&self.scope.provider)
+        } else {
+            row.provider_id.as_ref()
+        };
+        ids.extend(recorded.filter(|id| !ids.contains(id)).cloned());
         let is_expected = judged.presence != Presence::Contradicted;
-        let copies = judged.extra_copies + usize::from(judged.extra_copies > 0);
+        let copies = match judged.uncounted_copies {
+            0 => judged.extra_copies + usize::from(judged.extra_copies > 0),
+            uncounted => row.counted_messages() + uncounted,
+        };
         let segments = judged
             .segments()
             .filter(|_| kind == FindingKind::ExtraSegments);
@@ -235,7 +251,7 @@ impl<'s> Tally<'s> {
         ));
         list.push(Finding {
             kind,
-            at: sent_at(row),
+            at: self.scope.sent_at(row),
             notification_id: Some(row.id),
             channel: Some(row.channel.clone()),
             key: Some(row.key.clone()),

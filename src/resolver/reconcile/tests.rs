@@ -1,5 +1,7 @@
 //! The pure steps, from a page to its report.
 
+mod requests;
+
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::assign::{Basis, assign};
@@ -52,6 +54,7 @@ fn row(key: &str, phase: Phase) -> ComparedRow {
         provider: "p".into(),
         provider_id: (phase == Phase::Sent).then(|| key.into()),
         earlier_ids: Vec::new(),
+        requests: Vec::new(),
         due: DueTimes::default(),
         delivery: None,
         is_in_doubt: matches!(phase, Phase::Parked | Phase::Unconfirmed),

@@ -103,6 +103,7 @@ async fn a_sent_event_has_neither_content_nor_recipient() {
         json!({
             "id": row.id, "channel": "sms", "key": "order/42", "stream": "order", "seq": 7,
             "metadata": { "customer": "4711" }, "phase": "sent", "proof": "answer",
+            "provider": "sms", "possible_duplicates": 0,
             "accepted_at": null, "settled_at": row.settled_at,
         })
     );

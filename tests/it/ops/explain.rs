@@ -20,6 +20,7 @@ fn explain_shows_a_parked_row_with_its_three_actions() {
         let id = notification_id("sms", "order/42:shipped").to_string();
         insta::assert_snapshot!(mask_times(&text).replace(&id, "ID"), @r"
         order/42:shipped on sms
+          request       TIME gateway: outcome unknown
           to            +4917*****67
           accepted      TIME, SPAN ago
           provider      gateway
@@ -75,6 +76,7 @@ fn explain_shows_a_sent_row_that_has_no_history() {
         let id = notification_id("sms", "k").to_string();
         insta::assert_snapshot!(mask_times(&text).replace(&id, "ID"), @r"
         k on sms
+          request       TIME gateway: accepted as SM-1
           to            +4917*****67
           accepted      TIME, SPAN ago
           provider      gateway

@@ -114,8 +114,8 @@ async fn workers_without_a_console_count_by_country_and_error() {
     }
     let csv = ["stats", "--country", "JE", "--by", "error", "--csv"];
     insta::assert_snapshot!(world.nuncio(&config, &csv).await.stdout, @r#"
-    error,accepted,sent,delivered,undelivered,bounced,complained,failed,expired,suppressed,superseded,cancelled,unconfirmed,segments,without_receipt,p50_seconds,p95_seconds,p99_seconds,deferred
-    "21211",1,0,0,0,0,0,1,0,0,0,0,0,0,0,,,,0
+    error,accepted,sent,delivered,undelivered,bounced,complained,failed,expired,suppressed,superseded,cancelled,unconfirmed,segments,without_receipt,p50_seconds,p95_seconds,p99_seconds,deferred,resent,sent_twice
+    "21211",1,0,0,0,0,0,1,0,0,0,0,0,0,0,,,,0,0,0
     "#);
     assert_eq!(
         world

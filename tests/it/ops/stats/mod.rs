@@ -78,7 +78,7 @@ async fn report(ledger: &Ledger, days: u32, by: &[Dimension]) -> StatsReport {
     ledger.stats(&query).await.expect("statistics can be read")
 }
 
-/// Each notification's contributions, computed from the view `notification` alone.
+/// Each notification's contributions, computed from the view `notification` and the requests of resends that were stopped.
 const DIRECT: &str = "
     with n as (
         select n.*, case when settled_at is not null then coalesce(f.code, f.reason) end as error,
@@ -94,10 +94,20 @@ const DIRECT: &str = "
         union all
         select *, least(settled_at, last_request_at), coalesce(delivery::text, 'without_receipt')
         from n where phase = 'sent' and coalesce(delivery not in ('accepted', 'forwarded'), true)
+    ), resent as (
+        select * from n where settled_at is not null and id in (select notification_id from sent_again)
+    ), with_requests as (
+        select at, channel, provider, country, error, name from counted
+        union all
+        select settled_at, channel, provider, country, error, 'resent' from resent
+        union all
+        select settled_at, n.channel, r.provider, country,
+            case when r.delivery = 'undelivered' then coalesce(r.error_code, r.delivery) end, name
+        from resent n join provider_request r on r.notification_id = n.id, unnest(array['sent', r.delivery]) name
     )
     select concat_ws(' ', floor(extract(epoch from at) / $1)::bigint * $1, channel, provider,
         coalesce(country, '-'), coalesce(error, '-'), name, count(*))
-    from counted where at >= $2 group by floor(extract(epoch from at) / $1), channel, provider, country, error, name";
+    from with_requests where at >= $2 group by floor(extract(epoch from at) / $1), channel, provider, country, error, name";
 
 /// Collects, and compares the rollups of every resolution with a direct count.
 async fn assert_matches_direct_count(ledger: &Ledger, pool: &PgPool) {
@@ -147,7 +157,14 @@ async fn assert_matches_direct_count(ledger: &Ledger, pool: &PgPool) {
     let negative: i64 = sqlx::query_scalar(negative).fetch_one(pool).await.unwrap();
     assert_eq!(negative, 0);
     let detailed = report(ledger, 10, &Dimension::ALL).await.total();
+    let notifications = report(ledger, 10, &[]).await.total();
+    assert_eq!(notifications.segments, detailed.segments);
     for by in Dimension::ALL {
-        assert_eq!(report(ledger, 10, &[by]).await.total(), detailed);
+        let expected = if by == Dimension::Provider {
+            &detailed
+        } else {
+            &notifications
+        };
+        assert_eq!(report(ledger, 10, &[by]).await.total(), *expected);
     }
 }

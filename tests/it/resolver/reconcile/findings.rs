@@ -154,7 +154,7 @@ async fn a_counted_resend_is_no_discrepancy_even_behind_pgbouncer() {
     assert_eq!((code, &report["status"]), (0, &json!("matches")));
     assert_eq!(
         counts(&report),
-        "deliveries 2, extra_copies 1, ledger_messages 2, log_messages 3, matched 2"
+        "deliveries 3, extra_copies 1, ledger_messages 2, log_messages 3, matched 2"
     );
 }
 

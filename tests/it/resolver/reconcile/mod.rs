@@ -3,6 +3,7 @@
 mod exports;
 mod findings;
 mod postfix;
+mod requests;
 mod runs;
 
 use std::time::Duration;

@@ -1,0 +1,152 @@
+//! Describes the requests of a notification, for people and as JSON.
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::domain::evidence::receipt::{Delivery, FailureCause};
+use crate::domain::phase::Phase;
+use crate::domain::request::{ProviderRequest, RequestOutcome, ResendReason};
+use crate::ledger::query::row::Row;
+use crate::ledger::{Ledger, LedgerError};
+use crate::output::format;
+use crate::output::rich_text::{RichText, text};
+
+/// A notification's requests, oldest first.
+pub(crate) struct RequestList(Vec<ProviderRequest>);
+
+#[derive(Serialize)]
+pub(crate) struct RequestJson<'a> {
+    provider: Option<&'a str>,
+    send_key: Option<Uuid>,
+    requested_at: Option<DateTime<Utc>>,
+    outcome: &'static str,
+    provider_id: Option<&'a str>,
+    delivery: Option<&'static str>,
+    delivery_at: Option<DateTime<Utc>>,
+    error_code: Option<&'a str>,
+    failure_cause: Option<&'static str>,
+    resend_reason: Option<&'static str>,
+}
+
+impl RequestList {
+    pub(crate) async fn read(ledger: &Ledger, row: &Row) -> Result<Self, LedgerError> {
+        let requests = ledger.requests(&[row.id]).await?.remove(&row.id);
+        Ok(Self::new(row, requests.unwrap_or_default()))
+    }
+
+    pub(crate) fn new(row: &Row, mut requests: Vec<ProviderRequest>) -> Self {
+        for request in &mut requests {
+            if request.recorded_at.is_none() && request.delivery.is_some() {
+                request.error_code.clone_from(&row.error_code);
+            }
+        }
+        Self(requests)
+    }
+
+    /// Whether it says more than the row does.
+    pub(crate) fn is_notable(&self) -> bool {
+        self.0.len() > 1
+            || self
+                .0
+                .iter()
+                .any(|it| it.delivery.is_some_and(Delivery::is_failure))
+    }
+
+    /// Why the row counts possible duplicates, to follow "sent again".
+    pub(crate) fn resend_reason(&self) -> &'static str {
+        let claimed = self.0.iter().filter(|it| it.send_key.is_some());
+        claimed
+            .filter_map(|it| it.resend_reason)
+            .next_back()
+            .map_or("while in doubt", describe_reason)
+    }
+
+    /// The cause of the failure that the row shows.
+    pub(crate) fn failure_cause(&self, row: &Row) -> Option<FailureCause> {
+        self.0
+            .iter()
+            .filter(|it| it.delivery == row.delivery && it.error_code == row.error_code)
+            .find_map(|it| it.cause)
+    }
+
+    /// One line for each request, and a last one if some have no record.
+    pub(crate) fn lines(&self, row: &Row) -> Vec<RichText> {
+        let mut lines: Vec<RichText> = self.0.iter().map(|it| describe(it, row.now)).collect();
+        let resends = row.possible_duplicates + u32::from(row.was_resent);
+        // A resend is counted when it is queued, and its request may never follow.
+        let expected = row
+            .sends
+            .min(resends + u32::from(row.phase != Phase::Queued));
+        if resends > 0 && self.0.len() < expected as usize {
+            lines.push("Other requests may have no record: see the history.".into());
+        }
+        lines
+    }
+
+    pub(crate) fn json(&self) -> Vec<RequestJson<'_>> {
+        self.0
+            .iter()
+            .map(|request| RequestJson {
+                provider: request.provider.as_deref(),
+                send_key: request.send_key,
+                requested_at: request.requested_at,
+                outcome: request.outcome.as_str(),
+                provider_id: request.provider_id.as_deref(),
+                delivery: request.delivery.map(Delivery::as_str),
+                delivery_at: request.delivery_at,
+                error_code: request.error_code.as_deref(),
+                failure_cause: request.cause.map(FailureCause::as_str),
+                resend_reason: request.resend_reason.map(ResendReason::as_str),
+            })
+            .collect()
+    }
+}
+
+/// "04:12:03 twilio: accepted as SM81f3, undelivered, error 30008 (the provider does not know the cause)".
+fn describe(request: &ProviderRequest, now: DateTime<Utc>) -> RichText {
+    let mut line = format::name(request.provider.as_deref().unwrap_or("resend"));
+    line.extend(
+        request
+            .resend_reason
+            .map(|reason| format!(", {}", describe_reason(reason))),
+    );
+    line += match request.outcome {
+        RequestOutcome::NotSent => ": not sent",
+        RequestOutcome::Pending => ": waiting",
+        RequestOutcome::Unknown => ": outcome unknown",
+        RequestOutcome::Accepted => ": accepted",
+    };
+    line.extend(
+        request
+            .provider_id
+            .as_deref()
+            .map(|id| format!(" as {}", format::name(id))),
+    );
+    line.extend(
+        request
+            .delivery
+            .filter(|it| *it != Delivery::Accepted)
+            .map(|it| format!(", {it}")),
+    );
+    line.extend(
+        request
+            .error_code
+            .as_deref()
+            .map(|code| format!(", error {}", format::name(code))),
+    );
+    line.extend(
+        request
+            .cause
+            .map(|cause| format!(" ({})", cause.describe())),
+    );
+    let at = request.requested_at.or(request.recorded_at).unwrap_or(now);
+    text![RichText::time(at, now), " ", line]
+}
+
+const fn describe_reason(reason: ResendReason) -> &'static str {
+    match reason {
+        ResendReason::Undelivered => "after a failed delivery",
+        ResendReason::Late => "after no receipt came in time",
+    }
+}

@@ -1,0 +1,219 @@
+//! Lookups for the earlier requests of a resent notification.
+
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::lookup::{Interrupted, LogSession};
+use super::{Lease, Resolver};
+use crate::config::Channel;
+use crate::domain::evidence::capability::Lookup;
+use crate::domain::evidence::resolve::{Case, Evidence, Verdict, resolve};
+use crate::domain::message::identity::{generation_of, of_generation};
+use crate::domain::request::{ProviderRequest, RequestOutcome};
+use crate::domain::send::outcome::LookupResult::{self, Found};
+use crate::ledger::LedgerError;
+use crate::ledger::transition::takeover::StaleRow;
+
+impl Resolver {
+    /// Before a row is resent again or given up, searches for its requests under earlier send keys. If a log has one,
+    /// `row` and `case` describe that request afterwards. Any other result changes nothing.
+    pub(super) async fn look_up_earlier_keys(
+        &self,
+        row: &mut StaleRow,
+        channel: &Channel,
+        lease: &Lease,
+        case: &mut Case,
+    ) -> Result<(), LedgerError> {
+        let verdict = |case: &Case| resolve(case, &channel.schedule, 1.0);
+        let is_resend = matches!(verdict(case), Verdict::SendAgain { .. });
+        let is_last_chance =
+            is_resend || matches!(verdict(case), Verdict::Park | Verdict::Unconfirmed);
+        if row.possible_duplicates == 0
+            || row.generation == 1
+            || row.undecodable.is_some()
+            || !is_last_chance
+        {
+            return Ok(());
+        }
+        let compared = self.ledger.compared_rows(&[row.notification.id]).await?;
+        let requests: Vec<_> = compared
+            .iter()
+            .flat_map(|it| it.current_requests())
+            .collect();
+        let keys = requests.chunk_by(|one, next| one.send_key == next.send_key);
+        let earlier: Vec<StaleRow> = keys
+            .filter_map(|requests| under_earlier_key(row, requests))
+            .collect();
+        for earlier in earlier {
+            let Some(log) = self.logs.get(&*earlier.provider) else {
+                continue;
+            };
+            let mut found = case.clone();
+            found.capability = log.provider.adapter.capability();
+            // Its outage may be why the row has moved, and must not delay every resend.
+            let is_skipped = log.health().is_probing()
+                || is_resend && !self.breakers.is_healthy(&log.provider, None);
+            if is_skipped || found.capability.look_up == Lookup::None {
+                continue;
+            }
+            let session = LogSession {
+                resolver: self,
+                log,
+                lease,
+                progress_within: channel.resolve_within,
+            };
+            let search = async {
+                let search = timeout(
+                    log.provider.request_timeout,
+                    session.read_own(&earlier, channel),
+                );
+                search.await.unwrap_or(Err(Interrupted::NoPermit))
+            };
+            let result = match self.keep_lease(row, lease, search).await {
+                Ok(result) => self.record_copies(&earlier, lease, result).await?,
+                Err(Interrupted::NoPermit) => continue,
+                Err(Interrupted::Ledger(error)) => return Err(error),
+            };
+            found.evidence = Evidence::LookUp(result);
+            if matches!(verdict(&found), Verdict::Sent { .. }) {
+                (*row, *case) = (earlier, found);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// If the row has a request for each message that a lookup found, records all but one on the earlier requests, and
+    /// returns that one as the proof. So several ids remain only if they are more than nuncio sent.
+    pub(super) async fn record_copies(
+        &self,
+        row: &StaleRow,
+        lease: &Lease,
+        result: LookupResult,
+    ) -> Result<LookupResult, LedgerError> {
+        let Found(mut ids) = result else {
+            return Ok(result);
+        };
+        if ids.len() < 2 || row.possible_duplicates == 0 {
+            return Ok(Found(ids));
+        }
+        let id = row.notification.id;
+        let key = of_generation(id, row.generation);
+        if lease.dry_run {
+            for mut requests in self.ledger.requests(&[id]).await?.into_values() {
+                accept_copies(&mut requests, key, &mut ids);
+            }
+            return Ok(Found(ids));
+        }
+        self.ledger
+            .edit_requests(&[id], &mut |requests| {
+                for copy in accept_copies(&mut requests.list, key, &mut ids) {
+                    let provider = &row.provider;
+                    requests.notes.push(format!(
+                        "{provider} also has an earlier request's message ({copy})"
+                    ));
+                }
+            })
+            .await?;
+        Ok(Found(ids))
+    }
+}
+
+/// The row as it was during these requests, which share a send key. `None` if that is the current key, or if their message
+/// is known: the row is then still in doubt because that was not delivered.
+fn under_earlier_key(row: &StaleRow, requests: &[&ProviderRequest]) -> Option<StaleRow> {
+    let (first, last) = (requests.first()?, requests.last()?);
+    let generation = generation_of(first.send_key?);
+    if generation >= row.generation
+        || requests
+            .iter()
+            .any(|it| it.outcome == RequestOutcome::Accepted)
+    {
+        return None;
+    }
+    Some(StaleRow {
+        provider: first.provider.clone()?,
+        generation,
+        first_request_at: first.requested_at?,
+        last_request_at: last.ended_at?,
+        ..row.clone()
+    })
+}
+
+/// Moves all `ids` but one to the requests under `key`, and returns those that were new. Does nothing if there are too
+/// few requests.
+fn accept_copies(
+    requests: &mut [ProviderRequest],
+    key: Uuid,
+    ids: &mut Vec<String>,
+) -> Vec<String> {
+    let mut new = ids.clone();
+    new.retain(|id| {
+        requests
+            .iter()
+            .all(|it| it.provider_id.as_ref() != Some(id))
+    });
+    let open: Vec<_> = requests
+        .iter_mut()
+        .filter(|it| {
+            it.send_key == Some(key)
+                && it.outcome >= RequestOutcome::Unknown
+                && it.provider_id.is_none()
+        })
+        .collect();
+    if new.len() > open.len() {
+        return Vec::new();
+    }
+    *ids = Vec::from_iter(new.pop().or_else(|| ids.pop()));
+    for (request, id) in open.into_iter().zip(&new) {
+        request.outcome = RequestOutcome::Accepted;
+        request.provider_id = Some(id.clone());
+    }
+    new
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(outcome: RequestOutcome, key: Uuid, id: Option<&str>) -> ProviderRequest {
+        ProviderRequest {
+            sends: 1,
+            provider: Some("p".into()),
+            send_key: Some(key),
+            requested_at: None,
+            ended_at: None,
+            outcome,
+            provider_id: id.map(Into::into),
+            delivery: None,
+            delivery_at: None,
+            error_code: None,
+            cause: None,
+            recorded_at: None,
+            resend_reason: None,
+            attempt: 0,
+            due_at: None,
+        }
+    }
+
+    #[test]
+    fn a_second_message_needs_a_second_request_under_its_key() {
+        use RequestOutcome::{Accepted, NotSent, Unknown};
+        let key = Uuid::nil();
+        for (first, proof, recorded) in [
+            (request(Unknown, key, None), "y", Some("x")),
+            (request(Accepted, key, Some("y")), "x", Some("y")),
+            (request(Accepted, key, Some("z")), "xy", Some("z")),
+            (request(NotSent, key, None), "xy", None),
+            (request(Unknown, Uuid::max(), None), "xy", None),
+        ] {
+            let mut requests = [first, request(Unknown, key, None)];
+            let mut ids = vec!["x".to_owned(), "y".to_owned()];
+            accept_copies(&mut requests, key, &mut ids);
+            assert_eq!(
+                (&*ids.concat(), requests[0].provider_id.as_deref()),
+                (proof, recorded)
+            );
+        }
+    }
+}
