@@ -427,7 +427,7 @@ mod tests {
 
     #[test]
     fn a_national_number_is_parsed_in_the_region_of_the_channel() {
-        let region = |code| crate::import::region::region(code).expect("a region");
+        let region = |code| crate::domain::recipient::DefaultRegion::parse(code).expect("a region");
         let names = ConfiguredNames {
             regions: [
                 ("sms".to_owned(), region("GB")),
