@@ -129,6 +129,12 @@ async fn resends_at_a_spare_are_counted_when_workers_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delivery_resends_are_counted_when_workers_are_killed() {
+    let tally = features(Fault::Kill, 6, &["Concluded"]).await;
+    assert!(tally.of("delivery resends") > 0, "{tally}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn combined_features_hold_when_workers_are_killed() {
     features(Fault::Kill, 0, ACTIONS).await;
 }

@@ -40,9 +40,11 @@ const FACTORS: &[&[&str]] = &[
     &["", "resend-failures"],
     &["", "blind-log", "late-log", "forgetful-log"],
     &["", "several-recipients"],
-    &["", "avoided-route", "refused-sender", "limited-spare"],
+    &["", "avoided-route", "refused-sender"],
+    &["", "limited-spare"],
     &["", "deadline"],
     &["", "latest-only"],
+    &["", "undelivered"],
 ];
 
 /// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients or a spare.
@@ -203,6 +205,22 @@ pub const OUTAGES: [&[&str]; 11] = [
     &["at-least-once", "fuzzy-log", "late-log", "latest-only"],
 ];
 
+/// What a delivery resend needs.
+pub const DELIVERY_RESEND: [&str; 4] =
+    ["at-least-once", "two-providers", "receipts", "undelivered"];
+
+/// The levels with which it is combined.
+pub const FAILED_DELIVERIES: [&[&str]; 8] = [
+    &["deadline", "reconcile"],
+    &["http", "delete", "per-recipient"],
+    &["cancel", "opt-out", "reconcile-every"],
+    &["http", "pause-channel", "bulk-cancel"],
+    &["outbox", "latest", "budget", "forget"],
+    &["smtp", "several-recipients", "attachments", "stop-start"],
+    &["expiry", "latest-only", "rate", "new-sender"],
+    &["strict", "same-text"],
+];
+
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
 pub const GAP_TIMEOUT: Millis = 5000;
 
@@ -272,7 +290,7 @@ impl Case {
         (self.has("regions")
             || self.has("stop-start")
             || self.has("avoided-route")
-            || self.has("limited-spare"))
+            || self.has("limited-spare") && self.has("two-providers"))
             && !email_only.iter().any(|level| self.has(level))
     }
 
@@ -283,6 +301,11 @@ impl Case {
     /// Only the provider with receipts has a response that blames the sender.
     pub fn has_refused_senders(&self) -> bool {
         self.has("refused-sender") && self.has("receipts") && !self.has("smtp")
+    }
+
+    /// The judge cannot tell which copy an operator's resend replaces.
+    pub fn has_failing_route(&self) -> bool {
+        DELIVERY_RESEND.iter().all(|level| self.has(level)) && !self.has("resend-failures")
     }
 
     pub fn has_deadline(&self) -> bool {
@@ -399,7 +422,14 @@ impl Case {
         channel = channel.setting(&format!(
             "resend.first = \"200ms\"\nresend.longest = \"1s\"\nmax_possible_duplicates = {max_resends}"
         ));
-        if self.has_deadline() && deployment != Deployment::PreviousRelease {
+        if self.has("undelivered")
+            && self.has("at-least-once")
+            && deployment != Deployment::PreviousRelease
+        {
+            channel =
+                channel.setting("resend.undelivered = true\nresend.undelivered_after = \"2s\"");
+        }
+        if self.has_deadline() {
             // Shorter than any settle time.
             channel = channel.setting("resend.within = \"800ms\"");
         }

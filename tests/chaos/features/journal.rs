@@ -42,6 +42,8 @@ pub enum Fact {
     PreviousReleaseStarted,
     /// The provider will report the latest copy as undelivered.
     Undelivered,
+    /// Something was acknowledged that forbids a delivery resend: a delivery, a filter's refusal or a late cancel.
+    Concluded,
     /// A lookup by reference, in the right scope, did not show a copy that the log should have shown.
     Hidden,
     /// A reconciliation reported a discrepancy of this kind about it.

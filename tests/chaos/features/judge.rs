@@ -2,6 +2,7 @@
 
 mod controls;
 mod limits;
+mod requests;
 mod resends;
 
 use nuncio::domain::phase::Phase;
@@ -52,6 +53,15 @@ impl<'a> Judge<'a> {
             (
                 moves.reuses_key,
                 "send key in doubt used at another provider",
+            ),
+            (self.lacks_record(), "copy without a record"),
+            (
+                self.has_false_record(),
+                "record of an acceptance that did not happen",
+            ),
+            (
+                self.has_forbidden_delivery_resend(),
+                "forbidden delivery resend",
             ),
             (self.repeats_text(), "same text sent twice"),
             (self.exceeds_quota(), "over per_recipient"),
@@ -196,6 +206,7 @@ impl<'a> Judge<'a> {
             | Fact::PreviousReleaseStarted
             | Fact::MayEnd(_)
             | Fact::Undelivered
+            | Fact::Concluded
             | Fact::Hidden
             | Fact::OptingIn
             | Fact::OptedIn

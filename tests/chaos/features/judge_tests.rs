@@ -7,7 +7,7 @@ use nuncio::domain::phase::Phase::{
 use super::case::Case;
 use super::journal::{DAY, Fact, Millis, Timeline};
 use super::judge::Judge;
-use super::outcome::{Outcome, RowState};
+use super::outcome::{Outcome, RecordedRequest, RowState};
 use super::workload::Message;
 
 const COPY: Fact = request(true, false);
@@ -409,7 +409,7 @@ fn a_hidden_copy_is_excused_only_without_a_control_that_would_reveal_the_log() {
         let mut control = outcome(Sent, &[(at, request(true, is_new_scope))]);
         control.row.accepted = Some(at..at + 10);
         let own = [
-            (0, Fact::PreviousReleaseStarted),
+            (0, Fact::Restored { backup: 0 }),
             (1000, Fact::Submitting),
             (1000, COPY),
             (5000, Fact::Hidden),
@@ -421,18 +421,63 @@ fn a_hidden_copy_is_excused_only_without_a_control_that_would_reveal_the_log() {
 }
 
 #[test]
-fn a_copy_that_an_incident_hides_is_excused_only_after_a_plain_crash_beside_the_previous_release() {
-    for (first, met_provider_fault, expected) in [
-        (Fact::PreviousReleaseStarted, false, ""),
-        (Fact::PreviousReleaseStarted, true, "uncounted duplicate"),
-        (Fact::Submitted, false, "uncounted duplicate"),
-    ] {
-        let mut own = outcome(
-            Sent,
-            &[(0, first), (1000, COPY), (5000, Fact::Hidden), (7000, COPY)],
+fn a_copy_that_an_incident_hides_is_not_excused() {
+    for first in [Fact::PreviousReleaseStarted, Fact::Submitted] {
+        let facts = [(0, first), (1000, COPY), (5000, Fact::Hidden), (7000, COPY)];
+        assert_eq!(
+            judge(&["incident"], &[(Sent, &facts)]),
+            "uncounted duplicate"
         );
-        own.row.met_provider_fault = met_provider_fault;
-        assert_eq!(judge_outcomes(&["incident"], vec![own]), expected);
+    }
+}
+
+#[test]
+fn each_copy_needs_a_record_and_each_accepted_record_a_copy() {
+    for (accepted, expected) in [
+        (&[][..], "copy without a record"),
+        (&[false, true], ""),
+        (&[true, true], "record of an acceptance that did not happen"),
+    ] {
+        let mut own = outcome(Sent, &[(0, COPY)]);
+        let record = |is_accepted: &bool| RecordedRequest {
+            is_at_spare: false,
+            send_key: uuid::Uuid::from_u128(1),
+            is_accepted: *is_accepted,
+        };
+        own.row.requests = Some(accepted.iter().map(record).collect());
+        assert_eq!(judge_outcomes(&[], vec![own]), expected);
+    }
+}
+
+#[test]
+fn a_delivery_resend_is_single_at_a_spare_and_follows_no_delivery_or_restore() {
+    let resend = |provider| Fact::Request {
+        provider,
+        generation: 65_535,
+        sent: true,
+        is_new_scope: false,
+    };
+    for (before, provider, is_allowed) in [
+        (Fact::Undelivered, 1, true),
+        (Fact::Undelivered, 0, false),
+        (resend(1), 1, false),
+        (Fact::Concluded, 1, false),
+        (Fact::Restored { backup: 1 }, 1, false),
+    ] {
+        let facts = [
+            (0, COPY),
+            (0, Fact::LostCount(2)),
+            (2, before),
+            (5000, resend(provider)),
+        ];
+        assert_eq!(
+            judge_sent(&facts),
+            if is_allowed {
+                ""
+            } else {
+                "forbidden delivery resend"
+            }
+        );
     }
 }
 

@@ -120,12 +120,15 @@ impl Operator<'_> {
                 self.workload.record_phases(&phases);
                 journal.record_each(&copies, &Fact::Stopped);
             }
-        } else if self
-            .change(&format!("cancel {key} --channel {channel} --yes"))
-            .await
-            .0
-        {
-            journal.record_each(&copies, &Fact::Stopped);
+        } else {
+            let (is_done, report) = self
+                .change(&format!("cancel {key} --channel {channel} --yes"))
+                .await;
+            if is_done {
+                journal.record_each(&copies, &Fact::Stopped);
+            } else if report["phase"] == "sent" && copies.len() == 1 {
+                journal.record(index, Fact::Concluded);
+            }
         }
     }
 

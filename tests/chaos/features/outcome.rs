@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use chrono::{DateTime, Utc};
+use nuncio::domain::message::identity::notification_of;
 use nuncio::domain::phase::Phase;
 use sqlx::{AssertSqlSafe, FromRow};
 use uuid::Uuid;
@@ -28,8 +29,8 @@ pub struct RowState {
     pub is_on_stuck_list: bool,
     /// Also without a request, as when its worker was killed after the claim.
     pub was_in_doubt: bool,
-    /// A worker recorded its first doubt, so that was no plain crash.
-    pub met_provider_fault: bool,
+    /// The requests that the ledger shows as accepted or possibly sent. `None` if it is forgotten.
+    pub requests: Option<Vec<RecordedRequest>>,
     /// If it can serve as a control: from its first claim until its response was stored.
     pub accepted: Option<Range<Millis>>,
     /// By `forget` or `keep_content`.
@@ -38,13 +39,19 @@ pub struct RowState {
     pub traces: Vec<String>,
 }
 
+#[derive(Clone, Debug, FromRow)]
+pub struct RecordedRequest {
+    pub is_at_spare: bool,
+    pub send_key: Uuid,
+    pub is_accepted: bool,
+}
+
 #[derive(FromRow)]
 struct Row {
     id: Uuid,
     phase: Phase,
     possible_duplicates: i32,
     was_in_doubt: bool,
-    met_provider_fault: bool,
     is_control: bool,
     first_request_at: Option<DateTime<Utc>>,
     settled_at: Option<DateTime<Utc>>,
@@ -60,6 +67,7 @@ pub fn is_cancelled_ahead(phase: Phase, lacks_recipient: bool) -> bool {
 /// The whole ledger at the end of a round.
 pub struct LedgerDump {
     rows: Vec<Row>,
+    requests: Vec<RecordedRequest>,
     stuck: Vec<String>,
     /// Every row of every table as text, with the table's name.
     lines: Vec<(String, String)>,
@@ -74,9 +82,6 @@ impl LedgerDump {
             "select id, phase, possible_duplicates, first_request_at, settled_at,
                 doubt_since is not null or exists (
                     select from history where notification_id = n.id and event = 'decision') as was_in_doubt,
-                (select event <> 'decision' from history
-                    where notification_id = n.id and (event = 'decision' or detail like 'in doubt,%')
-                    order by id limit 1) is true as met_provider_fault,
                 settled_by is not distinct from 'answer' and recipient <> '' as is_control,
                 recipient = '' as is_forgotten, recipient = '' or is_content_erased(content) as is_erased
              from notification n",
@@ -85,6 +90,11 @@ impl LedgerDump {
             .fetch_all(&mut session)
             .await
             .expect("the ledger can be read");
+        let requests = sqlx::query_as(
+            "select r.provider <> e.channel as is_at_spare, send_key, outcome = 'accepted' as is_accepted
+             from entry e, notification_requests(e.id) r where outcome in ('accepted', 'unknown')",
+        );
+        let requests = requests.fetch_all(&mut session).await;
         let select_all = sqlx::query_scalar::<_, String>(
             "select string_agg(format('select %L, t::text from %I t', tablename, tablename), ' union all ')
              from pg_tables where schemaname = current_schema()",
@@ -99,6 +109,7 @@ impl LedgerDump {
         let lines = sqlx::query_as(AssertSqlSafe(select_all)).fetch_all(&mut session);
         Self {
             rows,
+            requests: requests.expect("the ledger can be read"),
             lines: lines.await.expect("the ledger can be read"),
             unmatched_records: unmatched.expect("the ledger can be read"),
             stuck: stage.list("--stuck", "id").await,
@@ -142,7 +153,13 @@ impl LedgerDump {
             possible_duplicates: row.possible_duplicates,
             is_on_stuck_list: self.stuck.contains(&row.id.to_string()),
             was_in_doubt: row.was_in_doubt,
-            met_provider_fault: row.met_provider_fault,
+            requests: (!row.is_forgotten).then(|| {
+                let own = self
+                    .requests
+                    .iter()
+                    .filter(|it| notification_of(it.send_key) == row.id);
+                own.cloned().collect()
+            }),
             accepted: period.map(|(start, end)| offset(start)..offset(end)),
             is_erased: row.is_erased,
             traces: [

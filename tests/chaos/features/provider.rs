@@ -11,17 +11,18 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use chrono::Utc;
-use nuncio::domain::message::identity::send_key;
+use nuncio::domain::message::identity::{generation_of, notification_of};
 use nuncio::domain::phase::Phase;
 use serde_json::{Value, json};
 
 use super::application::Listeners;
 use super::journal::{Fact, Millis};
+use super::judge::GRACE;
 use super::log::{list, look_up};
 use super::workload::Workload;
 
-/// More send keys than a notification can use up in a round.
-const MAX_GENERATION: u32 = 1000;
+/// More send keys than a notification can use up in a round. Those of a delivery resend are higher.
+pub const MAX_GENERATION: u32 = 1000;
 
 /// Long enough for kills, backups and commands to meet open requests.
 const SLOW_RESPONSE: Duration = Duration::from_millis(1200);
@@ -153,16 +154,11 @@ impl Provider {
 
     /// The message and generation of a send key.
     fn identify(&self, reference: &str) -> (usize, u32) {
-        let Workload {
-            channel, messages, ..
-        } = &*self.workload;
         let reference: uuid::Uuid = reference.parse().expect("a send key");
-        (1..=MAX_GENERATION)
-            .flat_map(|generation| (0..messages.len()).map(move |index| (index, generation)))
-            .find(|(index, generation)| {
-                send_key(channel, &messages[*index].key, *generation) == reference
-            })
-            .expect("the send key belongs to a submitted message")
+        let index = (0..self.workload.messages.len())
+            .find(|index| self.workload.id(*index) == notification_of(reference))
+            .expect("the send key belongs to a submitted message");
+        (index, generation_of(reference))
     }
 
     /// Journals a request. Returns its log record, or the body of the error if it was not processed.
@@ -254,11 +250,38 @@ impl Provider {
         (behavior, record.cloned().ok_or(error))
     }
 
+    /// Posts receipts that are missing, repeated, late, or in the wrong order.
+    async fn report_failing_route(&self, mut record: Value) {
+        const SERIES: [&[&str]; 5] = [
+            &["Blocked", "Blocked"],
+            &["Blocked", "Delivery"],
+            &["Delivery", "Blocked"],
+            &[],
+            &["SpamNotification", "Blocked"],
+        ];
+        let (index, journal) = (message_of(&record), &self.workload.journal);
+        for &kind in SERIES[index % SERIES.len()] {
+            record["Type"] = json!(kind);
+            let record_type = if kind == "Delivery" {
+                kind
+            } else {
+                journal.record(index, Fact::Undelivered);
+                "Bounce"
+            };
+            if self.post_receipt(record_type, record.clone()).await && kind != "Blocked" {
+                journal.record(index, Fact::Concluded);
+            }
+            journal.sleep_until(journal.now() + GRACE).await;
+        }
+    }
+
     /// Posts the receipt of a copy. Half of the recipients' deliveries are never reported, so that the log decides.
     async fn report_delivery(self: Arc<Self>, record: Value) {
         tokio::time::sleep(SLOW_RESPONSE / 2).await;
         let recipient = self.workload.messages[message_of(&record)].recipient;
-        if record["is_delivered"] == false {
+        if self.workload.case.has_failing_route() && self.index == 0 {
+            self.report_failing_route(record).await;
+        } else if record["is_delivered"] == false {
             self.post_receipt("Bounce", record).await;
         } else if recipient.is_multiple_of(2) {
             self.post_receipt("Delivery", record).await;

@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::application::{Application, Listeners, event_receiver};
 use super::case::{
-    Case, Deployment, EVIDENCE_REGRESSIONS, INBOUND, OUTAGES, RECEIPTS_LOGIN, REGRESSIONS,
-    covering_array,
+    Case, DELIVERY_RESEND, Deployment, EVIDENCE_REGRESSIONS, FAILED_DELIVERIES, INBOUND, OUTAGES,
+    RECEIPTS_LOGIN, REGRESSIONS, covering_array,
 };
 use super::fault::Fault;
 use super::judge::Judge;
@@ -55,16 +55,18 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// The rounds of a fault: parts 0, 4 and 5 have fixed cases, and the others together cover all pairs.
+    /// The rounds of a fault: parts 0 and 4 to 6 have fixed cases, and the others together cover all pairs.
     pub fn covering(fault: Fault, seed: u64) -> Vec<Self> {
         let mut rng = Rng::with_seed(seed << 8 | fault as u64);
         let cases = covering_array(&mut rng);
         let regressions = REGRESSIONS.map(Case::with);
         let evidence_regressions = EVIDENCE_REGRESSIONS.map(Case::with);
         let outages = OUTAGES.map(Case::with);
+        let deliveries =
+            FAILED_DELIVERIES.map(|levels| Case::with(&[levels, &DELIVERY_RESEND].concat()));
         let parts = std::iter::once(&regressions[..])
             .chain(cases.chunks(cases.len().div_ceil(PARTS)))
-            .chain([&evidence_regressions[..], &outages])
+            .chain([&evidence_regressions[..], &outages, &deliveries])
             .enumerate();
         parts
             .map(|(part, cases)| Self {
@@ -211,6 +213,7 @@ impl Round {
                     own,
                 };
                 tally.count("moves in doubt", judge.moves_in_doubt().count as u64);
+                tally.count("delivery resends", judge.delivery_resends().len() as u64);
                 let rules = judge.violations().join(", ");
                 if !rules.is_empty() {
                     tally.count("violations", 1);

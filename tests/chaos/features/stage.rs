@@ -51,6 +51,19 @@ impl<'a> Stage<'a> {
             .execute(&self.world.database.pool)
             .await
             .expect("the ledger can be written");
+        // A history of prompt deliveries, without which a missing receipt causes no resend.
+        let failing = self
+            .workloads
+            .iter()
+            .filter(|it| it.case.has_failing_route());
+        sqlx::query(
+            r#"insert into route_profile (provider, destination, record)
+               select unnest($1::text[]), 'gmail.com', '{"lateness": {"usual": {"total": 1000}}}'"#,
+        )
+        .bind(Vec::from_iter(failing.map(|it| &it.channel)))
+        .execute(&self.world.database.pool)
+        .await
+        .expect("the ledger can be written");
         let installed = self
             .world
             .nuncio(self.config, &["outbox", "install", "--apply", "shop"])

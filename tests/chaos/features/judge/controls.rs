@@ -9,13 +9,10 @@ const MARGIN: Millis = 700;
 
 impl Judge<'_> {
     /// Whether the log denied this copy, and had no control against it when it did so for the last time before the next
-    /// request. A later control exposes all but a forgetful log. The previous release needs none after a plain crash.
+    /// request. A later control exposes all but a forgetful log.
     pub(super) fn is_undetectable(self, copy: Millis) -> bool {
         let timeline = &self.own.timeline;
-        let trusts_crash = timeline.first(&Fact::PreviousReleaseStarted).is_some()
-            && !self.own.row.met_provider_fault;
-        let needs_later_control = !trusts_crash && timeline.restores().is_empty();
-        if needs_later_control && !self.case.has("forgetful-log") {
+        if timeline.restores().is_empty() && !self.case.has("forgetful-log") {
             return false;
         }
         let next = timeline.requests(None).into_iter().find(|at| *at > copy);
