@@ -25,6 +25,7 @@ use crate::domain::phase::Phase;
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::choice::Candidate;
 use crate::domain::send::outcome::{NotSent, Outcome, describe};
+use crate::domain::send::settle::Source;
 
 /// How long a resend waits for a healthy spare, the budget, or the end of a pause.
 pub const MAX_WAIT: Duration = Duration::from_secs(86_400);
@@ -329,13 +330,23 @@ impl Requests {
                 row.delivery == Some(Delivery::Undelivered),
                 "the message is already reported as undelivered",
             ),
-            (row.phase.certainly_not_sent(), "the notification has ended"),
+            (
+                row.phase.is_final() && row.phase != Phase::Sent,
+                "the notification has ended",
+            ),
             (
                 row.expires_at.is_some_and(|end| end <= self.now),
                 "the message has expired",
             ),
             (row.is_erased, "the content is erased"),
-            (row.is_pinned, "the message was cancelled or refused"),
+            (
+                row.is_pinned,
+                "the message was cancelled, closed or refused",
+            ),
+            (
+                row.settled_by == Some(Source::Operator),
+                "an operator has marked it as sent",
+            ),
             (
                 row.is_resent_by_operator,
                 "an operator has resent the message",

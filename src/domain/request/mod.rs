@@ -120,7 +120,7 @@ pub struct RequestOwner {
     pub possible_duplicates: u32,
     pub expires_at: Option<DateTime<Utc>>,
     pub is_erased: bool,
-    /// A refusal or a cancel forbids a copy at another provider.
+    /// It was refused, cancelled or closed, which forbids a copy at another provider.
     pub is_pinned: bool,
     /// The generation with which an operator last resent it as undelivered.
     pub resent_generation: Option<u32>,

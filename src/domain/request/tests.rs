@@ -14,6 +14,7 @@ use crate::domain::phase::Phase;
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::choice::Candidate;
 use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
+use crate::domain::send::settle::Source;
 
 const LEASE: Duration = Duration::from_secs(60);
 
@@ -147,7 +148,9 @@ fn neither_a_log_nor_a_request_from_before_the_setting_queues_a_resend() {
 
 #[test]
 fn each_obstacle_prevents_both_the_queueing_and_the_claim() {
-    let obstacles: [fn(&mut Requests); 9] = [
+    let obstacles: [fn(&mut Requests); 11] = [
+        |all| all.row.phase = Phase::Unconfirmed,
+        |all| all.row.settled_by = Some(Source::Operator),
         |all| all.row.expires_at = Some(all.now),
         |all| all.row.is_erased = true,
         |all| all.row.is_pinned = true,

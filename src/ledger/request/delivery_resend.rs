@@ -124,12 +124,13 @@ impl Ledger {
              from page left join lateral (
                 select e.id, e.provider, e.recipient
                 from provider_message m, lateral (
-                    select id, channel, provider, provider_id, recipient, delivery from entry
-                    where id = m.notification_id offset 0) e
+                    select id, channel, provider, provider_id, recipient, delivery, first_request_at, accepted_at
+                    from entry where id = m.notification_id offset 0) e
                 where m.at between first and last and e.channel = any($1)
                     and coalesce(e.provider_id = m.provider_id, true)
                     and coalesce(e.delivery in ('accepted', 'forwarded'), true)
-                    and m.at >= (select since from uptime where provider = e.provider)
+                    -- Not `m.at`: a lookup may find the id long after its receipt was missed.
+                    and coalesce(e.first_request_at, e.accepted_at) >= (select since from uptime where provider = e.provider)
                 offset 0) overdue on true"#,
             channels as &[&str],     // $1
             seconds(wait),           // $2

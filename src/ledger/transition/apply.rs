@@ -177,6 +177,9 @@ impl Ledger {
                         outcome = case when r.outcome = 'not_sent' then 'unknown' else r.outcome end
                     where notification_id = any(array(select id from done where requested))
                         and r.sends = (select sends from entry where id = notification_id)
+                ), pinned as (
+                    -- `unconfirmed` promised that it is not sent again, which late proof does not change.
+                    insert into pinned_resend select id from done where was = 'unconfirmed' on conflict do nothing
                 ), named as (
                     insert into provider_message (provider_id, notification_id, at)
                     select provider_id, id, now() from done

@@ -44,16 +44,11 @@ pub async fn resend_undelivered(lanes: Vec<Arc<Lane>>, ledger: Ledger, stop: Can
     };
     let passes = async {
         loop {
-            let is_busy = scheduler.run_once().await.unwrap_or_else(|error| {
+            let pause = scheduler.run_once().await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot look for undelivered messages to resend");
-                false
-            });
-            tokio::time::sleep(if is_busy {
-                BUSY_INTERVAL
-            } else {
                 POLL_INTERVAL
-            })
-            .await;
+            });
+            tokio::time::sleep(pause).await;
         }
     };
     stop.run_until_cancelled(passes).await;
@@ -73,17 +68,23 @@ struct Scheduler {
 }
 
 impl Scheduler {
-    /// Returns whether more may be due at once.
-    async fn run_once(&mut self) -> Result<bool, LedgerError> {
+    /// Returns the pause before the next pass.
+    async fn run_once(&mut self) -> Result<Duration, LedgerError> {
         if self.settings_due <= Instant::now() {
             self.apply_settings().await?;
         }
         if self.resending.is_empty() {
-            return Ok(false);
+            return Ok(POLL_INTERVAL);
         }
         let is_behind = self.queue_late_resends().await?;
         self.start_due_resends().await?;
-        Ok(is_behind || !self.running.is_empty())
+        Ok(if is_behind {
+            Duration::ZERO
+        } else if self.running.is_empty() {
+            POLL_INTERVAL
+        } else {
+            BUSY_INTERVAL
+        })
     }
 
     async fn apply_settings(&mut self) -> Result<(), LedgerError> {

@@ -267,8 +267,8 @@ async fn a_missing_receipt_causes_a_resend_only_on_a_confirming_route_and_if_rec
     shop.report("delivered", 0, Delivered).await;
     shop.send("never confirms", "+447400123456").await;
     shop.send("late", &american(2)).await;
-    let age = "with listening as (update receipt_uptime set since = since - interval '5 min')
-        update provider_message set at = at - interval '5 min'";
+    // All ids are recorded at one time, as by lookups after a restart.
+    let age = "update provider_message set at = now() - interval '5 min'";
     execute(&shop.world, age).await;
     shop.wait_for_resend("late", Accepted).await;
     assert_eq!(shop.status("late").await, (None, 1));
@@ -276,4 +276,18 @@ async fn a_missing_receipt_causes_a_resend_only_on_a_confirming_route_and_if_rec
         let made = requests(&shop.world, key).await;
         assert_eq!((made.len(), made[0].recorded_at), (1, None), "{key}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_was_cancelled_in_doubt_is_not_resent_when_receipts_prove_it_sent() {
+    let shop = Shop::start("retry = { first = \"10m\", longest = \"10m\" }").await;
+    shop.world.sandbox.plan(always(Fault::CutAfterAccept)).await;
+    shop.publisher.send("sms", "k").await;
+    shop.wait_for_rows("select from entry where doubt_since is not null")
+        .await;
+    operate(&shop.world, &shop.config, &["cancel", "k"]).await;
+    shop.report("k", 0, Delivery::Forwarded).await;
+    shop.report("k", 0, Undelivered).await;
+    assert_eq!(shop.status("k").await, (Some(Undelivered), 0));
+    assert_eq!(requests(&shop.world, "k").await.len(), 1);
 }
