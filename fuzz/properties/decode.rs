@@ -285,7 +285,7 @@ const RECIPIENTS: &[&str] = &[
     "has an apostrophe around a part of it: write it without",
     "is a link with more than an address: give the address only, without ? and %",
     "is not a single phone number in international form, such as +#, without extension or letters",
-    "is a phone number without a plus: write it as +#, or set the channel's default_region, to \"international\" if all numbers begin with a country code, or to a region such as \"GB\" if they are national. A region can misread foreign numbers",
+    "lacks a plus: write it as +#, or set the channel's default_region: \"international\" if all numbers begin with a country code, or a region such as \"GB\" if all are national",
     "is ambiguous without a plus, a number of the default region or one of another country: write it with plus and country code, such as +#",
     "was shortened by a spreadsheet, such as #.#E+#, which lost digits: export the column as text",
 ];

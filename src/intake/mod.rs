@@ -12,6 +12,8 @@ pub mod direct;
 pub mod envelope;
 pub mod log_throttle;
 pub mod manual;
+#[cfg(test)]
+mod overrides_tests;
 pub mod peek;
 pub mod persist;
 mod place;

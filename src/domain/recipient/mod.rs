@@ -20,7 +20,7 @@ pub use phone::{
     without_rcs_prefix,
 };
 
-const NO_DEFAULT_REGION: &str = "is a phone number without a plus: write it as +442079460018, or set the channel's default_region, to \"international\" if all numbers begin with a country code, or to a region such as \"GB\" if they are national. A region can misread foreign numbers";
+const NO_DEFAULT_REGION: &str = "lacks a plus: write it as +442079460018, or set the channel's default_region: \"international\" if all numbers begin with a country code, or a region such as \"GB\" if all are national";
 
 /// How a channel reads a phone number without a plus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
