@@ -245,7 +245,12 @@ impl Gate<'_> {
         let (ledger, channel, notification) = (self.ledger, self.channel, self.notification);
         if step == Step::FindNewer {
             let (within, read_at) = (channel.expires_after.unwrap_or_default(), Instant::now());
-            let found = ledger.is_overtaken(notification.id, within, self.path == Path::Replay);
+            let found = ledger.is_overtaken(
+                notification.id,
+                &notification.to,
+                within,
+                self.path == Path::Replay,
+            );
             self.snapshot.overtaken = Some((found.await?, read_at));
             return Ok(());
         }

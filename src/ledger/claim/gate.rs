@@ -11,6 +11,9 @@ use crate::domain::message::notification::Notification;
 use crate::domain::stored_text::CONTENT_SHOWN;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
+/// How many of the next rows, and of the latest, are searched for a newer message. That takes about ten milliseconds.
+const MAX_NEARBY_ROWS: i64 = 10_000;
+
 /// The ledger's facts about one notification.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
@@ -105,20 +108,34 @@ pub enum SameText {
 
 impl Ledger {
     /// Whether this notification's next request would be a replay or an automatic resend, although a provider has
-    /// accepted a newer one of its channel to its recipient. No index has the recipient, so only those count that
-    /// arrived `within` this time after it.
+    /// accepted a newer one of its channel to its recipient. Only those count that arrived `within` this time after
+    /// it. No index has the recipient, so without `per_recipient` it can miss one amid a large campaign.
     pub async fn is_overtaken(
         &self,
         id: Uuid,
+        recipient: &str,
         within: Duration,
         is_replay: bool,
     ) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select exists (
-                select from notification newer
+                with later as not materialized (
+                    select id, recipient, accepted_at from entry
+                    where accepted_at > due and accepted_at <= due + make_interval(secs => $2)
+                )
+                select from (
+                    select unnest(ids) as id from recipient_quota where channel = own.channel and recipient = $5
+                    union all
+                    select id from (
+                        (table later order by accepted_at limit $6)
+                        union all (table later order by accepted_at desc limit $6)) nearby
+                    where recipient = own.recipient
+                ) candidate, lateral (select * from notification where id = candidate.id offset 0) newer
                 where newer.accepted_at > due and newer.accepted_at <= due + make_interval(secs => $2)
                     and newer.channel = own.channel and newer.recipient = own.recipient and newer.phase = 'sent'
-                    and (newer.delivery in ('undelivered', 'bounced')) is not true
+                    -- The row does not show a failure while its delivery resend is pending.
+                    and exists (select from notification_requests(newer.id) r
+                        where r.outcome = 'accepted' and (r.delivery in ('undelivered', 'bounced')) is not true)
                     -- One that had expired by then was lost, not overtaken.
                     and (newer.settled_at > own.expires_at) is not true) as "overtaken!"
              from notification own, greatest(own.accepted_at, own.send_at) as due
@@ -132,6 +149,8 @@ impl Ledger {
             seconds(within),
             is_replay,
             CONTENT_SHOWN,
+            self.list_key().await?.hash(recipient),
+            MAX_NEARBY_ROWS,
         );
         Ok(self.fetch_optional(query).await?.unwrap_or_default())
     }

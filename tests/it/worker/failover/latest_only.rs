@@ -15,7 +15,8 @@ use crate::harness::{Channel, Config, Supports, World};
 async fn in_doubt(policy: Policy, supports: Supports) -> (World, Config) {
     let world = World::new().await;
     let mut channel = Channel::new("sms", policy, supports)
-        .setting("expires_after = \"1h\"\nresend = { first = \"200ms\", latest_only = true }");
+        .setting("expires_after = \"1h\"\nresend = { first = \"200ms\", latest_only = true }")
+        .setting("per_recipient = \"5/h\"");
     if supports == Supports::Lookup {
         channel.provider_extra = "trust_absence = \"always\"".into();
     }
@@ -109,7 +110,7 @@ async fn only_a_sent_and_not_undelivered_message_of_its_channel_and_recipient_ov
     let (ledger, old) = (ledger(&world), world.row("sms", "old").await.id);
     let is_overtaken = async |is_replay| {
         ledger
-            .is_overtaken(old, Duration::from_secs(3600), is_replay)
+            .is_overtaken(old, &american(0), Duration::from_secs(3600), is_replay)
             .await
             .unwrap()
     };
@@ -144,4 +145,22 @@ async fn only_a_sent_and_not_undelivered_message_of_its_channel_and_recipient_ov
         }
     }
     assert!(!is_overtaken(false).await, "a retry is no resend");
+
+    let withheld_failure = "insert into provider_request
+            (notification_id, sends, provider, send_key, requested_at, ended_at, outcome, delivery)
+        select id, 1, provider, id, now(), now(), 'accepted', 'undelivered' from entry where key = 'new'";
+    let campaign_around_it = "insert into entry select other.*
+        from entry e, generate_series(-10000, 10000) n, jsonb_populate_record(e, jsonb_build_object(
+            'id', gen_random_uuid(), 'recipient', '+1', 'accepted_at', accepted_at + sign(n) * interval '1 ms')) other
+        where e.key = 'new'";
+    for (statement, expected) in [
+        (withheld_failure, false),
+        ("delete from provider_request", true),
+        (campaign_around_it, true),
+        ("delete from recipient_quota", false),
+        ("delete from entry where recipient = '+1'", true),
+    ] {
+        execute(&world, statement).await;
+        assert_eq!(is_overtaken(true).await, expected, "{statement}");
+    }
 }
