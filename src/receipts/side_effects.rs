@@ -10,7 +10,7 @@ use crate::domain::gate::consent::{InboundText, Keyword, ReportOrigin};
 use crate::domain::message::identity::notification_of;
 use crate::domain::message::notification::Kind;
 use crate::domain::recipient;
-use crate::domain::recipient::country;
+use crate::domain::recipient::destination;
 use crate::domain::send::attribution::RUN_LENGTH;
 use crate::domain::send::route::CountryRoute;
 use crate::ledger::LedgerError;
@@ -61,7 +61,7 @@ impl ReceiptRecorder {
         Ok(())
     }
 
-    /// Counts the recipients that a provider cannot reach in a country. A delivery there restarts the count, and
+    /// Counts the recipients that a provider cannot reach on a route. A delivery there restarts the count, and
     /// outweighs the failures of its batch, whose order is arbitrary.
     pub(super) async fn track_routes(
         &self,
@@ -70,13 +70,10 @@ impl ReceiptRecorder {
         let mut delivered = BTreeSet::new();
         let mut failed = BTreeMap::<_, BTreeSet<&str>>::new();
         for (IncomingReceipt { provider, receipt }, row) in matched {
-            let Some(country) = country::of(&row.recipient) else {
-                continue;
-            };
             let route = || CountryRoute {
                 channel: row.channel.clone(),
                 provider: provider.to_string(),
-                country: country.to_owned(),
+                country: destination::of_route(&row.recipient).to_owned(),
             };
             if receipt.delivery == Delivery::Delivered {
                 delivered.insert(route());

@@ -163,7 +163,7 @@ impl Resolver {
                     && spare.name != provider.name
                     && spare.serves(&notification)
                     && !row.refused_by.iter().any(|name| **name == *spare.name)
-                    && !self.breakers.is_route_avoided(spare, &notification)
+                    && !self.breakers.is_route_failing(spare, &notification)
                     && run_blocking(size, || spare.request(&message).is_ok())
             })
             .collect();

@@ -9,6 +9,7 @@ use super::blocks::{self, BlockedRange};
 use super::pauses::{Pause, PauseTarget};
 use super::routes::{AvoidedRoute, FailingProvider};
 use crate::domain::recipient::mailbox;
+use crate::domain::send::attribution::RUN_LENGTH;
 use crate::domain::send::breaker::{RECEIPT_TRIP_PAUSE, TripCause};
 use crate::domain::send::route::CountryRoute;
 use crate::domain::stored_text::RECEIPT_DETAIL;
@@ -65,11 +66,16 @@ impl Ledger {
                 from pause where ended_at is null and coalesce(until > now(), true)
                 order by part, name, since desc)
                union all
-               select 'route', provider, channel, country, last_at, avoided_until, 0, now(), 0, 0
-               from failing_route where avoided_until > now()
+               select 'route', provider, channel, country, last_at, avoided_until,
+                    -- Whether it is only late.
+                    (cardinality(recipients) < $1 and exists (select from route_profile p
+                        where (p.provider, destination) = (r.provider, country) and record->>'was_late' = 'true'))::int,
+                    now(), 0, 0
+               from failing_route r where avoided_until > now()
                union all
                select 'failing', provider, '', record::text, updated_at, null, 0, now(), 0, 0 from failing_provider
-               order by 1, 2"#
+               order by 1, 2"#,
+            RUN_LENGTH.cast_signed(),
         );
         let mut found = AvailabilitySnapshot::default();
         for row in self.fetch_all(query).await? {
@@ -108,6 +114,7 @@ impl Ledger {
                         country: row.detail,
                     };
                     found.avoided.push(AvoidedRoute {
+                        is_only_late: row.times > 0,
                         route,
                         until: row.until.unwrap_or(row.now),
                         now: row.now,

@@ -22,6 +22,8 @@ pub struct FailingProvider {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AvoidedRoute {
     pub route: CountryRoute,
+    /// Its deliveries were late, and it has no run of failures.
+    pub is_only_late: bool,
     pub until: DateTime<Utc>,
     pub now: DateTime<Utc>,
 }

@@ -50,7 +50,11 @@ fn provider(failing: &FailingProvider) -> Option<HealthFinding> {
     Some(finding(&failing.provider, "", details))
 }
 
-fn route(AvoidedRoute { route, until, now }: &AvoidedRoute) -> HealthFinding {
+fn route(
+    AvoidedRoute {
+        route, until, now, ..
+    }: &AvoidedRoute,
+) -> HealthFinding {
     let details = text![
         "Receipts show that its sender cannot reach this destination, or that only a spare delivers there promptly. \
          Or it is a spare whose account may not send there: a trial, or a country that is not enabled. \

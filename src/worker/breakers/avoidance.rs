@@ -14,10 +14,11 @@ use super::{Breakers, POLL_INTERVAL, PROBE_MARGIN};
 use crate::config::Config;
 use crate::domain::message::notification::Notification;
 use crate::domain::recipient::destination;
-use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, RequestTally, is_risky_probe};
+use crate::domain::send::avoidance::{
+    ProviderEvent, ProviderRecord, RequestTally, TRIAL_PENALTY, is_risky_probe,
+};
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::Outcome;
-use crate::domain::send::route::CountryRoute;
 use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};
 use crate::lock::Mutex;
 use crate::provider::client::Client;
@@ -29,7 +30,7 @@ const ROUTE_PENALTY: u32 = u32::MAX;
 /// What this process knows of the providers and routes to avoid.
 #[derive(Default)]
 pub(super) struct AvoidanceCache {
-    routes: Mutex<Vec<CountryRoute>>,
+    routes: Mutex<Vec<AvoidedRoute>>,
     /// Each with the moment at which it was read.
     records: Mutex<HashMap<String, (FailingProvider, Instant)>>,
     /// Only of the providers that are [watched](Breakers::watch).
@@ -40,9 +41,9 @@ pub(super) struct AvoidanceCache {
 
 impl AvoidanceCache {
     pub(super) fn replace(&self, routes: Vec<AvoidedRoute>, providers: Vec<FailingProvider>) {
-        let routes: Vec<_> = routes.into_iter().map(|avoided| avoided.route).collect();
         let mut known = self.routes.lock();
-        for route in routes.iter().filter(|route| !known.contains(route)) {
+        let is_new = |new: &&AvoidedRoute| known.iter().all(|old| old.route != new.route);
+        for AvoidedRoute { route, .. } in routes.iter().filter(is_new) {
             tracing::warn!(
                 provider = %route.provider, channel = %route.channel, country = %route.country,
                 "receipts or refusals show that this route fails or is late: the channel prefers its other providers, if it has any"
@@ -93,11 +94,9 @@ impl Breakers {
     /// How strongly a provider, or its route for this notification, is avoided: see [`crate::domain::send::route::prefer`].
     #[must_use]
     pub fn penalty(&self, provider: &Provider, notification: Option<&Notification>) -> u32 {
-        if notification.is_some_and(|it| self.is_route_avoided(provider, it)) {
-            return ROUTE_PENALTY;
-        }
+        let of_route = notification.map_or(0, |it| self.route_penalty(provider, it));
         let (record, now) = self.avoidance.record(provider);
-        record.penalty(now)
+        record.penalty(now).max(of_route)
     }
 
     /// Whether a provider is available and not avoided.
@@ -110,11 +109,28 @@ impl Breakers {
     /// Whether receipts show that the provider does not deliver the notification's channel to its country or domain.
     #[must_use]
     pub fn is_route_avoided(&self, provider: &Provider, notification: &Notification) -> bool {
-        self.avoidance.routes.lock().iter().any(|route| {
+        self.route_penalty(provider, notification) > 0
+    }
+
+    /// Whether that route is avoided for more than lateness, so that no resend in doubt moves to it.
+    #[must_use]
+    pub fn is_route_failing(&self, provider: &Provider, notification: &Notification) -> bool {
+        self.route_penalty(provider, notification) == ROUTE_PENALTY
+    }
+
+    fn route_penalty(&self, provider: &Provider, notification: &Notification) -> u32 {
+        let routes = self.avoidance.routes.lock();
+        let avoided = routes.iter().find(|AvoidedRoute { route, .. }| {
             *route.provider == *provider.name
                 && *route.channel == *notification.channel
                 && destination::of_route(&notification.to) == route.country
-        })
+        });
+        match avoided {
+            None => 0,
+            // A late message is better than one that a failing provider does not send.
+            Some(route) if route.is_only_late => TRIAL_PENALTY,
+            Some(_) => ROUTE_PENALTY,
+        }
     }
 
     /// Whether a channel with this trial delay may try an avoided provider with one message.

@@ -67,6 +67,8 @@ pub struct RouteProfile {
     avoided_until: DateTime<Utc>,
     /// The length of that avoidance. Zero once a prompt delivery has ended the run.
     avoided_for: Duration,
+    /// [`Detour::was_late`] of that avoidance. `Ledger::availability_snapshot` reads this field.
+    was_late: bool,
 }
 
 /// The decision to avoid a route.
@@ -223,6 +225,7 @@ impl RouteProfile {
         }
         self.avoided_for = (self.avoided_for * WAIT_GROWTH).clamp(AVOIDED_FOR, MAX_AVOIDED_FOR);
         self.avoided_until = now + self.avoided_for;
+        self.was_late = *was_late;
         Some(Detour {
             spare: spare.clone(),
             was_late: *was_late,

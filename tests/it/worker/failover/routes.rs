@@ -4,13 +4,16 @@ use std::ops::Range;
 
 use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
 use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::ledger::Ledger;
 use nuncio::receipts::record::ReceiptRecorder;
+use nuncio::simulation::sandbox;
 use serde_json::{Value, json};
 
+use super::breaker::always;
 use super::refusals::{config, twilio};
-use super::resends::operate;
-use crate::harness::{Config, Publisher, Row, World, wait_until};
+use super::resends::{operate, with_spare};
+use crate::harness::{Channel, Config, Publisher, Row, Supports, World, wait_until};
 use crate::providers::account::json_fault;
 use crate::providers::fake::Fault;
 use crate::receipts::phases::receipt;
@@ -304,4 +307,53 @@ async fn an_operators_resend_of_a_refused_message_tries_every_provider_again() {
         let row = &world.wait_until_terminal(1).await[0];
         assert_eq!((row.phase, &*row.provider), (Phase::Sent, provider));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_leaves_a_failing_spare_for_a_route_that_is_only_late() {
+    let (world, spare, config) =
+        with_spare(Channel::new("sms", AtLeastOnce, Supports::Nothing).max_sends(100)).await;
+    spare.plan(always(sandbox::Fault::Fail500)).await;
+    let (ledger, publisher) = (ledger(&world), world.publisher(&config).await);
+    ledger.migrate().await.unwrap();
+    for (statement, is_only_late) in [
+        (
+            "insert into failing_route values ('sms', 'sms', 'US', '{}', now(), now() + interval '1 hour')",
+            false,
+        ),
+        (
+            r#"insert into route_profile (provider, destination, record) values ('sms', 'US', '{"was_late": true}')"#,
+            true,
+        ),
+        ("update failing_route set recipients = '{a,b,c,d,e}'", false),
+        ("update failing_route set recipients = '{}'", true),
+    ] {
+        execute(&world, statement).await;
+        let avoided = ledger.availability_snapshot().await.unwrap().avoided;
+        assert_eq!(avoided[0].is_only_late, is_only_late, "{statement}");
+    }
+    let _worker = world.start(&config).await;
+    let row = send(&world, &publisher, "sms", message("k", &american(0))).await;
+    assert_eq!(
+        (row.phase, &*row.provider, row.generation),
+        (Phase::Sent, "sms", 2)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delivered_email_ends_the_run_of_its_route() {
+    let world = World::new().await;
+    let config = config(&world, &[&twilio(0, |_| false).await]);
+    let publisher = world.publisher(&config).await;
+    let _worker = world.start(&config).await;
+    let rows = send_offers(&world, &publisher, 0..1).await;
+    execute(&world, "update entry set recipient = 'made-up@outlook.com'").await;
+    execute(
+        &world,
+        "insert into failing_route values ('offers', 'p0', 'outlook.com', '{a}')",
+    )
+    .await;
+    report(&world, &rows, Delivery::Delivered).await;
+    let run = sqlx::query_scalar::<_, i32>("select cardinality(recipients) from failing_route");
+    assert_eq!(run.fetch_one(&world.database.pool).await.unwrap(), 0);
 }
