@@ -35,7 +35,7 @@ async fn the_overview_reports_provider_and_worker_problems_with_their_actions() 
         done.expect("the statement succeeds");
     }
     let page = console.get("/", &ANN).await;
-    let [unavailable, crash_looping] = &problem_messages(&page)[..] else {
+    let [crash_looping, unavailable] = &problem_messages(&page)[..] else {
         panic!("expected two problems: {}", page.text)
     };
     assert!(
@@ -46,9 +46,9 @@ async fn the_overview_reports_provider_and_worker_problems_with_their_actions() 
         crash_looping.contains("web-2 is crash-looping"),
         "{crash_looping}"
     );
-    let headline = &page.json()["troubles"][0]["headline"];
+    let headline = &page.json()["troubles"][1]["headline"];
     assert_eq!(headline, "Provider sms is unavailable");
-    assert_eq!(page.json()["troubles"][0]["act"]["path"], "/test");
+    assert_eq!(page.json()["troubles"][1]["act"]["path"], "/test");
 
     let typo = [("channel", "smss"), ("reason", "ticket 7")];
     let typo = console.post("/pause", &ANN, &typo).await;

@@ -78,14 +78,14 @@ fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
         mark_unavailable("late", TripCause::Failing, "timeout", 0).await;
         mark_unavailable("over", TripCause::Throttled, "throttled", 0).await;
         h.accept(notification("sms", "waits")).await;
-        // `over` is not listed, because its Retry-After has passed.
+        // `over` is not listed, because its Retry-After has passed. No channel lists the others, so neither is critical.
         insta::assert_snapshot!(normalize(&h.list(&["--stuck"]).await), @r"
-        CRITICAL: Provider gateway is unavailable
+        WARNING: Provider gateway is unavailable
         Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Next: test with one message in SPAN.
         Next: nuncio providers try gateway
         See runbook.md#task-a-provider-is-unavailable
 
-        CRITICAL: Provider late is unavailable
+        WARNING: Provider late is unavailable
         Provider late has been unavailable since TIME (SPAN): requests keep failing (last: timeout). Next: test with the next message.
         Next: nuncio providers try late
         See runbook.md#task-a-provider-is-unavailable
