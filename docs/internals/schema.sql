@@ -619,6 +619,15 @@ CREATE FUNCTION public.may_have_own_sender(recipient text, content bytea) RETURN
     select starts_with(recipient, '+') and position('from":"'::bytea in content) > 0
 $$;
 
+CREATE FUNCTION public.message_owners(provider text, provider_id text, recipient text) RETURNS TABLE(id uuid, recipient text)
+    LANGUAGE sql STABLE
+    AS $_$
+    select * from record_owners($1, $2, $3)
+    union all
+    select e.id, e.recipient from provider_request r join entry e on e.id = r.notification_id
+    where r.provider_id = $2 and (r.provider = $1 or lower(e.recipient) = lower($3))
+$_$;
+
 CREATE FUNCTION public.metadata_hashes(content bytea) RETURNS integer[]
     LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE
     AS $$
@@ -682,6 +691,26 @@ CREATE FUNCTION public.notification_error(of_id uuid, of_attempt integer, phase 
 $$;
 
 COMMENT ON FUNCTION public.notification_error(of_id uuid, of_attempt integer, phase text, settled_at timestamp with time zone, delivery text, delivery_at timestamp with time zone) IS 'The reason and the provider''s error code of a notification in this state. No row unless it failed or is deferred.';
+
+CREATE FUNCTION public.notification_requests(id uuid) RETURNS TABLE(notification_id uuid, sends integer, provider text, send_key uuid, requested_at timestamp with time zone, ended_at timestamp with time zone, outcome text, provider_id text, delivery text, delivery_at timestamp with time zone, error_code text, cause text, recorded_at timestamp with time zone, resend_reason text, attempt integer, due_at timestamp with time zone)
+    LANGUAGE sql STABLE ROWS 2
+    AS $_$
+    select notification_id, sends, provider, send_key, requested_at, ended_at, outcome, provider_id, delivery,
+        delivery_at, error_code, cause, recorded_at, resend_reason, attempt, due_at
+    from provider_request where notification_id = $1
+    union all
+    select n.id, n.sends, n.provider, send_key(n.id, n.generation),
+        -- It began after the previous request was recorded.
+        greatest(coalesce(n.first_request_at, n.accepted_at),
+            (select max(r.recorded_at) from provider_request r where r.notification_id = $1 and r.sends > 0)),
+        least(n.last_request_at, n.settled_at, now()),
+        case when n.phase = 'sent' or n.delivery is not null then 'accepted' else 'unknown' end,
+        n.provider_id, n.delivery::text, n.delivery_at, null, null, null, null, 0, null
+    from notification n
+    where n.id = $1 and n.sends > 0
+        and (n.phase in ('sending', 'sent') or n.doubt_since is not null or n.delivery is not null)
+        and (select true from provider_request r where r.notification_id = $1 and r.sends = n.sends) is null
+$_$;
 
 CREATE FUNCTION public.opt_in_lifts(of_kind text, reason text) RETURNS boolean
     LANGUAGE sql IMMUTABLE
@@ -1034,6 +1063,12 @@ begin
     where excluded.until > r.until;
 end $$;
 
+CREATE FUNCTION public.send_key(id uuid, generation integer) RETURNS uuid
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    select (left(id::text, 32) || lpad(to_hex(generation), 4, '0'))::uuid
+$$;
+
 CREATE FUNCTION public.skip_row() RETURNS trigger
     LANGUAGE plpgsql
     AS $$
@@ -1362,6 +1397,16 @@ WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='5000');
 
 COMMENT ON TABLE public.content_expiry IS 'Notifications whose content is still to be erased.';
 
+CREATE TABLE public.credentials_test (
+    provider text NOT NULL,
+    tested_at timestamp with time zone DEFAULT '-infinity'::timestamp with time zone NOT NULL,
+    rejected_since timestamp with time zone
+);
+
+ALTER TABLE ONLY public.credentials_test REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.credentials_test IS 'The last test of each provider''s credentials. It never affects routing.';
+
 CREATE TABLE public.decided (
     decision_id bigint NOT NULL,
     place integer NOT NULL,
@@ -1411,6 +1456,15 @@ ALTER TABLE public.decision ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     NO MAXVALUE
     CACHE 1
 );
+
+CREATE TABLE public.decision_provider (
+    decision_id bigint NOT NULL,
+    provider text NOT NULL
+);
+
+ALTER TABLE ONLY public.decision_provider REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.decision_provider IS 'The provider whose export a bulk decision is based on.';
 
 CREATE TABLE public.erasure (
     at timestamp with time zone DEFAULT now() NOT NULL,
@@ -2013,6 +2067,31 @@ CREATE UNLOGGED TABLE public.provider_pace (
 
 COMMENT ON TABLE public.provider_pace IS 'How far ahead the capacity of each rate-limited provider is reserved.';
 
+CREATE TABLE public.provider_request (
+    notification_id uuid NOT NULL,
+    sends integer NOT NULL,
+    provider text,
+    send_key uuid,
+    requested_at timestamp with time zone,
+    ended_at timestamp with time zone,
+    outcome text NOT NULL,
+    provider_id text,
+    delivery text,
+    delivery_at timestamp with time zone,
+    error_code text,
+    cause text,
+    recorded_at timestamp with time zone DEFAULT now() NOT NULL,
+    channel text,
+    resend_reason text,
+    attempt integer DEFAULT 0 NOT NULL,
+    due_at timestamp with time zone,
+    CONSTRAINT pending_request_is_due CHECK (((outcome <> 'pending'::text) OR (due_at IS NOT NULL))),
+    CONSTRAINT reason_exactly_for_a_delivery_resend CHECK (((resend_reason IS NOT NULL) = (sends = 0))),
+    CONSTRAINT request_is_whole CHECK (((num_nulls(provider, send_key, requested_at, ended_at) = 0) OR ((num_nulls(provider, send_key, requested_at, ended_at) = 4) AND (outcome = ANY (ARRAY['pending'::text, 'not_sent'::text])))))
+);
+
+COMMENT ON TABLE public.provider_request IS 'Requests of notifications that were resent, or whose delivery failed. notification_requests(id) has all.';
+
 CREATE TABLE public.quarantine (
     id bigint NOT NULL,
     queue text NOT NULL,
@@ -2122,6 +2201,17 @@ CREATE TABLE public.receipt (
 
 COMMENT ON TABLE public.receipt IS 'Receipts that match no notification yet. For matched receipts, see notification.delivery.';
 
+CREATE TABLE public.receipt_cause (
+    provider text NOT NULL,
+    message text NOT NULL,
+    cause text NOT NULL,
+    received_at timestamp with time zone DEFAULT now() NOT NULL
+);
+
+ALTER TABLE ONLY public.receipt_cause REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.receipt_cause IS 'Causes of "undelivered" receipts that matched no notification when they arrived.';
+
 CREATE TABLE public.receipt_code (
     notification_id uuid NOT NULL,
     provider text NOT NULL,
@@ -2155,6 +2245,17 @@ ALTER TABLE public.receipt ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     NO MAXVALUE
     CACHE 1
 );
+
+CREATE TABLE public.receipt_uptime (
+    provider text NOT NULL,
+    since timestamp with time zone DEFAULT now() NOT NULL,
+    until timestamp with time zone DEFAULT now() NOT NULL
+)
+WITH (fillfactor='10');
+
+ALTER TABLE ONLY public.receipt_uptime REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.receipt_uptime IS 'The latest period in which nuncio could take all receipts of a provider.';
 
 CREATE TABLE public.recent_text (
     channel text NOT NULL,
@@ -2197,6 +2298,14 @@ CREATE TABLE public.recipient_quota (
 );
 
 COMMENT ON TABLE public.recipient_quota IS 'Recent notifications to each recipient, on channels with per_recipient.';
+
+CREATE UNLOGGED TABLE public.reconcile_cause (
+    run uuid NOT NULL,
+    identity text NOT NULL COLLATE pg_catalog."C",
+    cause text NOT NULL
+);
+
+COMMENT ON TABLE public.reconcile_cause IS 'Causes of the "undelivered" records in reconcile_record.';
 
 CREATE UNLOGGED TABLE public.reconcile_record (
     run uuid NOT NULL,
@@ -2266,6 +2375,16 @@ CREATE TABLE public.reconciliation_finding (
 );
 
 COMMENT ON TABLE public.reconciliation_finding IS 'The findings of a reconciliation, without recipients, keys or content.';
+
+CREATE TABLE public.recovery_wait (
+    notification_id uuid NOT NULL,
+    attempt integer NOT NULL,
+    checks integer NOT NULL,
+    spares text[] NOT NULL,
+    delay interval NOT NULL
+);
+
+COMMENT ON TABLE public.recovery_wait IS 'Notifications in doubt whose next resend comes sooner if a provider accepts messages again.';
 
 CREATE TABLE public.refusal (
     notification_id uuid NOT NULL,
@@ -2355,6 +2474,16 @@ CREATE TABLE public.reschedule (
 
 COMMENT ON TABLE public.reschedule IS 'Which message last set the times of a rescheduled notification, so that an older one cannot revert them.';
 
+CREATE TABLE public.resending_channel (
+    channel text NOT NULL,
+    undelivered_since timestamp with time zone,
+    late_since timestamp with time zone
+);
+
+ALTER TABLE ONLY public.resending_channel REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.resending_channel IS 'Since when a channel resends after failed or late delivery. Earlier requests are not resent.';
+
 CREATE TABLE public.resent_message (
     notification_id uuid NOT NULL,
     provider_id text NOT NULL
@@ -2376,6 +2505,15 @@ COMMENT ON TABLE public.resolver_progress IS 'How fast resolvers check the notif
 COMMENT ON COLUMN public.resolver_progress.listed_due_by IS 'No listing is started for rows that were due by this time.';
 
 COMMENT ON COLUMN public.resolver_progress.lookups_held_until IS 'Set while a listing is in progress that lookups wait for.';
+
+CREATE TABLE public.route_profile (
+    provider text NOT NULL,
+    destination text NOT NULL,
+    record jsonb NOT NULL,
+    updated_at timestamp with time zone DEFAULT now() NOT NULL
+);
+
+COMMENT ON TABLE public.route_profile IS 'How promptly each route usually delivers, and whether it does now.';
 
 CREATE TABLE public.sent_again (
     notification_id uuid NOT NULL,
@@ -2435,6 +2573,15 @@ CREATE TABLE public.stats_destination (
 ALTER TABLE ONLY public.stats_destination REPLICA IDENTITY FULL;
 
 COMMENT ON TABLE public.stats_destination IS 'The email domains and number prefixes that statistics count by name, and when.';
+
+CREATE TABLE public.stats_resend (
+    notification_id uuid NOT NULL,
+    accepted_requests text NOT NULL
+);
+
+ALTER TABLE ONLY public.stats_resend REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.stats_resend IS 'The requests of resent notifications, as statistics last counted them.';
 
 CREATE TABLE public.stats_rollup (
     seconds integer NOT NULL,
@@ -2701,6 +2848,9 @@ ALTER TABLE ONLY public.provider_limit
 ALTER TABLE ONLY public.provider_pace
     ADD CONSTRAINT provider_pace_pkey PRIMARY KEY (provider);
 
+ALTER TABLE ONLY public.provider_request
+    ADD CONSTRAINT provider_request_pkey PRIMARY KEY (notification_id, sends);
+
 ALTER TABLE ONLY public.quarantine_history
     ADD CONSTRAINT quarantine_history_pkey PRIMARY KEY (id);
 
@@ -2725,6 +2875,9 @@ ALTER TABLE ONLY public.recent_text
 ALTER TABLE ONLY public.recipient_quota
     ADD CONSTRAINT recipient_quota_pkey PRIMARY KEY (channel, recipient);
 
+ALTER TABLE ONLY public.reconcile_cause
+    ADD CONSTRAINT reconcile_cause_pkey PRIMARY KEY (run, identity, cause);
+
 ALTER TABLE ONLY public.reconcile_record
     ADD CONSTRAINT reconcile_record_pkey PRIMARY KEY (identity, run);
 
@@ -2739,6 +2892,9 @@ ALTER TABLE ONLY public.reconciliation_finding
 
 ALTER TABLE ONLY public.reconciliation
     ADD CONSTRAINT reconciliation_pkey PRIMARY KEY (id);
+
+ALTER TABLE ONLY public.recovery_wait
+    ADD CONSTRAINT recovery_wait_pkey PRIMARY KEY (notification_id);
 
 ALTER TABLE ONLY public.refusal
     ADD CONSTRAINT refusal_pkey PRIMARY KEY (notification_id, provider);
@@ -2760,6 +2916,9 @@ ALTER TABLE ONLY public.resent_message
 
 ALTER TABLE ONLY public.resolver_progress
     ADD CONSTRAINT resolver_progress_pkey PRIMARY KEY (provider);
+
+ALTER TABLE ONLY public.route_profile
+    ADD CONSTRAINT route_profile_pkey PRIMARY KEY (provider, destination);
 
 ALTER TABLE public.entry
     ADD CONSTRAINT row_is_sound CHECK (public.entry_is_sound(entry.*)) NOT VALID;
@@ -2859,9 +3018,17 @@ CREATE INDEX provider_message_at ON public.provider_message USING btree (at);
 
 CREATE INDEX provider_message_id ON public.provider_message USING btree (provider_id);
 
+CREATE INDEX provider_request_due ON public.provider_request USING btree (channel, due_at) WHERE (due_at IS NOT NULL);
+
+CREATE INDEX provider_request_id ON public.provider_request USING btree (provider_id) WHERE (provider_id IS NOT NULL);
+
+CREATE INDEX provider_request_recorded ON public.provider_request USING btree (recorded_at);
+
 CREATE INDEX quarantined_key_of_message ON public.quarantined_key USING btree (digest);
 
 CREATE INDEX quarantined_key_of_notification ON public.quarantined_key USING btree (notification_id);
+
+CREATE INDEX receipt_cause_of_message ON public.receipt_cause USING btree (message);
 
 CREATE INDEX receipt_code_delivery ON public.receipt_code USING btree (delivery, at);
 
@@ -2895,11 +3062,15 @@ CREATE INDEX refused_event_of_notification ON public.refused_event USING btree (
 
 CREATE INDEX reschedule_first_at ON public.reschedule USING btree (first_at);
 
+CREATE INDEX resending_channel_name ON public.resending_channel USING btree (channel);
+
 CREATE INDEX resent_message_id ON public.resent_message USING btree (provider_id);
 
 CREATE INDEX stats_change_of_notification ON public.stats_change USING btree (notification_id);
 
 CREATE INDEX stats_destination_name ON public.stats_destination USING btree (name, until);
+
+CREATE INDEX stats_resend_of_notification ON public.stats_resend USING btree (notification_id);
 
 CREATE INDEX stats_rollup_key ON public.stats_rollup USING btree (seconds, detail, at, channel, provider, country, error, status);
 
