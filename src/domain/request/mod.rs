@@ -100,6 +100,14 @@ impl ProviderRequest {
         self.delivery >= Some(Delivery::Undelivered)
     }
 
+    /// Whether an operator has since resent its message as undelivered, which began `resent_generation`.
+    #[must_use]
+    pub fn is_replaced(&self, resent_generation: Option<u32>) -> bool {
+        resent_generation.is_some()
+            && (self.resend_reason.is_some()
+                || self.send_key.map(generation_of) < resent_generation)
+    }
+
     fn accept(&mut self, provider_id: Option<&str>) {
         self.outcome = RequestOutcome::Accepted;
         self.provider_id = self.provider_id.take().or(provider_id.map(str::to_owned));
@@ -286,10 +294,8 @@ impl Requests {
         candidates.max().map(|(.., index)| index)
     }
 
-    /// Whether an operator has since resent the message as undelivered.
     fn is_replaced(&self, request: &ProviderRequest) -> bool {
-        self.precedes_operator(request.send_key)
-            || self.row.resent_generation.is_some() && request.resend_reason.is_some()
+        request.is_replaced(self.row.resent_generation)
     }
 
     fn precedes_operator(&self, send_key: Option<Uuid>) -> bool {

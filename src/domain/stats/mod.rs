@@ -179,6 +179,10 @@ const SENT_TWICE: &str = "sent_twice";
 /// count notifications.
 pub const REQUEST_PREFIX: &str = "request_";
 
+/// Follows [`REQUEST_PREFIX`] for a request that an operator has resent as undelivered. It is counted at the time of the
+/// resend, so the findings leave it out: the remedy would otherwise raise them again.
+pub const REPLACED_PREFIX: &str = "replaced_";
+
 /// The status under which a final notification is counted, in addition to being accepted.
 #[must_use]
 pub fn status(phase: Phase, delivery: Option<Delivery>, reason: Option<&str>) -> &'static str {

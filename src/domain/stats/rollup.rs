@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use chrono::{DateTime, Utc};
 
 use super::period::{MINUTE, RESOLUTIONS, floor};
-use super::{ACCEPTED, Histogram, REQUEST_PREFIX, RESENT, SENT_TWICE, status};
+use super::{ACCEPTED, Histogram, REPLACED_PREFIX, REQUEST_PREFIX, RESENT, SENT_TWICE, status};
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
 use crate::domain::request::{ProviderRequest, RequestOutcome};
@@ -49,12 +49,14 @@ pub struct AcceptedRequest {
     status: String,
     /// The error code or reason of a failure. Otherwise empty.
     error: String,
+    /// See [`REPLACED_PREFIX`].
+    is_replaced: bool,
 }
 
 impl AcceptedRequest {
     /// `None` unless a provider has accepted the request.
     #[must_use]
-    pub fn of(request: &ProviderRequest) -> Option<Self> {
+    pub fn of(request: &ProviderRequest, resent_generation: Option<u32>) -> Option<Self> {
         let failure = request.delivery.filter(|it| it.is_failure());
         let error = failure.map(|it| request.error_code.as_deref().unwrap_or(it.as_str()));
         Some(Self {
@@ -64,6 +66,7 @@ impl AcceptedRequest {
                 .filter(|_| request.outcome == RequestOutcome::Accepted)?,
             status: status(Phase::Sent, request.delivery, None).to_owned(),
             error: error.unwrap_or_default().to_owned(),
+            is_replaced: request.is_replaced(resent_generation),
         })
     }
 }
@@ -216,9 +219,14 @@ impl RollupDelta {
             }
         }
         for other in &others {
+            let prefix = if other.is_replaced {
+                REPLACED_PREFIX
+            } else {
+                ""
+            };
             add(
                 &other.provider,
-                &other.status,
+                &format!("{prefix}{}", other.status),
                 &other.error,
                 1,
                 row.segments,
@@ -286,6 +294,7 @@ mod tests {
                 provider: provider.into(),
                 status: status.into(),
                 error: String::new(),
+                is_replaced: false,
             })
             .collect();
         let at = DateTime::UNIX_EPOCH;

@@ -5,7 +5,6 @@
 use uuid::Uuid;
 
 use super::pages::ComparedRow;
-use crate::domain::message::identity::generation_of;
 use crate::domain::request::{ProviderRequest, RequestOutcome};
 
 impl ComparedRow {
@@ -33,9 +32,7 @@ impl ComparedRow {
     /// Whether an operator has since resent this request's message as undelivered.
     #[must_use]
     pub fn is_replaced(&self, request: &ProviderRequest) -> bool {
-        let generation = request.send_key.map(generation_of);
-        self.first_generation > 1
-            && (request.resend_reason.is_some() || generation < Some(self.first_generation))
+        request.is_replaced(Some(self.first_generation).filter(|it| *it > 1))
     }
 
     /// A request with this send key or provider id.

@@ -21,7 +21,9 @@ pub use self::coverage::Coverage;
 use super::query::filter::Moment;
 use super::{Ledger, LedgerError};
 use crate::domain::stats::period::{self, DAY, MINUTE, RESOLUTIONS, Resolution, Span};
-use crate::domain::stats::{Dimension, GroupKey, Histogram, REQUEST_PREFIX, Totals, rollup};
+use crate::domain::stats::{
+    Dimension, GroupKey, Histogram, REPLACED_PREFIX, REQUEST_PREFIX, Totals, rollup,
+};
 
 /// A period, a grouping and filters.
 #[derive(Clone, Debug)]
@@ -204,7 +206,8 @@ impl Ledger {
                 case when $7 then nullif(country, '') end as country,
                 case when $8 then nullif(error, '') end as error,
                 case when $14 then domain end as domain, case when $15 then prefix end as prefix,
-                date_part('epoch', at)::bigint / $9::int * $9 as step, replace(status, $19, '') as "status!",
+                date_part('epoch', at)::bigint / $9::int * $9 as step,
+                replace(replace(status, $19, ''), $21, '') as "status!",
                 coalesce(sum(count) filter (where $20 or not starts_with(status, $19)), 0)::bigint as "count!",
                 sum(segments)::bigint as "segments!",
                 coalesce(string_agg(time_to_send, '') filter (where sign > 0), '') as "time_to_send!",
@@ -238,6 +241,7 @@ impl Ledger {
             with_destinations,    // $18
             REQUEST_PREFIX,       // $19
             counts_requests,      // $20
+            REPLACED_PREFIX,      // $21
         );
         let mut sums = Sums::new();
         for row in self.fetch_all(statement).await? {

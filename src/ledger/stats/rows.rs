@@ -179,12 +179,14 @@ impl Ledger {
             return Ok(Resends::new());
         }
         let requests = self.requests(&ids).await?;
+        let resent = self.resent_generations(&ids).await?;
         let accepted = |id| {
+            let generation = resent.get(id).copied();
             requests
                 .get(id)
                 .into_iter()
                 .flatten()
-                .filter_map(AcceptedRequest::of)
+                .filter_map(move |request| AcceptedRequest::of(request, generation))
         };
         Ok(ids.iter().map(|id| (*id, accepted(id).collect())).collect())
     }
