@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::domain::stats::REQUEST_PREFIX;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 impl Ledger {
@@ -14,10 +15,11 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"select exists (select from stats_rollup
                 where seconds = 60 and detail = 0 and at > now() - make_interval(secs => $2) and provider = $1
-                    and status in ('sent', 'forwarded', 'delivered', 'undelivered', 'bounced', 'complained')
+                    and replace(status, $3, '') in ('sent', 'forwarded', 'delivered', 'undelivered', 'bounced', 'complained')
                     and count > 0) as "exists!""#,
             provider,
             seconds(period),
+            REQUEST_PREFIX,
         );
         self.fetch_one(query).await
     }

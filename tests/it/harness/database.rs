@@ -175,6 +175,13 @@ async fn shared_template(server: &Url) -> &'static str {
             let ledger = nuncio::ledger::Ledger::open(url.as_str()).expect("the URL is valid");
             ledger.migrate().await.expect("the schema can be applied");
             ledger.close().await;
+            // Otherwise each starting worker adds a request, at any moment, to those that a mock scripts or counts.
+            on_server(
+                &url,
+                "alter table credentials_test alter tested_at set default 'infinity'",
+            )
+            .await
+            .expect("the credentials test can be postponed");
             (template, janitor)
         })
         .await;

@@ -152,6 +152,10 @@ async fn check_warns_of_accounts_that_reach_no_customer_and_still_passes() {
 #[tokio::test]
 async fn only_a_confirmed_rejection_is_a_finding_and_a_passed_test_ends_it() {
     let world = World::new().await;
+    // The harness postpones these tests.
+    let enable =
+        sqlx::query("alter table credentials_test alter tested_at set default '-infinity'");
+    enable.execute(&world.database.pool).await.unwrap();
     let mut config = config(&world);
     let is_revoked = Arc::new(AtomicBool::new(true));
     let shared = is_revoked.clone();

@@ -126,6 +126,17 @@ async fn an_undelivered_message_goes_through_the_spare_once_and_gets_the_higher_
         assert_eq!(shop.status(key).await, (Some(delivery), 1));
     }
     shop.wait_for_rows("select from suppression").await;
+    let ledger = ledger(&shop.world);
+    wait_until("the spare counts as in use", async || {
+        ledger.catch_up_stats().await.unwrap();
+        let hour = std::time::Duration::from_secs(3600);
+        ledger
+            .has_recent_sends("spare", hour)
+            .await
+            .unwrap()
+            .then_some(())
+    })
+    .await;
     assert_eq!(
         shop.worker
             .metrics()
