@@ -203,7 +203,7 @@ fn render(explanation: &Explanation) -> String {
         text += &format!("\n{remark}\n");
     }
     text += "\nWhat you can do\n";
-    for action in actions(row, explanation.has_channel) {
+    for action in actions(explanation) {
         text += &format!("  {}\n", action.description);
         text.extend(
             action

@@ -89,7 +89,7 @@ impl Console {
             facts: explanation.details(),
             extended: extended.flat_map(|more| more.labelled()).collect(),
             events: timeline(row, &explanation.history),
-            ways: actions(row, explanation.has_channel),
+            ways: actions(&explanation),
             remarks: explanation.remarks(),
             notice,
             seen: fence(row).0,

@@ -58,6 +58,8 @@ impl Decision {
 pub(crate) struct Declined {
     cause: String,
     remedies: &'static [Remedy],
+    /// The phase stays, but the request had another effect, which `cause` describes.
+    pub has_effect: bool,
 }
 
 /// An alternative that is a flag on the command line and a button or checkbox in the console.
@@ -89,7 +91,11 @@ impl Remedy {
 impl Declined {
     pub(crate) fn new(cause: impl Into<String>, remedies: &'static [Remedy]) -> Self {
         let cause = cause.into();
-        Self { cause, remedies }
+        Self {
+            cause,
+            remedies,
+            has_effect: false,
+        }
     }
 
     /// The message, with each remedy named by `label`.

@@ -11,6 +11,7 @@ use super::resend::{LIST_UNREAD, ResendCheck};
 use super::{OpsError, applications, lookup};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
+use crate::domain::request::RequestOutcome;
 use crate::ledger::Ledger;
 use crate::ledger::query::row::Row;
 use crate::ledger::transition::Move;
@@ -59,6 +60,7 @@ impl ResolveOutcome {
     pub(crate) fn message(&self, label: fn(Remedy) -> &'static str) -> String {
         match &self.result {
             Ok(change) => change.clone(),
+            Err(why) if why.has_effect => why.render(label),
             Err(why) => format!("Nothing was changed. {}", why.render(label)),
         }
     }
@@ -139,10 +141,15 @@ pub(super) async fn apply_verified(
                 .await?
                 .is_empty()
         {
-            let why = Declined::new(
-                "It is already sent, but no further resend will start if it is not delivered.",
-                &[],
-            );
+            let requests = ledger.requests(&[row.id]).await?.into_values().flatten();
+            let mut resends = requests.filter(|it| it.resend_reason.is_some());
+            let cause = if resends.any(|it| it.outcome != RequestOutcome::NotSent) {
+                "It is already sent, and its resend through a spare has already started."
+            } else {
+                "It is already sent. Any resend through a spare is cancelled."
+            };
+            let mut why = Declined::new(cause, &[]);
+            why.has_effect = true;
             return Ok(ResolveOutcome::unchanged(row, why));
         }
         let (change, warnings) = match plan(ledger, names, request, &row).await? {

@@ -67,7 +67,7 @@ pub fn spares(candidates: &[Candidate]) -> Result<Vec<usize>, Outcome> {
     if spares.is_empty() {
         return Err(Outcome::not_sent(
             NotSent::NoRoute,
-            "no spare is healthy".to_owned(),
+            "each spare is paused, failing or avoided".to_owned(),
         ));
     }
     spares.sort_by_key(|index| !candidates[*index].is_healthy());
@@ -104,15 +104,11 @@ impl Requests {
 
     pub(super) fn queue_resend(&mut self, index: usize, reason: ResendReason) {
         let request = &self.list[index];
-        let (applies, cause) = match reason {
-            ResendReason::Undelivered => (
-                request.delivery == Some(Delivery::Undelivered) && request.cause.is_some(),
-                "did not deliver it",
-            ),
-            ResendReason::Late => (
-                !request.has_final_receipt(),
-                "gave no final receipt in time",
-            ),
+        let applies = match reason {
+            ResendReason::Undelivered => {
+                request.delivery == Some(Delivery::Undelivered) && request.cause.is_some()
+            }
+            ResendReason::Late => !request.has_final_receipt(),
         };
         let is_recent = self
             .enabled_since(reason)
@@ -125,10 +121,13 @@ impl Requests {
         {
             return;
         }
-        self.notes.push(format!(
-            "{} {cause}, so a resend through a spare is queued",
-            self.row.provider
-        ));
+        // A failure has its receipt's line.
+        if reason == ResendReason::Late {
+            self.notes.push(format!(
+                "{} gave no final receipt in time",
+                self.row.provider
+            ));
+        }
         self.list.push(ProviderRequest {
             recorded_at: Some(self.now),
             resend_reason: Some(reason),

@@ -142,7 +142,8 @@ impl LockedRequests {
                 delivery: Delivery::Undelivered,
                 at: request.delivery_at,
                 error_code: request.error_code.as_deref(),
-                text: request.cause.map_or("", FailureCause::describe),
+                // The provider's own text is only in the history.
+                text: request.error_code.as_deref().unwrap_or_default(),
             }));
         }
         if records.is_empty() {

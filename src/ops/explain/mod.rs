@@ -136,13 +136,19 @@ impl Explanation {
         row: Row,
         content: Option<Content>,
     ) -> Result<Self, LedgerError> {
+        let requests = RequestList::read(ledger, &row).await?;
+        let awaits_spare = requests.has_pending();
         // Outages affect only notifications that are still to be processed.
-        let outages = match row.due_at {
-            Some(_) => Outages::read(ledger).await?,
-            None => Outages::default(),
+        let outages = if row.due_at.is_some() || awaits_spare {
+            Outages::read(ledger).await?
+        } else {
+            Outages::default()
         };
         let pauses = outages.pauses.iter().filter(|pause| match pause.part {
-            _ if row.phase.is_final() => false,
+            PauseTarget::Provider if awaits_spare => {
+                names.providers_of(&row.channel).contains(&pause.name)
+            }
+            _ if row.phase.is_final() && !awaits_spare => false,
             PauseTarget::Channel => pause.name == row.channel,
             PauseTarget::Provider => pause.name == row.provider,
         });
@@ -191,7 +197,7 @@ impl Explanation {
             reconcile: reconcile_commands(names, &row),
         };
         Ok(Self {
-            requests: RequestList::read(ledger, &row).await?,
+            requests,
             history: ledger.history(row.id).await?,
             has_channel: names.channels.contains(&row.channel),
             row,
@@ -247,7 +253,7 @@ impl Explanation {
 
     pub(crate) fn json(&self) -> ExplanationJson<'_> {
         let row = &self.row;
-        let actions = status::actions(row, self.has_channel);
+        let actions = status::actions(self);
         let mut row_json = RowJson::from(row);
         if self.content.is_some() {
             row_json.to.clone_from(&row.recipient);

@@ -44,6 +44,13 @@ impl RequestList {
         Self(requests)
     }
 
+    /// Whether its delivery resend is still to be made.
+    pub(crate) fn has_pending(&self) -> bool {
+        self.0
+            .iter()
+            .any(|it| it.outcome == RequestOutcome::Pending)
+    }
+
     /// Whether it says more than the row does.
     pub(crate) fn is_notable(&self) -> bool {
         self.0.len() > 1

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::Explanation;
 use crate::domain::phase::Phase;
 use crate::domain::send::outcome::{Doubt, NotSent, describe_doubt};
 use crate::ledger::query::row::Row;
@@ -247,7 +248,8 @@ pub(crate) fn fence(row: &Row) -> (&'static str, u32) {
 }
 
 /// What an operator can do. If the channel is not configured, the row can be closed but not sent again.
-pub(crate) fn actions(row: &Row, has_channel: bool) -> Vec<OperatorAction> {
+pub(crate) fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
+    let (row, has_channel) = (&explanation.row, explanation.has_channel);
     let action = |decision, description| OperatorAction {
         description,
         decision: Some(decision),
@@ -297,6 +299,10 @@ pub(crate) fn actions(row: &Row, has_channel: bool) -> Vec<OperatorAction> {
             action("sent", "If you now have proof that it was sent:"),
             advice("To send it after all, publish it under a new key."),
         ],
+        Phase::Sent if explanation.requests.has_pending() => vec![advice(
+            "It is not reported as delivered, and its resend is waiting for a healthy spare, the budget or the end of a \
+             pause. `nuncio cancel KEY` stops the resend.",
+        )],
         Phase::Sent if can_resend && row.not_delivered() => vec![action(
             "resend",
             "The provider accepted it, and reports that it did not arrive. To send it again:",

@@ -156,6 +156,10 @@ async fn a_waiting_resend_is_stopped_by_a_delivery_an_opt_out_or_a_cancel() {
     shop.fail_during_pause(&["opted-out", "delivered", "cancelled", "bulk/1", "wanted"])
         .await;
     let (world, config) = (&shop.world, &shop.config);
+    let explained = world.nuncio(config, &["explain", "wanted"]).await.stdout;
+    for command in ["nuncio resume --provider spare", "nuncio cancel"] {
+        assert!(explained.contains(command), "{explained}");
+    }
     shop.report("delivered", 0, Delivered).await;
     operate(world, config, &["suppress", "add", &american(0)]).await;
     let cancel = world
@@ -164,7 +168,7 @@ async fn a_waiting_resend_is_stopped_by_a_delivery_an_opt_out_or_a_cancel() {
             &["cancel", "cancelled", "--reason", "wrong", "--by", "ann"],
         )
         .await;
-    assert!(cancel.stdout.contains("no further resend"), "{cancel:?}");
+    assert!(cancel.stdout.contains("spare is cancelled"), "{cancel:?}");
     operate(
         world,
         config,
