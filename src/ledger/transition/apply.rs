@@ -27,7 +27,6 @@ struct MovedRow {
     channel: String,
     /// The content, if it is an SMS that is now `sent`.
     sent_sms: Option<Vec<u8>>,
-    is_sent_with_records: bool,
 }
 
 impl Ledger {
@@ -64,11 +63,15 @@ impl Ledger {
         let (written, mut others): (Vec<&Move>, Vec<&Move>) = moves.iter().partition(is_written);
         let mut applied: HashSet<Uuid> = written.iter().map(|m| m.id).collect();
         others.sort_by_key(|m| m.id);
-        let moved = match others.is_empty() {
-            true => Vec::new(),
-            false => self.change(&others, action).await?,
-        };
-        applied.extend(moved.iter().map(|row| row.id));
+        let mut moved = Vec::new();
+        // Few rows have records, so the others are spared a transaction.
+        for with_records in [false, true] {
+            if !others.is_empty() {
+                moved.extend(self.change(&others, action, with_records).await?);
+                applied.extend(moved.iter().map(|row| row.id));
+                others.retain(|m| m.to() == Phase::Sent && !applied.contains(&m.id));
+            }
+        }
         if let Some(counter) = &self.segment_counter {
             let plain = written.iter().filter_map(|m| m.segments.clone());
             let others = moved.into_iter().filter_map(|row| {
@@ -86,19 +89,19 @@ impl Ledger {
     }
 
     /// Applies any moves in one statement. A move to `sent` that is inferred from a similar provider record is
-    /// skipped if another notification already owns that record.
+    /// skipped if another notification already owns that record. So is one of a row with records of its requests,
+    /// unless `with_records` is set.
     async fn change(
         &self,
         moves: &[&Move],
         action: Option<&BulkAction>,
+        with_records: bool,
     ) -> Result<Vec<MovedRow>, LedgerError> {
         let rows: Vec<MoveRow<'_>> = moves.iter().map(|m| m.row()).collect();
         // Serializing strings and numbers cannot fail.
         let rows = serde_json::to_string(&rows).unwrap_or_default();
         let mut inferred: Vec<&str> = moves.iter().filter_map(|m| m.inferred()).collect();
         inferred.sort_unstable();
-        // A first attempt has a record only if a receipt has already shown that it was accepted.
-        let has_acceptance = moves.iter().any(|m| m.to() == Phase::Sent && m.attempt > 1);
         self.run(async |connection| {
             let moved = sqlx::query_as!(
                 MovedRow,
@@ -152,15 +155,14 @@ impl Ledger {
                         -- A receipt has arrived since the decision: leave the row unchanged,
                         -- so that the next pass sees the receipt.
                         and (n.delivery is null or u.becomes in ('sent', 'sending'))
+                        and ($3 or u.becomes <> 'sent'
+                            or (select true from provider_request where notification_id = n.id limit 1) is null)
                         and (u.proof is distinct from 'inferred' or not exists (
                             select from message_owners(n.provider, u.provider_id, n.recipient) o where o.id <> n.id))
                     returning n.id, n.attempt, n.recipient = no_recipient() as is_erased, n.channel,
-                        n.phase = 'sent' and (select true from provider_request where notification_id = n.id limit 1)
-                            is true as is_sent_with_records,
                         case when n.phase = 'sent' and is_sms_recipient(n.recipient) then n.content end as sent_sms
                 ), done as (
-                    select u.*, is_erased, channel, is_sent_with_records
-                    from u join moved on moved.id = u.id and moved.attempt = u.attempt
+                    select u.*, is_erased, channel from u join moved on moved.id = u.id and moved.attempt = u.attempt
                 ), recorded as (
                     -- The function sees the request as it was before this statement.
                     insert into provider_request (
@@ -169,7 +171,7 @@ impl Ledger {
                         case when requested then now() else r.ended_at end,
                         case when is_failed_resend then 'not_sent' else 'unknown' end
                     from done, lateral (select * from notification_requests(done.id) offset 0) r
-                    where (possible_duplicate or is_failed_resend or is_sent_with_records) and recorded_at is null
+                    where (possible_duplicate or is_failed_resend or $3) and recorded_at is null
                     on conflict do nothing
                 ), replayed as (
                     -- A replay may have sent what the request itself did not.
@@ -237,13 +239,14 @@ impl Ledger {
                     from described where repeated_id is null
                     returning id
                 )
-                select id as "id!", channel as "channel!", sent_sms, is_sent_with_records as "is_sent_with_records!"
+                select id as "id!", channel as "channel!", sent_sms
                 from moved, record_bulk_lines($2, 'history', array(select id from logged))
                 "#,
                 rows,
                 action.map(BulkAction::param),
+                with_records,
             );
-            if inferred.is_empty() && !has_acceptance {
+            if inferred.is_empty() && !with_records {
                 return moved.fetch_all(connection).await;
             }
             let mut transaction = connection.begin().await?;
@@ -258,9 +261,8 @@ impl Ledger {
                 .await?;
             }
             let moved = moved.fetch_all(&mut *transaction).await?;
-            let sent = moved.iter().filter(|row| row.is_sent_with_records);
-            let sent: Vec<Uuid> = sent.map(|row| row.id).collect();
-            if !sent.is_empty() {
+            if with_records && !moved.is_empty() {
+                let sent: Vec<Uuid> = moved.iter().map(|row| row.id).collect();
                 // Puts each acceptance on its request.
                 let requests = LockedRequests::lock(&mut transaction, &sent).await?;
                 requests.store(&mut transaction).await?;

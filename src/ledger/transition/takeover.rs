@@ -322,7 +322,8 @@ async fn take(
             (select true from pinned_resend where notification_id = n.id) is true as "is_pinned!",
             array(select r.provider from refusal r
                 where notification_id = n.id and (not names_account or strikes > 0)) as "refused_by!",
-            array(select a.provider from last_acceptance a where requested_at > n.last_request_at) as "accepting!",
+            array(select a.provider from last_acceptance a where requested_at > n.last_request_at
+                order by a.provider) as "accepting!",
             s.kind is not null as "suppressed!"
         "#,
         &names as &[&str],

@@ -149,6 +149,9 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
         "failed_request_pkey",
         "refusal_pkey",
         "resent_message_id",
+        "acceptance_token",
+        "provider_request_id",
+        "provider_request_pkey",
     ]);
     let by_both: BTreeSet<String> = set(&["entry_open", "entry_pkey", "suppression_pkey"]);
     let by_lists: BTreeSet<String> = set(&["forgotten_pkey", "suppression_pkey"]);
@@ -164,7 +167,10 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
             .expect("set");
         for rows in [1, 20, 200] {
             let moves = vec![format!(r#"{{"id":"{}"}}"#, Uuid::new_v4()); rows].join(",");
-            let plan = plan_for(&mut session, &settle, |_| format!("'[{moves}]', null")).await;
+            let plan = plan_for(&mut session, &settle, |_| {
+                format!("'[{moves}]', null, true")
+            })
+            .await;
             let mut found = BTreeSet::new();
             collect_scans(&plan, &mut found);
             assert_eq!(found, by_key_record_or_line, "settling {rows} rows, {mode}");
@@ -193,7 +199,10 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
             indexes(&mut session, &stale, 1).await,
             set(&[
                 "entry_pkey",
+                "last_acceptance_pkey",
+                "pinned_resend_pkey",
                 "process_scope_pkey",
+                "refusal_pkey",
                 "request_scope_pkey",
                 "stream_pkey",
                 "suppression_pkey",
@@ -385,7 +394,7 @@ const SCALING: &str = "docs/operations/scaling.md";
 
 /// The arguments of the `nuncio list` statement: defaults, with `overrides` by parameter number.
 fn list_arguments(overrides: &[(usize, &str)]) -> String {
-    let mut all = ["null"; 32];
+    let mut all = ["null"; 33];
     for (position, unset) in [
         (2, "false"),
         (27, "false"),
