@@ -189,9 +189,7 @@ impl Outage {
             setup.listen_for_receipts();
             receipts += RECEIPTS;
         }
-        let resend = if is_baseline {
-            ""
-        } else if self.fails_delivery {
+        let resend = if self.fails_delivery && !is_baseline {
             receipts += "statuses.causes.route = \"undelivered\"";
             "resend.undelivered = true"
         } else {
