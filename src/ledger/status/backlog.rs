@@ -199,7 +199,8 @@ impl Ledger {
                                     make_interval(secs => ($14::float8[])[c]), (expires_at - doubt_since) / 2)
                                 when last_request_at + make_interval(secs => $14[c]) <= now() and last_request_at < (
                                     select max(requested_at) from last_acceptance a
-                                    where a.provider = $4 or ($15::bool[])[c]) then now()
+                                    -- The range avoids a sequential scan, whose cost would distort the whole plan.
+                                    where a.provider >= '' and (a.provider = $4 or ($15::bool[])[c])) then now()
                                 when $6 is not null then first_request_at + (expires_at - first_request_at) / 2
                                 else last_request_at + (expires_at - last_request_at) / 2 end
                             and (($15::bool[])[c] or (replay_until > now()) is not true

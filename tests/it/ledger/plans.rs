@@ -212,7 +212,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
         );
         assert_eq!(
             indexes(&mut session, &statement("with candidate as not"), 1).await,
-            set(&["entry_tried"]),
+            set(&["entry_tried", "last_acceptance_pkey"]),
             "ranking the backlog, {mode}"
         );
         assert_eq!(
