@@ -6,7 +6,8 @@ use super::*;
 
 const EXAMPLE: &str = include_str!("../../../examples/nuncio.toml");
 const REFERENCE: &str = "docs/reference/configuration.md";
-const PROVIDER_PAGES: [&str; 2] = [
+const PROVIDER_PAGES: [&str; 3] = [
+    "docs/reference/http-provider.md",
     "docs/reference/providers.md",
     "docs/guides/http-provider.md",
 ];
