@@ -57,6 +57,11 @@ impl Tombstone {
         self.key == arrived.key && self.content != arrived.content
     }
 
+    /// Whether it can be compared with other tombstones of this key.
+    pub fn is_made_with(&self, key: &ListKey) -> bool {
+        self.key == hex::encode(key.fingerprint())
+    }
+
     /// Enough of a hash to tell two contents apart.
     pub fn fingerprint(&self) -> String {
         self.content.chars().take(16).collect()
