@@ -50,14 +50,15 @@ impl LogForm {
 
     /// Prepares a line for [`Self::parse`].
     pub(super) fn decode(self, line: &str) -> Cow<'_, str> {
+        // A crash, or a rotation by truncation, leaves NULs.
+        let line = line.trim_start_matches('\0');
         if self == Self::DockerJson
             && let Ok(json) = serde_json::from_str::<serde_json::Value>(line)
             && let Some((time, log)) = json["time"].as_str().zip(json["log"].as_str())
         {
             return format!("{time} {log}").into();
         }
-        // A crash, or a rotation by truncation, leaves NULs.
-        line.trim_start_matches('\0').into()
+        line.into()
     }
 
     pub(super) fn parse(self, mut text: &str) -> Option<SyslogLine<'_>> {
@@ -100,12 +101,13 @@ pub(super) fn is_nested(text: &str) -> bool {
 pub(super) fn inspect(file: &mut Lines<'_>, clock: &mut Clock) -> io::Result<FileStart> {
     let (mut sample, mut bytes) = (Vec::new(), 0);
     while bytes < SAMPLE_BYTES
-        && let Some(line) = file.next()?
+        && let Some(line) = file.next_of_any_length()?
     {
         bytes += line.text.len() + 1;
         sample.push(line);
     }
-    let texts = significant_lines(sample.iter().map(|line| &*line.text));
+    let texts = significant_lines(sample.iter().map(|line| line.text.trim_start_matches('\0')));
+    let is_whole = bytes < SAMPLE_BYTES && !sample.iter().any(|line| line.is_overlong);
     // rsyslog's templates for forwarding write no line ends.
     if matches!(texts[..], [only] if only.starts_with('<') && only.matches("]: ").count() > 1) {
         return Err(io::Error::other(UNKNOWN_FORM));
@@ -139,7 +141,7 @@ pub(super) fn inspect(file: &mut Lines<'_>, clock: &mut Clock) -> io::Result<Fil
             clock.is_zone_assumed |= is_zone_assumed;
             FileStart::SystemLog(times[0], form)
         }
-        _ if texts.is_empty() && bytes < SAMPLE_BYTES => FileStart::Empty,
+        _ if texts.is_empty() && is_whole => FileStart::Empty,
         _ if texts.first().is_some_and(|it| resembles_postfix(it))
             || (has(": message-id=") && has(", nrcpt=")) =>
         {

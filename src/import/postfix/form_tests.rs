@@ -293,3 +293,63 @@ fn an_email_that_is_removed_while_deferred_was_deleted_and_its_message_id_may_be
         );
     }
 }
+
+#[test]
+fn leading_nuls_are_discarded_and_an_overlong_line_is_damaged() {
+    for (seed, wrapper) in [WRAPPERS[0], WRAPPERS[8]].into_iter().enumerate() {
+        let rng = &mut Rng::with_seed(seed as u64);
+        let line = wrap(
+            wrapper,
+            start(),
+            &format!("Dec  3 09:00:00 relay {CLEANUP}"),
+        );
+        let [nuls, long] = ["\0", "x"].map(|it| it.repeat((1 << 20) + rng.usize(1..1 << 17)));
+        for (log, damaged) in [
+            (format!("{nuls}{line}"), vec![]),
+            (format!("{long}\r\n{line}"), vec![1]),
+            (format!("{line}\n{line}{long}"), vec![2]),
+        ] {
+            let (records, summary) = read(&log).expect("a log");
+            assert_eq!((records.len(), summary.unreadable_lines), (1, damaged));
+        }
+    }
+}
+
+#[test]
+fn a_table_with_an_overlong_line_is_still_refused() {
+    let table = "x".repeat((1 << 20) + 1);
+    let Ok(Detected::Other(mut lines)) =
+        detect(vec![Box::new(table.as_bytes())], None, None, start())
+    else {
+        panic!("taken for a log");
+    };
+    assert!(lines.next().is_err());
+}
+
+#[test]
+fn tags_that_are_cut_at_32_characters_give_the_same_emails() {
+    for seed in 0..200 {
+        let rng = &mut Rng::with_seed(seed);
+        let service = format!(
+            "postfix/{}",
+            "submission-".repeat(3).split_at(rng.usize(1..30)).0
+        );
+        let (pid, (daemon, result, _)) = (rng.u32(1..4_000_000), pick(rng, &RESULTS));
+        let lines = [
+            ("smtpd", "client=app[192.0.2.9]"),
+            ("cleanup", "message-id=<a@x>"),
+            ("qmgr", "from=<shop@x>, size=9, nrcpt=1"),
+            (daemon, &format!("to=<ann@x>, delay=0, relay={result}")),
+        ];
+        let [cut, whole] = [32, 99].map(|length| {
+            let log = lines.map(|(daemon, text)| {
+                let tag = format!("{service}/{daemon}[{pid}]:");
+                format!("Dec  3 09:00:00 relay {tag:.length$} 4F3A2B: {text}\n")
+            });
+            let (records, summary) = read(&log.concat()).expect("a log");
+            assert_eq!((summary.read, summary.unreadable), (4, 0), "{log:?}");
+            records
+        });
+        assert_eq!(cut, whole, "seed {seed}");
+    }
+}

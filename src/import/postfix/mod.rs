@@ -175,7 +175,11 @@ impl PostfixLog<'_> {
             let Some(&mut (form, ref mut file)) = self.files.front_mut() else {
                 return self.finish();
             };
-            match file.next()? {
+            match file.next_of_any_length()? {
+                Some(line) if line.is_overlong => {
+                    self.number += 1;
+                    self.summary.count_unreadable(self.number);
+                }
                 Some(line) => self.read_line(form, &line.text),
                 None => {
                     self.files.pop_front();

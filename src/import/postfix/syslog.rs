@@ -12,6 +12,9 @@ const MAX_AHEAD: TimeDelta = TimeDelta::days(1);
 /// How far a line may be dated before the previous one, unless the clocks were set back.
 const MAX_DISORDER: TimeDelta = TimeDelta::minutes(1);
 
+/// The length at which rsyslog cuts a tag that it forwards, as RFC 3164 requires.
+const MAX_TAG: usize = 32;
+
 const LEVELS: [&str; 10] = [
     "debug", "info", "notice", "warn", "warning", "err", "error", "crit", "alert", "emerg",
 ];
@@ -51,13 +54,14 @@ impl<'a> SyslogLine<'a> {
         let stamp = line[..line.len() - rest.len()].trim_end();
         let (mut host, mut tag) = ("", take_word(&mut rest)?);
         let is_time = tag.contains(':') && tag.contains('-');
-        if !tag.ends_with(':') && !is_level(tag) && !is_time {
+        if program_of(tag).is_none() && !is_level(tag) && !is_time {
             (host, tag) = (tag, take_word(&mut rest)?);
         }
         while is_level(tag.rsplit('.').next()?) {
             tag = take_word(&mut rest)?;
         }
-        let program = tag.strip_suffix(':')?.split('[').next()?;
+        // A line that ends inside its tag is damaged.
+        let program = program_of(tag).filter(|_| tag.ends_with(':') || !rest.is_empty())?;
         Some(Self {
             stamp,
             container: "",
@@ -84,6 +88,19 @@ impl<'a> SyslogLine<'a> {
     /// False under a `syslog_name` that does not begin as usual.
     pub(super) fn is_postfix(&self) -> bool {
         self.program.starts_with("postfix")
+    }
+}
+
+/// The program in `postfix/smtpd[7]:`, or in a tag that was cut.
+fn program_of(tag: &str) -> Option<&str> {
+    if let Some(whole) = tag.strip_suffix(':') {
+        return whole.split('[').next();
+    }
+    let (service, _) = tag.split_once('/').filter(|_| tag.len() == MAX_TAG)?;
+    match tag.split_once('[') {
+        Some((program, _)) => Some(program),
+        // The daemon's name may be cut too, so the line is read like one that names none.
+        None => service.starts_with("postfix").then_some(service),
     }
 }
 

@@ -12,6 +12,9 @@ use super::xlsx;
 /// In bytes. A longer line means that the file is not a list, and could exhaust memory.
 const MAX_LINE: usize = 1 << 20;
 
+/// How many bytes of a longer line are kept: enough to recognize what kind of file it is in.
+const OVERLONG_PREFIX: usize = 4096;
+
 /// Signatures of unsupported formats, each with its error.
 const UNSUPPORTED: [(&[u8], &str); 8] = [
     (
@@ -47,6 +50,8 @@ pub(crate) fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
 pub(crate) struct TextLine {
     pub(crate) number: u64,
     pub(crate) text: String,
+    /// `text` is only its beginning.
+    pub(crate) is_overlong: bool,
 }
 
 /// The remaining lines of a file.
@@ -118,13 +123,28 @@ impl<'a> Lines<'a> {
 
     /// The next line, without its ending and without the byte order marks of concatenated files.
     pub(crate) fn next(&mut self) -> io::Result<Option<TextLine>> {
+        match self.next_of_any_length()? {
+            Some(line) if line.is_overlong => Err(io::Error::other(format!(
+                "line {} is longer than 1 MiB: use a CSV file or a plain list",
+                line.number
+            ))),
+            line => Ok(line),
+        }
+    }
+
+    /// For a log, whose other lines are still of use.
+    pub(crate) fn next_of_any_length(&mut self) -> io::Result<Option<TextLine>> {
         if let Some(line) = self.ahead.pop_front() {
             return Ok(Some(line));
         }
-        let Some(bytes) = self.next_bytes()? else {
+        let Some(mut bytes) = self.next_bytes()? else {
             return Ok(None);
         };
         self.read += 1;
+        let is_overlong = bytes.len() > MAX_LINE;
+        if is_overlong {
+            bytes.truncate(OVERLONG_PREFIX);
+        }
         let text = String::from_utf8(bytes).unwrap_or_else(|error| {
             self.is_legacy = true;
             let (text, _) = WINDOWS_1252.decode_without_bom_handling(error.as_bytes());
@@ -133,6 +153,7 @@ impl<'a> Lines<'a> {
         Ok(Some(TextLine {
             number: self.read,
             text: text.trim_start_matches('\u{feff}').to_owned(),
+            is_overlong,
         }))
     }
 
@@ -159,12 +180,12 @@ impl<'a> Lines<'a> {
                 continue;
             }
             let end = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
-            line.extend_from_slice(&buffer[..end.unwrap_or(buffer.len())]);
-            if line.len() > MAX_LINE {
-                let number = self.read + 1;
-                return Err(io::Error::other(format!(
-                    "line {number} is longer than 1 MiB: use a CSV file or a plain list"
-                )));
+            if line.len() <= MAX_LINE {
+                line.extend_from_slice(&buffer[..end.unwrap_or(buffer.len())]);
+                // A rotation by truncation leaves as many NULs as the file had bytes. One stays, because in a table they
+                // are damage.
+                let nuls = line.iter().take_while(|byte| **byte == 0).count();
+                line.drain(..nuls.saturating_sub(1));
             }
             self.after_return = end.is_some_and(|end| buffer[end] == b'\r');
             let taken = end.map_or(buffer.len(), |end| end + 1);
