@@ -1,4 +1,4 @@
-//! Row 20: the deadline of at-least-once.
+//! The deadline of at-least-once.
 
 use super::*;
 

@@ -64,15 +64,14 @@ pub enum Verdict {
     Unconfirmed,
 }
 
-/// Decides about one row in doubt. The numbers in the code are the rows of the table in
-/// `docs/internals/resolver.md`.
+/// Decides about one row in doubt. Comments name the rules of the decision table in `docs/internals/resolver.md`.
 #[must_use]
 pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
     let verdict = apply_deadline(case, by_evidence(case, schedule, chance));
     mark_for_older_resolvers(case, verdict)
 }
 
-/// Row 20: the deadline caps every wait. After it, one lookup is all that can prevent the resend.
+/// The *deadline* caps every wait. After it, one lookup is all that can prevent the resend.
 fn apply_deadline(case: &Case, mut verdict: Verdict) -> Verdict {
     let Some(left) = case.until_deadline() else {
         return verdict;
@@ -105,25 +104,25 @@ fn by_evidence(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
     let backoff = |requested| schedule.pause(case.checks.saturating_add(1), requested, chance);
     let wait = |requested| wait_for(backoff(requested));
     match &case.evidence {
-        Evidence::None if replay_is_safe(case) && !case.paused => Verdict::Replay, // 2
-        Evidence::None if case.empty_reads >= EMPTY_READS => without_evidence(case), // 18
+        Evidence::None if replay_is_safe(case) && !case.paused => Verdict::Replay, // safe replay
+        Evidence::None if case.empty_reads >= EMPTY_READS => without_evidence(case), // resend limit
         Evidence::None if case.capability.look_up != Lookup::None => Verdict::LookUp,
         Evidence::None => without_evidence(case),
         Evidence::Replay(outcome) => match outcome {
             Outcome::Accepted { provider_id, .. } => Verdict::Sent {
                 provider_ids: provider_id.iter().cloned().collect(),
                 source: Source::Replay,
-            }, // 1
+            }, // accepted
             Outcome::Refused { .. } if case.older_key_in_doubt => without_evidence(case),
             Outcome::Refused {
                 opted_out: true, ..
-            } => Verdict::Suppressed, // 5
-            Outcome::Refused { .. } => Verdict::Failed, // 5
-            Outcome::NotSent { retry_after, .. } => wait(*retry_after), // 6
+            } => Verdict::Suppressed, // refused
+            Outcome::Refused { .. } => Verdict::Failed, // refused
+            Outcome::NotSent { retry_after, .. } => wait(*retry_after), // inconclusive
             Outcome::Unknown {
                 cause: Doubt::KeyMismatch,
                 ..
-            } => Verdict::Park, // 4
+            } => Verdict::Park, // key mismatch
             // Another replay would give the same result.
             Outcome::Unknown {
                 cause: Doubt::ReplayedFailure | Doubt::Unclassified,
@@ -136,24 +135,24 @@ fn by_evidence(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
                 case.learn(outcome);
                 by_evidence(&case, schedule, chance)
             }
-            Outcome::Unknown { check_after, .. } => wait(*check_after), // 3, 6
+            Outcome::Unknown { check_after, .. } => wait(*check_after), // in progress, or inconclusive
         },
         Evidence::LookUp(result) => {
             match result {
                 LookupResult::Found(ids) => found(case, ids),
                 LookupResult::Absent => absent(case, backoff(None)),
-                LookupResult::Failed { .. } if case.wait_left().is_zero() => without_evidence(case), // 12 → 13
-                LookupResult::Failed { retry_after, .. } => wait(*retry_after), // 12
+                LookupResult::Failed { .. } if case.wait_left().is_zero() => without_evidence(case), // lookup failed, then policy
+                LookupResult::Failed { retry_after, .. } => wait(*retry_after), // lookup failed
             }
         }
         Evidence::Receipt(_) => Verdict::Sent {
             provider_ids: Vec::new(),
             source: Source::Receipt,
-        }, // 1
+        }, // accepted
     }
 }
 
-/// Row 18: replaces a [`Verdict::SendAgain`] that exceeds `resolver.max_resends`. An empty read is recorded, so that
+/// *Resend limit*: replaces a [`Verdict::SendAgain`] that exceeds `resolver.max_resends`. An empty read is recorded, so that
 /// the row is not looked up again and again while it waits, unless another lookup may still bring proof.
 #[must_use]
 pub fn hold_back(case: &Case) -> Verdict {
@@ -183,7 +182,7 @@ fn mark_for_older_resolvers(case: &Case, mut verdict: Verdict) -> Verdict {
     verdict
 }
 
-/// Row 2: the provider still knows the key, and will when a request that starts now ends; the
+/// *Safe replay*: the provider still knows the key, and will when a request that starts now ends; the
 /// bytes are the same; it may still be sent; and the key does not hold a stored failure.
 fn replay_is_safe(case: &Case) -> bool {
     !case.in_gap && key_is_reusable(case)
@@ -208,7 +207,7 @@ fn wait_for(pause: Duration) -> Verdict {
     }
 }
 
-/// Rows 1, 9 and 11.
+/// *Accepted*, *inferred* or *ambiguous*.
 fn found(case: &Case, ids: &[String]) -> Verdict {
     let sent = |source| Verdict::Sent {
         provider_ids: ids.to_vec(),
@@ -231,7 +230,7 @@ fn absent(case: &Case, backoff: Duration) -> Verdict {
         return without_evidence(case);
     };
     if case.last_request_age < settle {
-        return wait_for(settle.saturating_sub(case.last_request_age)); // 8
+        return wait_for(settle.saturating_sub(case.last_request_age)); // too early
     }
     if case.key_age_now() >= retention {
         return without_evidence(case); // the log has forgotten
@@ -243,15 +242,15 @@ fn absent(case: &Case, backoff: Duration) -> Verdict {
                 empty_read: true,
             }
         } else {
-            without_evidence(case) // 10
+            without_evidence(case) // probably absent
         };
     }
     if !case.log_covers_requests() || (case.controls.is_lacking() && case.wait_left().is_zero()) {
         without_evidence(case)
     } else if let ControlResult::Young(left) = case.controls {
-        wait_for(left.min(case.wait_left())) // 8
+        wait_for(left.min(case.wait_left())) // too early
     } else if case.controls.is_lacking() {
-        wait_for(backoff) // 12
+        wait_for(backoff) // lookup failed
     } else if case.is_absence_proof() {
         proved_absent(case)
     } else {
@@ -259,11 +258,11 @@ fn absent(case: &Case, backoff: Duration) -> Verdict {
     }
 }
 
-/// Row 19: nothing shows that the log has caught up. Its record or a later control may still appear.
+/// *Unproved absence*: nothing shows that the log has caught up. Its record or a later control may still appear.
 fn unproved_absent(case: &Case, backoff: Duration) -> Verdict {
     let left = case.resolve_within.saturating_sub(case.last_request_age);
     if case.paused && case.needs_controls() && !case.is_over() {
-        wait_for(PAUSED_RECHECK) // 17: the pause withholds later controls
+        wait_for(PAUSED_RECHECK) // paused: the pause withholds later controls
     } else if case.policy == Policy::AtMostOnce && !left.is_zero() {
         wait_for(backoff.min(left))
     } else {
@@ -271,29 +270,29 @@ fn unproved_absent(case: &Case, backoff: Duration) -> Verdict {
     }
 }
 
-/// Rows 7 and 14.
+/// *Proved absent*, or *stopped*.
 fn proved_absent(case: &Case) -> Verdict {
     let receipt_within = case.capability.receipts.settle_within().unwrap_or_default();
     if case.expired && !case.overtaken {
-        Verdict::Expired // 14, settled
+        Verdict::Expired // stopped
     } else if case.superseded || case.overtaken {
-        Verdict::Superseded // 14, settled
+        Verdict::Superseded // stopped
     } else if case.suppressed {
-        Verdict::Suppressed // 14, settled
+        Verdict::Suppressed // stopped
     } else if !case.sends_left {
         Verdict::Failed
     } else if case.paused && case.controls == ControlResult::FoundEarlier {
-        wait_for(PAUSED_RECHECK) // 17: the pause withholds later controls, and a late log may catch up meanwhile
+        wait_for(PAUSED_RECHECK) // paused: the pause withholds later controls, and a late log may catch up meanwhile
     } else if case.policy == Policy::AtMostOnce && case.last_request_age < receipt_within {
-        wait_for(receipt_within.saturating_sub(case.last_request_age)) // 15
+        wait_for(receipt_within.saturating_sub(case.last_request_age)) // receipt pending
     } else {
         Verdict::Requeue {
             new_key: needs_new_key(case),
-        } // 7
+        } // proved absent
     }
 }
 
-/// Row 13, and 14 where the notification is not to be sent any more; but first row 15: a receipt that
+/// *Policy*, or *stopped* if the notification is not to be sent any more; but first *receipt pending*: a receipt that
 /// settles it may still be on its way, and each further copy waits longer than the one before.
 fn without_evidence(case: &Case) -> Verdict {
     let mut since_request = case.capability.receipts.settle_within().unwrap_or_default();
@@ -308,7 +307,7 @@ fn without_evidence(case: &Case) -> Verdict {
     if case.is_over() {
         Verdict::Unconfirmed
     } else if case.paused && (replay_is_safe(case) || case.may_be_doubled()) {
-        wait_for(PAUSED_RECHECK) // 17
+        wait_for(PAUSED_RECHECK) // paused
     } else if case.may_be_doubled() {
         send_again(case)
     } else {
