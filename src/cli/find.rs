@@ -12,6 +12,7 @@ use comfy_table::Table;
 use rlibphonenumber::Region;
 
 use crate::cli::exit::{DONE, NOT_FOUND};
+use crate::cli::suppress::show::format_entry;
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::import::region::{Regions, region};
@@ -19,13 +20,14 @@ use crate::ledger::Ledger;
 use crate::ledger::query::filter::Moment;
 use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::{HistoryEntry, Row};
-use crate::ops::find::{FindRequest, FoundNotification, RecipientReport, find};
-use crate::ops::suppress::SUPPRESSED;
-use crate::ops::{OpsError, lookup, time};
+use crate::ops::find::{
+    FindRequest, FoundNotification, RecipientReport, describe_duplicates, find,
+};
+use crate::ops::{OpsError, lookup, operator, time};
 use crate::output::table::{indented, table};
 use crate::output::{format, plural, workbook};
 
-/// Show what was sent to one phone number or email address, on all channels, and which texts were the same.
+/// Show what was sent to one phone number or email address, on all channels: outcomes, duplicates and opt-outs.
 #[derive(Clone, Debug, Args)]
 pub struct FindArgs {
     /// The phone number or email address, in any spelling.
@@ -46,6 +48,13 @@ pub struct FindArgs {
     /// Also write them and their histories to a new .xlsx file. All cells are text, so no digits are lost.
     #[arg(long, value_name = "FILE")]
     xlsx: Option<PathBuf>,
+    /// Also show the subject of each email, or the text of each SMS. Each history records that you saw it.
+    #[arg(long)]
+    content: bool,
+    /// Your name, for --content. [default: your login name]
+    #[arg(long, value_name = "NAME", env = "USER", hide_env = true)]
+    #[arg(default_value = operator::login(), hide_default_value = true)]
+    by: Option<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -71,11 +80,17 @@ pub async fn run(
         all_histories: args.xlsx.is_some(),
     };
     time::check_order(args.since, args.until)?;
-    let report = find(ledger, request).await?;
-    let mut text = overview(&report);
-    if report.suppressed == Some(true) {
-        text += &format!("\n{SUPPRESSED}\n");
+    let mut report = find(ledger, names, request).await?;
+    if args.content {
+        let by = operator::viewer(args.by.as_deref(), "--content")?;
+        report.reveal(ledger, &by).await?;
     }
+    let mut text = format!(
+        "{}\n{}\n",
+        overview(&report, args.content),
+        report.describe_consent()
+    );
+    text.extend(report.opt_outs.iter().flatten().map(format_entry));
     if let Some(copies @ 1..) = report.shown_in {
         text += &format!("\nShown in To or Cc of copies for others: {copies}.\n");
     }
@@ -101,7 +116,7 @@ pub async fn run(
     })
 }
 
-fn overview(report: &RecipientReport) -> String {
+fn overview(report: &RecipientReport, shows_content: bool) -> String {
     let (to, found) = (format::name(&report.to), &report.notifications);
     if found.is_empty() {
         return format!(
@@ -114,50 +129,47 @@ fn overview(report: &RecipientReport) -> String {
         ""
     };
     let mut text = format!("{to}: {}{more}.\n\n", plural(found.len(), "notification"));
-    text += &indented(&notification_table(found));
-    for one in found.iter().filter(|one| one.requests.is_notable()) {
-        let _ = writeln!(text, "\nRequests of {}:", format::key(&one.row.key));
-        text.extend(
-            one.notable_requests()
-                .iter()
-                .map(|line| format!("  {line}\n")),
-        );
-    }
-    for one in found.iter().filter(|one| one.row.sends > 1) {
-        let (key, times) = (format::key(&one.row.key), one.row.sends);
-        let _ = writeln!(text, "\n{key} was requested {times} times:");
-        for line in &one.history {
-            let _ = writeln!(text, "  {}", format_history(line, &one.row));
+    text += &indented(&notification_table(found, shows_content));
+    for one in found {
+        let lines = one.resend_lines();
+        if !lines.is_empty() {
+            let _ = writeln!(text, "\nRequests of {}:", format::key(&one.row.key));
+            text.extend(lines.iter().map(|line| format!("  {line}\n")));
         }
     }
-    format!("{text}\n{}\n", report.conclusion().join("\n"))
+    text.push('\n');
+    text.extend(
+        describe_duplicates(found)
+            .iter()
+            .map(|line| format!("{line}\n")),
+    );
+    text
 }
 
-fn notification_table(found: &[FoundNotification]) -> Table {
-    let mut table = table([
-        "REQUEST (UTC)",
-        "TEXT",
-        "CHANNEL",
-        "PHASE",
-        "PROVIDER",
-        "PROVIDER'S ID",
-        "KEY",
-    ]);
+fn notification_table(found: &[FoundNotification], shows_content: bool) -> Table {
+    let mut table = if shows_content {
+        table(["TIME (UTC)", "CHANNEL", "OUTCOME", "CONTENT", "KEY"])
+    } else {
+        table(["TIME (UTC)", "CHANNEL", "OUTCOME", "KEY"])
+    };
     for one in found {
-        let row = &one.row;
-        table.add_row([
-            one.requested_at()
-                .map_or_else(|| "none".to_owned(), |at| format::time(at, row.now)),
-            one.same_text.clone().unwrap_or_default(),
+        let (row, outcome) = (&one.row, one.outcome());
+        let separator = if outcome.reason.is_empty() { "" } else { ": " };
+        let mut cells = vec![
+            format::time(one.time(), row.now),
             format::name(&row.channel),
-            match row.delivery {
-                Some(delivery) => format!("{}, {delivery}", row.phase),
-                None => row.phase.to_string(),
-            },
-            format::name(&row.provider),
-            format::name(row.provider_id.as_deref().unwrap_or_default()),
-            lookup::label(row),
-        ]);
+            format!("{}{separator}{}", outcome.label, outcome.reason),
+        ];
+        if shows_content {
+            let missing = if row.content_erased {
+                "(erased)"
+            } else {
+                "(none)"
+            };
+            cells.push(one.summary.as_deref().unwrap_or(missing).to_owned());
+        }
+        cells.push(lookup::label(row));
+        table.add_row(cells);
     }
     table
 }

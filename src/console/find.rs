@@ -1,5 +1,6 @@
-//! The search box. It takes a key, a send key, a provider's id, or a recipient.
+//! The search box. It takes a key, a send key, a provider's id, or a recipient, who has a page of their own.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Query, State};
@@ -12,14 +13,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Console;
 use super::decide::invalid;
-use super::forms::form::SubmittedForm;
+use super::forms::form::{AuthorizedForm, SubmittedForm};
 use super::list::{self, Total};
-use super::render::page::{ConsoleError, ConsolePage, is_json, redirect, wants_json};
+use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use super::render::paging::{Pager, Paging};
 use crate::import::region::{Regions, region};
 use crate::ledger::query::filter::Filter;
 use crate::ops::explain;
-use crate::ops::find::{FindRequest, FoundNotification, RecipientReport, find};
+use crate::ops::find::{FindRequest, RecipientReport, describe_duplicates, find};
+use crate::ops::suppress::describe_reason;
 use crate::output::rich_text::RichText;
 
 #[derive(Deserialize)]
@@ -42,10 +44,7 @@ struct FoundPage<'a> {
 #[derive(Serialize)]
 struct RecipientPage {
     now: DateTime<Utc>,
-    conclusion: Vec<String>,
-    /// For each notification.
-    #[serde(skip_serializing_if = "is_json")]
-    request_lines: Vec<Vec<RichText>>,
+    conclusion: Vec<RichText>,
     #[serde(flatten)]
     report: RecipientReport,
     #[serde(flatten)]
@@ -76,6 +75,20 @@ pub(super) async fn by_form(
     console.find(&query, wants_json(&headers)).await
 }
 
+/// The recipient's page with subjects or texts. Like other content, they require the role `act` and are audited.
+pub(super) async fn reveal(
+    State(console): State<Arc<Console>>,
+    AuthorizedForm(form): AuthorizedForm,
+) -> Result<ConsolePage, ConsoleError> {
+    let to = Regions::select(None, None, &console.names)
+        .search(form.get("to").unwrap_or_default(), "its country code");
+    let to = to.map_err(|why| ConsoleError::bad_request(format!("The recipient {why}.")))?;
+    let page = console
+        .recipient_page(&to, form.get("after"), Some(&form.user.name))
+        .await?;
+    page.ok_or_else(|| ConsoleError::not_found("The ledger has nothing for this recipient."))
+}
+
 impl Console {
     async fn find(&self, query: &SearchQuery, as_json: bool) -> Result<Response, ConsoleError> {
         let wanted = query.q.trim();
@@ -104,9 +117,11 @@ impl Console {
         let region = region.map_err(|error| invalid("region", &error))?;
         let recipient = Regions::select(region, None, &self.names).search(wanted, "its region");
         if let (Ok(to), true) = (&recipient, rows.is_empty())
-            && let Some(page) = self.recipient_page(to, &paging).await?
+            && let Some(page) = self
+                .recipient_page(to, query.after.as_deref(), None)
+                .await?
         {
-            return Ok(page.with_context(context! { search }).into_response());
+            return Ok(page.into_response());
         }
         if let ([only], false) = (&rows[..], as_json) {
             return Ok(redirect(&format!("/notifications/{}", only.id)));
@@ -127,12 +142,14 @@ impl Console {
         Ok((page.with_context(context! { search, number_error })).into_response())
     }
 
-    /// The notifications of a canonical recipient, if the ledger knows it.
-    async fn recipient_page(
+    /// The page of a canonical recipient, if the ledger knows it. With a `viewer`, it shows content.
+    pub(super) async fn recipient_page(
         &self,
         to: &str,
-        paging: &Paging<'_>,
+        cursor: Option<&str>,
+        viewer: Option<&str>,
     ) -> Result<Option<ConsolePage>, ConsoleError> {
+        let paging = Paging::new("/find", [("q", to)], cursor);
         let request = FindRequest {
             to: to.to_owned(),
             since: None,
@@ -140,13 +157,37 @@ impl Console {
             limit: paging.limit()?,
             all_histories: false,
         };
-        let mut report = find(&self.ledger, request).await?;
+        let mut report = find(&self.ledger, &self.names, request).await?;
         if report.is_empty() {
             return Ok(None);
         }
-        let conclusion = report.conclusion();
+        let conclusion = describe_duplicates(&report.notifications);
         let paging = paging.slice(&mut report.notifications)?;
         report.more = paging.after.is_some();
+        if let Some(by) = viewer {
+            report.reveal(&self.ledger, by).await?;
+        }
+        let views = report.notifications.iter().map(|one| {
+            context! { time => Serde(one.time()), outcome => Serde(one.outcome()), requests => Serde(one.resend_lines()) }
+        });
+        let reasons = report
+            .opt_outs
+            .iter()
+            .flatten()
+            .map(|entry| describe_reason(&entry.reason));
+        let categories = report
+            .allowed_channels
+            .iter()
+            .flatten()
+            .filter_map(|name| self.names.categories.get(name));
+        let extra = context! {
+            views => Vec::from_iter(views),
+            consent => report.describe_consent(),
+            opt_out_reasons => Serde(Vec::from_iter(reasons)),
+            categories => Serde(BTreeSet::from_iter(categories)),
+            cursor => Serde(cursor),
+            shows_content => viewer.is_some(),
+        };
         let filter = Filter {
             to: Some(to.to_owned()),
             ..Filter::default()
@@ -157,15 +198,12 @@ impl Console {
                 false => self.total(&filter).await?,
             },
             now: self.ledger.now().await?,
-            request_lines: report
-                .notifications
-                .iter()
-                .map(FoundNotification::notable_requests)
-                .collect(),
             conclusion,
             report,
             paging,
         };
-        Ok(Some(ConsolePage::new("person", "Recipient", page)))
+        Ok(Some(
+            ConsolePage::new("person", "Recipient", page).with_context(extra),
+        ))
     }
 }

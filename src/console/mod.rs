@@ -142,6 +142,7 @@ fn routes(console: Arc<Console>) -> Router {
             get(export::masked).post(export::with_recipients),
         )
         .route("/find", get(find::by_address).post(find::by_form))
+        .route("/find/content", post(find::reveal))
         .route("/notifications/{id}", get(notification::show))
         .route("/notifications/{id}/content", post(notification::reveal))
         .route("/notifications/{id}/decide", post(decide::one))

@@ -66,7 +66,7 @@ pub(super) async fn add(
         true => "Added. The recipient gets no more messages.",
         false => "The recipient was already on the list.",
     };
-    console.suppression(Some(&form), Some(notice), None).await
+    console.page_after_change(&form, notice).await
 }
 
 pub(super) async fn remove(
@@ -79,7 +79,7 @@ pub(super) async fn remove(
         true => "Removed. The recipient gets new messages again.",
         false => "The recipient was not on the list.",
     };
-    console.suppression(Some(&form), Some(notice), None).await
+    console.page_after_change(&form, notice).await
 }
 
 fn category(form: &SubmittedForm) -> Option<&str> {
@@ -121,6 +121,22 @@ impl Console {
             Some(error) => Err(OpsError::Usage(format!("the address {}", error.why)).into()),
             None => Ok(update.changed > 0),
         }
+    }
+
+    /// The page that the form was on.
+    async fn page_after_change(
+        &self,
+        form: &SubmittedForm,
+        notice: &str,
+    ) -> Result<ConsolePage, ConsoleError> {
+        if let (Some("recipient"), Some(to)) = (form.get("then"), form.get("to"))
+            && let Some(page) = self.recipient_page(to, None, None).await?
+        {
+            let notice =
+                "Saved. It applies to this number or address, and to no other of the same person.";
+            return Ok(page.with_context(context! { notice }));
+        }
+        self.suppression(Some(form), Some(notice), None).await
     }
 
     async fn suppression(

@@ -199,12 +199,6 @@ pub(crate) async fn status(
     })
 }
 
-/// Whether a recipient in canonical form is suppressed for all messages.
-pub(crate) async fn is_suppressed(ledger: &Ledger, recipient: &str) -> Result<bool, LedgerError> {
-    let entries = ledger.suppression_of(Kind::of(recipient), recipient);
-    Ok(entries.await?.iter().any(|entry| blocks(entry, None)))
-}
-
 /// Whether an entry currently blocks messages of a category, or of none.
 pub(crate) fn blocks(entry: &SuppressionEntry, category: Option<&str>) -> bool {
     entry.until.is_none() && (entry.category.is_none() || entry.category.as_deref() == category)

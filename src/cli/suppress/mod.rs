@@ -1,7 +1,7 @@
 //! `nuncio suppress`.
 
 mod change;
-mod show;
+pub(super) mod show;
 
 use clap::{Args, Subcommand};
 use rlibphonenumber::Region;

@@ -17,7 +17,7 @@ pub(super) fn format_status(status: &SuppressionStatus, category: Option<&str>) 
     format!("{} {verdict}.\n{entries}", status.to)
 }
 
-fn format_entry(entry: &SuppressionEntry) -> String {
+pub(in crate::cli) fn format_entry(entry: &SuppressionEntry) -> String {
     let since = format::ago(entry.since, entry.now);
     let (by, detail) = (
         format::name(&entry.told_by),

@@ -10,10 +10,12 @@ use uuid::Uuid;
 use super::filter::Moment;
 use super::search::IndexedConditions;
 use super::time_ranges::TimeRangeCursor;
-use crate::domain::message::notification::Kind;
+use crate::domain::message::notification::{Content, Kind};
 use crate::domain::phase::Phase;
 use crate::ledger::claim::content::read_content;
+use crate::ledger::retention::tombstone::Tombstone;
 use crate::ledger::schema::indexes::BY_RECIPIENT;
+use crate::ledger::suppression::key::ListKey;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Contents in one statement: each may have 256 KiB.
@@ -61,17 +63,42 @@ impl Ledger {
         Ok(ids)
     }
 
-    /// The text hashes of notifications. Those without a text, such as erased ones, are omitted.
-    pub async fn text_hashes(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, TextHash>, LedgerError> {
-        let mut texts = HashMap::new();
+    /// The text hashes of one recipient's notifications. Erased content is compared by its tombstone, and is omitted if
+    /// that was not made with `key`. Undecodable content is omitted too.
+    pub(crate) async fn text_hashes(
+        &self,
+        ids: &[Uuid],
+        to: &str,
+        key: Option<&ListKey>,
+    ) -> Result<HashMap<Uuid, TextHash>, LedgerError> {
+        let (mut texts, mut by_tombstone, mut erased) =
+            (HashMap::new(), HashMap::new(), Vec::new());
         for page in ids.chunks(PAGE) {
             let rows = self.run(async |connection| {
                 sqlx::query!("select id, content from entry where id = any($1)", page)
                     .fetch_all(connection)
                     .await
             });
-            let read = rows.await?.into_iter();
-            texts.extend(read.filter_map(|row| Some((row.id, text(&row.content)?))));
+            for row in rows.await? {
+                if let Some(content) = read_content(&row.content).ok().filter(Content::has_body) {
+                    let hash = hash_text(&content);
+                    texts.insert(row.id, hash);
+                    by_tombstone.extend(
+                        key.map(|key| (Tombstone::of(key, to, &content).fingerprint(), hash)),
+                    );
+                } else if let Some(tombstone) = Tombstone::read(&row.content)
+                    && key.is_some_and(|key| tombstone.is_made_with(key))
+                {
+                    erased.push((row.id, tombstone.fingerprint()));
+                }
+            }
+        }
+        for (id, fingerprint) in erased {
+            let known = by_tombstone.get(&fingerprint).copied();
+            texts.insert(
+                id,
+                known.unwrap_or_else(|| Sha256::digest(fingerprint).into()),
+            );
         }
         Ok(texts)
     }
@@ -107,12 +134,8 @@ impl Ledger {
     }
 }
 
-fn text(stored: &[u8]) -> Option<TextHash> {
-    let content = read_content(stored).ok()?;
-    if !content.has_body() {
-        return None;
-    }
-    let calendar = content.extended.and_then(|extended| extended.calendar);
+fn hash_text(content: &Content) -> TextHash {
+    let calendar = content.extended.as_ref().and_then(|it| it.calendar.clone());
     let parts = [&content.text, &content.subject, &content.html, &calendar];
     let parts = parts.map(|part| part.as_deref().unwrap_or_default());
     let mut hash = Sha256::new();
@@ -123,5 +146,5 @@ fn text(stored: &[u8]) -> Option<TextHash> {
     for attachment in &content.attachments {
         hash.update(attachment.sha256);
     }
-    Some(hash.finalize().into())
+    hash.finalize().into()
 }

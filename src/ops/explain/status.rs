@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::Explanation;
+use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
 use crate::domain::send::outcome::{Doubt, NotSent, describe_doubt};
 use crate::ledger::query::row::Row;
@@ -21,6 +22,18 @@ pub(crate) fn status_lines(row: &Row) -> Vec<RichText> {
         Phase::Queued => queued(row),
         Phase::Sending => sending(row),
         Phase::Parked => parked(row),
+        Phase::Sent
+            if matches!(
+                row.delivery,
+                Some(Delivery::Undelivered | Delivery::Bounced)
+            ) =>
+        {
+            let proof = row.settled_by.as_deref().map_or("", format::proof);
+            vec![
+                settled("Not delivered, although the provider accepted it", "."),
+                text!["Proof of acceptance: ", proof, "."],
+            ]
+        }
         Phase::Sent => {
             let proof = row.settled_by.as_deref().map_or("", format::proof);
             vec![
@@ -327,6 +340,9 @@ pub(crate) fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
         }
         Phase::Sent if row.content_erased && row.not_delivered() => vec![advice(
             "It did not arrive, and its content is erased. To send it again, publish it under a new key.",
+        )],
+        Phase::Sent if row.not_delivered() => vec![advice(
+            "It did not arrive, and cannot be sent again. If it is still needed, publish it under a new key.",
         )],
         Phase::Sent => vec![advice("Nothing: it was sent.")],
         Phase::Suppressed if is_blocked_by_setting(row) => vec![advice(

@@ -200,6 +200,17 @@ const scenarios = {
     await page.getByRole("heading", { name: "2 notifications" }).waitFor();
   },
 
+  async "a recipient's page fits a desktop and a phone, with its content shown"() {
+    const page = await logIn(fixture.ann);
+    await find(page, "+442079460018");
+    await page.getByRole("button", { name: "Show texts" }).click();
+    await page.getByText("records that you viewed it").waitFor();
+    for (const width of [1280, 800, 360]) {
+      await page.setViewportSize({ width, height: 800 });
+      assert.equal(await page.evaluate("document.documentElement.scrollWidth"), width);
+    }
+  },
+
   async "the next page of a recipient is requested without the recipient in the URL"() {
     const page = await logIn(fixture.ann);
     await find(page, "+442079460018");

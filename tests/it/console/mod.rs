@@ -9,6 +9,7 @@ mod lists;
 mod paging;
 mod problems;
 mod queues;
+mod recipient;
 mod resend;
 mod rows;
 

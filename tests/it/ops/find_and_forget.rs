@@ -77,7 +77,7 @@ fn find_reports_duplicate_texts_given_only_a_phone_number() {
         let (code, text) = find(&h, &["+49", "171 / 23", "45-67", "--since", "7d"]).await;
         assert_eq!(code, 0);
         insta::assert_snapshot!(lines_with(&text, TO), @"+49171234567: 4 notifications.");
-        insta::assert_snapshot!(lines_with(&text, "3 keys"), @"Text A was sent under 3 keys: it was published 3 times. Check the producer; `same_text_within` (docs/reference/configuration.md) holds back such repeats.");
+        insta::assert_snapshot!(lines_with(&text, "3 keys"), @"The producer repeated the message of TIME on sms. It was sent under 3 keys: it was published 3 times in SPAN.");
         assert!(
             !text.contains("stranger") && !text.contains(SECRET),
             "{text}"
@@ -97,6 +97,89 @@ fn find_reports_duplicate_texts_given_only_a_phone_number() {
         let (code, text) = find(&h, &["nobody@example.org"]).await;
         assert_eq!(code, 1);
         insta::assert_snapshot!(lines_with(&text, "nobody@example.org"), @"Nothing for nobody@example.org in this period. Check for another number or address, or another sending system.");
+    });
+}
+
+#[test]
+fn find_gives_each_outcome_in_words_with_its_reason() {
+    on_a_fresh_ledger(async |h| {
+        let receipt = |status, minutes| {
+            format!("delivery = '{status}', delivery_at = accepted_at + interval '{minutes} min'")
+        };
+        for (number, (assignment, expected)) in [
+            ("sends = 1".to_owned(), "Sent: delivery is not confirmed"),
+            (receipt("delivered", 0), "Delivered  "),
+            (receipt("delivered", 12), "Delivered: after 12 min"),
+            (receipt("complained", 0), "Delivered: reported as spam"),
+            (
+                receipt("undelivered", 0),
+                "Not delivered: the provider gave up",
+            ),
+            (receipt("bounced", 0), "Not delivered: the address bounced"),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let key = format!("k-{number}");
+            h.set(h.sent(&key).await, &assignment).await;
+            let (_, text) = find(&h, &[TO, "--limit", "1"]).await;
+            assert!(text.contains(expected), "{expected}: {text}");
+            let (_, text) = h.explain(&[&key, "--channel", "sms"]).await;
+            assert_eq!(
+                text.contains("Sent, confirmed"),
+                !expected.starts_with("Not"),
+                "{text}"
+            );
+        }
+        h.parked("parked", Doubt::Timeout).await;
+        let (mut later, mut expired) = (notification("sms", "later"), notification("sms", "old"));
+        later.send_at = Some(chrono::Utc::now() + chrono::TimeDelta::days(1));
+        expired.expires_at = Some(chrono::Utc::now() - chrono::TimeDelta::days(1));
+        h.accept(later).await;
+        h.accept(expired).await;
+        let (_, text) = find(&h, &[TO, "--limit", "3"]).await;
+        for expected in [
+            "May have been sent: no complete response within the request timeout; an operator must decide",
+            "Not sent yet: due in ",
+            "Not sent: it expired",
+            "No text was sent twice.",
+        ] {
+            assert!(text.contains(expected), "{expected}: {text}");
+        }
+    });
+}
+
+#[test]
+fn find_blames_the_producer_only_for_equal_texts_that_are_close_in_time() {
+    on_a_fresh_ledger(async |h| {
+        let first = h.parked("first", Doubt::Timeout).await;
+        h.sent("second").await;
+        for (assignment, expected) in [
+            (
+                "first_request_at = now() - interval '20 min'",
+                "The producer repeated",
+            ),
+            (
+                "first_request_at = now() - interval '5 days'",
+                "earlier, which may be intended",
+            ),
+            (
+                "sends = 2, possible_duplicates = 1",
+                "nuncio resent the message of",
+            ),
+        ] {
+            h.set(first, assignment).await;
+            let (_, text) = find(&h, &[TO]).await;
+            assert!(
+                text.contains(expected) && !text.contains("No text"),
+                "{text}"
+            );
+            assert_eq!(
+                text.contains("producer"),
+                expected.contains("producer"),
+                "{text}"
+            );
+        }
     });
 }
 

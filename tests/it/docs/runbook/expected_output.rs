@@ -138,6 +138,10 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     (
+        "one message is missing",
+        &[("explain", "Not delivered, although")],
+    ),
+    (
         "a recipient got duplicates",
         &[("--xlsx", "Wrote 3 notifications to proof.xlsx.")],
     ),

@@ -77,6 +77,7 @@ task_tests! {
     stop_a_campaign,
     list_who_got_a_wrong_text,
     stop_a_message_that_is_in_doubt,
+    one_message_is_missing,
     a_recipient_got_duplicates,
     messages_are_not_being_delivered,
     bounces_or_complaints_are_high,

@@ -49,6 +49,13 @@ pub async fn prepare(task: &str, system: &mut System) {
         super::wrong_text::TASK => super::wrong_text::prepare(system).await,
         "a worker is crash-looping" => incidents::crash_looping_worker(ledger).await,
         "a recipient got duplicates" => incidents::duplicate_texts(ledger).await,
+        "one message is missing" => {
+            let id = ledger.sent("login/7").await;
+            let undelivered =
+                "recipient = '+447700900123', delivery = 'undelivered', delivery_at = now()";
+            ledger.set(id, undelivered).await;
+            system.keys = vec!["login/7"];
+        }
         "erase personal data" => {
             incidents::duplicate_texts(ledger).await;
         }

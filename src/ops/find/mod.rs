@@ -1,19 +1,30 @@
 //! Everything that was sent to one recipient, on all channels.
 
+mod duplicates;
+mod outcome;
+
 use std::collections::HashMap;
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+pub(crate) use self::duplicates::describe_duplicates;
+use self::outcome::OutcomeSummary;
 use super::explain::requests::{RequestJson, RequestList};
 use super::json::{HistoryJson, RowJson};
-use super::suppress::is_suppressed;
+use super::suppress::blocks;
+use crate::config::ConfiguredNames;
+use crate::domain::message::notification::Kind;
+use crate::domain::sanitize::sanitize;
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::{HistoryEntry, Row};
+use crate::ledger::suppression::SuppressionEntry;
 use crate::ledger::{Ledger, LedgerError};
-use crate::output::format;
 use crate::output::rich_text::RichText;
+
+/// The length of one SMS.
+const MAX_SUMMARY_CHARS: usize = 160;
 
 pub(crate) struct FindRequest {
     /// In canonical form.
@@ -34,6 +45,10 @@ pub(crate) struct RecipientReport {
     pub(crate) more: bool,
     /// `None` without the suppression list's secret.
     pub(crate) suppressed: Option<bool>,
+    /// Current entries of the suppression lists, then past ones. `None` without the secret.
+    pub(crate) opt_outs: Option<Vec<SuppressionEntry>>,
+    /// The channels of the recipient's kind that no opt-out stops. `None` without the secret.
+    pub(crate) allowed_channels: Option<Vec<String>>,
     pub(crate) erased: Vec<Erasure>,
     /// Copies for other recipients that show this one in To or Cc, of any age. `None` without the secret.
     pub(crate) shown_in: Option<usize>,
@@ -45,9 +60,26 @@ pub(crate) struct FoundNotification {
     pub(crate) history: Vec<HistoryEntry>,
     /// A label that equal texts share: A, B, and so on by age.
     pub(crate) same_text: Option<String>,
+    /// An email's subject or an SMS's text, after [`RecipientReport::reveal`].
+    pub(crate) summary: Option<String>,
 }
 
 impl FoundNotification {
+    pub(crate) fn outcome(&self) -> OutcomeSummary {
+        OutcomeSummary::of(&self.row, &self.requests)
+    }
+
+    /// When it was sent, or else accepted.
+    pub(crate) fn time(&self) -> DateTime<Utc> {
+        self.requested_at().unwrap_or(self.row.accepted_at)
+    }
+
+    /// Its requests, if it was resent.
+    pub(crate) fn resend_lines(&self) -> Vec<RichText> {
+        let lines = self.requests.lines(&self.row);
+        if lines.len() > 1 { lines } else { Vec::new() }
+    }
+
     /// Its requests, if there are several or one was not delivered.
     pub(crate) fn notable_requests(&self) -> Vec<RichText> {
         if self.requests.is_notable() {
@@ -69,6 +101,8 @@ struct FoundJson<'a> {
     requested_at: Option<DateTime<Utc>>,
     requests: Vec<RequestJson<'a>>,
     same_text: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    summary: Option<&'a str>,
     history: Vec<HistoryJson>,
 }
 
@@ -81,6 +115,7 @@ impl Serialize for FoundNotification {
             requested_at: self.requested_at(),
             requests: self.requests.json(),
             same_text: self.same_text.as_deref(),
+            summary: self.summary.as_deref(),
             history: history
                 .map(|line| HistoryJson::new(line, &self.row))
                 .collect(),
@@ -92,6 +127,7 @@ impl Serialize for FoundNotification {
 
 pub(crate) async fn find(
     ledger: &Ledger,
+    names: &ConfiguredNames,
     request: FindRequest,
 ) -> Result<RecipientReport, LedgerError> {
     let FindRequest { to, limit, .. } = request;
@@ -100,7 +136,8 @@ pub(crate) async fn find(
         .await?;
     let more = ids.len() > limit as usize;
     ids.truncate(limit as usize);
-    let texts = ledger.text_hashes(&ids).await?;
+    let key = unless_sealed(ledger.list_key().await)?;
+    let texts = ledger.text_hashes(&ids, &to, key.as_deref()).await?;
     let mut requests = ledger.requests(&ids).await?;
     let filter = Filter {
         ids: Some(ids),
@@ -123,12 +160,21 @@ pub(crate) async fn find(
             row,
             history,
             same_text,
+            summary: None,
         });
     }
     notifications.reverse();
+    let kind = Kind::of(&to);
+    let opt_outs = unless_sealed(ledger.suppression_of(kind, &to).await)?;
     Ok(RecipientReport {
         erased: unless_sealed(ledger.erasures_of(&to).await)?.unwrap_or_default(),
-        suppressed: unless_sealed(is_suppressed(ledger, &to).await)?,
+        suppressed: opt_outs
+            .as_ref()
+            .map(|all| all.iter().any(|entry| blocks(entry, None))),
+        allowed_channels: opt_outs
+            .as_ref()
+            .map(|all| allowed_channels(names, kind, all)),
+        opt_outs,
         shown_in: unless_sealed(ledger.copies_showing(&to).await)?.map(|copies| copies.count()),
         to,
         notifications,
@@ -139,44 +185,64 @@ pub(crate) async fn find(
 impl RecipientReport {
     /// The ledger knows nothing about this recipient.
     pub(crate) fn is_empty(&self) -> bool {
-        self.notifications.is_empty() && self.erased.is_empty() && self.suppressed != Some(true)
+        self.notifications.is_empty()
+            && self.erased.is_empty()
+            && self.opt_outs.as_ref().is_none_or(Vec::is_empty)
     }
 
-    /// Why the recipient may have received a text more than once, one finding per line.
-    pub(crate) fn conclusion(&self) -> Vec<String> {
-        let requested = || self.notifications.iter().filter(|one| one.row.sends > 0);
-        let mut labels: Vec<&String> = requested()
-            .filter_map(|one| one.same_text.as_ref())
-            .collect();
-        labels.sort();
-        let mut lines = Vec::new();
-        for same in labels.chunk_by(|a, b| a == b).filter(|same| same.len() > 1) {
-            let (label, times) = (same[0], same.len());
-            let all = self.notifications.iter();
-            let published = all
-                .filter(|one| one.same_text.as_ref() == Some(label))
-                .count();
-            lines.push(format!(
-                "Text {label} was sent under {times} keys: it was published {published} times. Check the producer; \
-                 `same_text_within` (docs/reference/configuration.md) holds back such repeats."
-            ));
+    /// Adds the summaries, and records in each history that the operator `by` has seen the content.
+    pub(crate) async fn reveal(&mut self, ledger: &Ledger, by: &str) -> Result<(), LedgerError> {
+        for one in &mut self.notifications {
+            let is_readable = one.same_text.is_some() && !one.row.content_erased;
+            if is_readable && let Some(content) = ledger.reveal(one.row.id, by).await? {
+                let summary = match Kind::of(&self.to) {
+                    Kind::Email => content.subject,
+                    Kind::Sms => content.text,
+                };
+                one.summary = summary.map(|text| sanitize(text, MAX_SUMMARY_CHARS));
+            }
         }
-        for one in requested().filter(|one| one.row.possible_duplicates > 0) {
-            let times = match one.row.possible_duplicates {
-                1 => "once".to_owned(),
-                times => format!("{times} times"),
-            };
-            let key = format::key(&one.row.key);
-            lines.push(format!(
-                "{key} was sent again {times} {}: a possible duplicate.",
-                one.requests.resend_reason()
-            ));
-        }
-        if lines.is_empty() {
-            lines.push("No text was sent twice. If one arrived twice anyway, ask the provider about its id.".to_owned());
-        }
-        lines
+        Ok(())
     }
+
+    /// Whether the recipient has opted out, and which channels still send.
+    pub(crate) fn describe_consent(&self) -> String {
+        let is_listed = self
+            .opt_outs
+            .iter()
+            .flatten()
+            .any(|entry| entry.until.is_none());
+        let Some(channels) = self.allowed_channels.as_ref().map(|all| all.join(", ")) else {
+            return "Opt-outs cannot be read without the suppression list's secret.".to_owned();
+        };
+        let status = match (is_listed, self.suppressed) {
+            (false, _) => "No opt-outs",
+            (true, Some(true)) => "On the suppression list",
+            (true, _) => "Opted out of some messages",
+        };
+        let channels = if channels.is_empty() {
+            "none"
+        } else {
+            &channels
+        };
+        format!("{status}. Channels that still send: {channels}.")
+    }
+}
+
+fn allowed_channels(
+    names: &ConfiguredNames,
+    kind: Kind,
+    opt_outs: &[SuppressionEntry],
+) -> Vec<String> {
+    let mut channels = names.channels.clone();
+    channels.retain(|name| {
+        let category = names.categories.get(name).map(String::as_str);
+        let is_blocked = opt_outs.iter().any(|entry| blocks(entry, category));
+        names.sms_channels.contains(name) == (kind == Kind::Sms)
+            && (!is_blocked || names.ignores_suppression(name))
+    });
+    channels.sort();
+    channels
 }
 
 /// Without the suppression list's secret, the rest of the report is still useful.

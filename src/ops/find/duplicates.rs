@@ -1,0 +1,111 @@
+//! Whether a recipient got a text twice, and whether nuncio or the producer repeated it. Pure.
+
+use std::collections::BTreeMap;
+
+use chrono::TimeDelta;
+
+use super::FoundNotification;
+use crate::domain::phase::Phase;
+use crate::domain::stored_text::RESENT_ON_ABSENCE;
+use crate::output::rich_text::{RichText, text};
+use crate::output::{format, plural};
+
+/// Equal texts this close together are taken for a producer's retry or loop. Hourly reminders must not be.
+const REPEAT_WITHIN: TimeDelta = TimeDelta::minutes(30);
+
+/// One finding per line.
+pub(crate) fn describe_duplicates(found: &[FoundNotification]) -> Vec<RichText> {
+    let mut lines = Vec::from_iter(found.iter().filter_map(describe_resend));
+    let mut by_text: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for one in found {
+        by_text.entry(one.same_text.as_ref()).or_default().push(one);
+    }
+    let unread = count_sent(&by_text.remove(&None).unwrap_or_default());
+    for mut equal in by_text.into_values() {
+        equal.sort_by_key(|one| one.time());
+        let runs = equal.chunk_by(|a, b| b.time() - a.time() <= REPEAT_WITHIN);
+        let runs = Vec::from_iter(runs.filter(|run| count_sent(run) > 0));
+        for run in runs.iter().filter(|run| count_sent(run) > 1) {
+            let (sent, published) = (count_sent(run), run.len());
+            let span = format::span(run[published - 1].time() - run[0].time());
+            lines.push(text![
+                "The producer repeated ",
+                mention(run[0]),
+                format!(
+                    ". It was sent under {sent} keys: it was published {published} times in {span}."
+                ),
+            ]);
+        }
+        if let [.., previous, last] = runs[..] {
+            let span = format::span(last[0].time() - previous[0].time());
+            let rest = format!(" was also sent {span} earlier, which may be intended.");
+            lines.push(text!["The text of ", mention(last[0]), rest]);
+        }
+    }
+    if unread > 0 {
+        let count = plural(unread, "notification");
+        lines.push(text![
+            "The content of ",
+            count,
+            " is erased or unreadable, and could not be compared."
+        ]);
+    } else if lines.is_empty() {
+        let finding = if found.iter().any(|one| one.row.content_erased) {
+            "No duplicate was found, but erased texts match only if their senders do too."
+        } else {
+            "No text was sent twice."
+        };
+        lines.push(text![
+            finding,
+            " If one arrived twice anyway, ask the provider."
+        ]);
+    }
+    lines
+}
+
+/// How many may have reached a provider.
+fn count_sent(found: &[&FoundNotification]) -> usize {
+    let rows = found.iter().map(|one| &one.row);
+    rows.filter(|row| {
+        let is_unsent = row.phase == Phase::Queued || row.phase.certainly_not_sent();
+        !is_unsent || row.doubt_since.is_some() || row.delivery.is_some() || row.was_resent
+    })
+    .count()
+}
+
+fn describe_resend(one: &FoundNotification) -> Option<RichText> {
+    let row = &one.row;
+    let was_absent = one
+        .history
+        .iter()
+        .any(|line| line.detail.contains(RESENT_ON_ABSENCE));
+    let reason = if row.possible_duplicates > 0 {
+        let copies = plural(row.possible_duplicates, "possible duplicate");
+        format!("{}: {copies}", one.requests.resend_reason())
+    } else if row.phase.certainly_not_sent() {
+        return None;
+    } else if row.was_resent {
+        "at an operator's request, after a failed delivery".to_owned()
+    } else if was_absent {
+        "because the provider's log had no record of it".to_owned()
+    } else {
+        return None;
+    };
+    let verb = if row.phase == Phase::Queued {
+        "is resending"
+    } else {
+        "resent"
+    };
+    Some(text!["nuncio ", verb, " ", mention(one), " ", reason, "."])
+}
+
+/// "the message of 04:12:03 on sms-codes"
+fn mention(one: &FoundNotification) -> RichText {
+    let time = RichText::time(one.time(), one.row.now);
+    text![
+        "the message of ",
+        time,
+        " on ",
+        format::name(&one.row.channel)
+    ]
+}
