@@ -24,6 +24,7 @@
 //! Everything else joins this path:
 //!
 //! - [`api`], [`submission`] (SMTP) and [`outbox`] enter at "decode" through [`intake::submit`], and respond after the claim.
+//! - On a channel with [`rules`], "decode" first turns the application's own event into a message.
 //! - Retries and scheduled rows ([`worker::due`]) enter at "render", for the provider that [`domain::send::route`] selects.
 //! - Ordered channels claim only the newest message of a stream ([`ledger::stream::latest`]), or one at a time
 //!   ([`worker::strict_order`]).
@@ -49,7 +50,8 @@
 //! 7. Same generation, same key, same bytes.
 //! 8. The database's clock decides; a worker's clock only measures durations.
 //! 9. No connection, transaction or lock is held across a provider call, so a pool of one is enough.
-//! 10. Nothing vanishes: published = rows + duplicates + quarantined. An accepted message counts once per recipient.
+//! 10. Nothing vanishes: published = rows + duplicates + quarantined + skipped by a rule. An accepted message counts once
+//!     per recipient.
 //! 11. Another provider is used only if all earlier attempts certainly had no effect, or the copy is counted.
 //! 12. Content, recipients and secrets never reach a log, a metric or an error message (see [`telemetry`]).
 //!
@@ -62,7 +64,7 @@
 //! - commands: [`cli`], [`simulation`], [`app`], [`check`], [`preview`]
 //! - roles: [`submission`], [`api`], [`console`], [`outbox`], [`ops`], [`resolver`], [`import`], [`events`], [`broker`], [`intake`], [`worker`], [`receipts`]
 //! - infrastructure: [`http`], [`telemetry`], [`ledger`]
-//! - configuration: [`config`], [`provider`], [`section`], [`output`]
+//! - configuration: [`config`], [`rules`], [`provider`], [`section`], [`output`]
 //! - decisions: [`domain`]
 //! - no dependencies: [`reconnect`], [`periodic`], [`signals`], [`duration`], [`time_zone`], [`lock`]
 
@@ -97,6 +99,7 @@ pub mod provider;
 pub mod receipts;
 pub mod reconnect;
 pub mod resolver;
+pub mod rules;
 pub mod section;
 pub mod signals;
 pub mod simulation;

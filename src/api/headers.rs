@@ -8,6 +8,7 @@ use super::problem::Problem;
 use crate::domain::message::trace::{self, TRACEPARENT};
 use crate::intake::decode::times::instant;
 use crate::intake::envelope::Envelope;
+use crate::rules::EventOrigin;
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
@@ -27,7 +28,22 @@ pub(super) fn envelope(headers: &HeaderMap, decode_ce_headers: bool) -> Result<E
     };
     // Validated here, because every message of an array gets a copy.
     let traceparent = header(headers, TRACEPARENT).and_then(trace::read);
+    // No key was ever made from these, so they are always decoded.
+    let attributes = headers.iter().filter_map(|(header, value)| {
+        let name = header.as_str().strip_prefix("ce-")?;
+        let value = str::from_utf8(value.as_bytes()).ok()?.trim();
+        let decoded = decode_attribute(header.as_str(), value);
+        Some((
+            name.to_owned(),
+            decoded.unwrap_or_else(|_| value.to_owned()),
+        ))
+    });
+    let origin = EventOrigin {
+        routing_key: String::new(),
+        attributes: attributes.collect(),
+    };
     Ok(Envelope {
+        event: Some(origin.into()),
         message_id: header(headers, IDEMPOTENCY_KEY).map(unquote),
         content_type: Some(media_type),
         cloud_event: attribute("ce-source")?.zip(attribute("ce-id")?),

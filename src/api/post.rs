@@ -70,6 +70,8 @@ struct ArrayResponse {
 #[serde(untagged)]
 enum MessageResult {
     Accepted(AcceptedNotification),
+    /// A rule dropped the event.
+    Skipped(serde_json::Value),
     Rejected(Problem),
 }
 
@@ -96,6 +98,7 @@ pub(super) async fn post(
             MessageResult::Accepted(accepted) => {
                 accepted.status = is_array.then_some(StatusCode::ACCEPTED.as_u16());
             }
+            MessageResult::Skipped(_) => {}
             MessageResult::Rejected(problem) => {
                 problem.caller = Some(caller.name.clone());
                 problems.push(problem.clone());
@@ -108,6 +111,7 @@ pub(super) async fn post(
     }
     match results.pop().ok_or_else(Problem::ledger_unavailable)? {
         MessageResult::Rejected(problem) => Err(problem),
+        MessageResult::Skipped(body) => Ok(Json(body).into_response()),
         MessageResult::Accepted(body) => {
             let location = [(LOCATION, format!("/v1/notifications/{}", body.id))];
             let replayed = body.duplicate.then_some([("idempotent-replayed", "true")]);
@@ -193,6 +197,9 @@ async fn submit(
                     None => accepted(&taken, &statuses),
                     Some(rejection) => rejected(&taken, problem(rejection)),
                 },
+                Err(rejection) if rejection.is_skip() => MessageResult::Skipped(
+                    serde_json::json!({"status": 200, "channel": channel, "skipped": true}),
+                ),
                 Err(rejection) => MessageResult::Rejected(problem(rejection)),
             });
         }

@@ -16,7 +16,7 @@ use crate::intake::decode::recipients::MAX_RECIPIENTS;
 use crate::intake::envelope::Envelope;
 use crate::intake::peek::PeekedFields;
 use crate::intake::raw::RawMessage;
-use crate::intake::submit::MAX_BATCH;
+use crate::intake::submit::{MAX_BATCH, Submissions};
 
 pub(super) struct ParsedBody {
     pub(super) items: Vec<Result<PostedMessage, Problem>>,
@@ -100,6 +100,14 @@ fn item(
     envelope: &Envelope,
     text: &[u8],
 ) -> Result<PostedMessage, Problem> {
+    let as_event = |channel: &Arc<str>| event(api.channels.get(channel)?, envelope, text);
+    if let Some(event) = resolve_channel(caller, channel)
+        .ok()
+        .as_ref()
+        .and_then(as_event)
+    {
+        return Ok(event);
+    }
     let named = envelope.message_id.as_deref();
     let outer = PeekedFields::read(text).map_err(|rejection| {
         Problem::from(rejection).on_channel(resolve_channel(caller, channel).ok().as_ref())
@@ -113,6 +121,9 @@ fn item(
     let key = peeked.key();
     let provided = peeked.channel().filter(|name| !name.is_empty());
     let channel = resolve_channel(caller, provided.as_deref().or(channel));
+    if let Some(event) = channel.as_ref().ok().and_then(as_event) {
+        return Ok(event);
+    }
     if let (Some(named), Some(key)) = (named, peeked.own_key())
         && named != key
     {
@@ -131,6 +142,20 @@ fn item(
         id: key.map(|key| notification_id(&channel, &key)),
         channel,
         message: RawMessage::new(text.to_vec(), limit, envelope.clone(), false),
+    })
+}
+
+/// `None` if the channel has no rules.
+fn event(to: &Submissions, envelope: &Envelope, text: &[u8]) -> Option<PostedMessage> {
+    let rules = to.rules.as_ref()?;
+    let message = RawMessage::new(text.to_vec(), to.max_body_bytes, envelope.clone(), false);
+    let fields = rules.identify(&message.body, envelope.event.as_deref());
+    let fields = PeekedFields::read(&fields).unwrap_or_default();
+    Some(PostedMessage {
+        notifications: fields.recipients().len().clamp(1, MAX_RECIPIENTS),
+        id: fields.key().map(|key| notification_id(&to.channel, &key)),
+        channel: to.channel.clone(),
+        message,
     })
 }
 

@@ -33,7 +33,8 @@ struct ReportState {
 impl RunningProcess {
     /// Starts a worker's renewals and probes. They do not depend on the consumers, so they go on during a pause.
     pub(super) fn start_broker_monitor(&self) {
-        if self.config.broker.declare {
+        let has_bindings = self.config.channels.iter().any(|it| !it.bind.is_empty());
+        if self.config.broker.declare || has_bindings {
             let (stop, this) = (self.stop.clone(), self.clone());
             self.spawn_background(repeat(stop, PROBE_INTERVAL, this, |this| {
                 this.renew_topology().boxed()

@@ -26,6 +26,7 @@ pub(super) fn initialize(metrics: &Metrics, config: &Config) {
         let label = channel(&of.name);
         for counter in [
             &metrics.received,
+            &metrics.skipped,
             &metrics.sms_segments,
             &metrics.duplicates_dropped,
             &metrics.possible_duplicates,

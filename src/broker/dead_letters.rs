@@ -22,7 +22,6 @@ use super::pool::close_connection;
 use super::publisher::{PublishError, Publisher};
 use super::{alarm, topology};
 use crate::config::{Broker, Channel};
-use crate::intake::decode::MAX_BODY_BYTES;
 use crate::intake::raw::RawMessage;
 use crate::ledger::LedgerError;
 
@@ -168,7 +167,7 @@ pub async fn redrive(
         {
             match next(&amqp, &queue, &mut events).await {
                 Ok(Some(message)) => {
-                    let matches = choice.matches(&message);
+                    let matches = choice.matches(channel, &message);
                     let is_selected = matches && selected < limit && refusal.is_none();
                     taken += 1;
                     let reason = death_reason(&message.properties).unwrap_or("unknown");
@@ -239,10 +238,9 @@ impl RedriveOptions<'_> {
         Ok(())
     }
 
-    fn matches(&self, dead: &Delivery) -> bool {
+    fn matches(&self, channel: &Channel, dead: &Delivery) -> bool {
         self.filter.is_none_or(|filter| {
-            let limit = dead.data.len().max(MAX_BODY_BYTES);
-            let envelope = envelope::read(&dead.properties, &dead.data, limit);
+            let envelope = envelope::of_delivery(channel, dead);
             filter(&RawMessage::new(
                 dead.data.clone(),
                 usize::MAX,
@@ -307,12 +305,12 @@ impl Mover<'_> {
     /// Acks the original only after the broker has confirmed the copy.
     async fn republish(&self, dead: Delivery, moves: bool) -> Result<Republished, RedriveError> {
         let keep = || {
-            let properties = copy_properties(&dead.properties, &[]);
+            let properties = copy_properties(self.channel, &dead, &[]);
             self.dead
                 .publish_with(&self.channel.queue, &dead.data, properties)
         };
         let result = if moves {
-            let properties = copy_properties(&dead.properties, &DEATH_HEADERS);
+            let properties = copy_properties(self.channel, &dead, &DEATH_HEADERS);
             match self
                 .live
                 .publish_with(&self.channel.name, &dead.data, properties)
@@ -354,7 +352,12 @@ fn died_at(headers: &FieldTable) -> Option<u64> {
 
 /// Properties for a copy, without the `dropped` headers and the user id, which has to be the publisher's. A message without a
 /// timestamp gets the time when it was first dead-lettered.
-pub(crate) fn copy_properties(dead: &BasicProperties, dropped: &[&str]) -> BasicProperties {
+pub(crate) fn copy_properties(
+    channel: &Channel,
+    delivery: &Delivery,
+    dropped: &[&str],
+) -> BasicProperties {
+    let dead = &delivery.properties;
     let mut new = BasicProperties::default();
     macro_rules! keep {
         ($($get:ident $with:ident),*) => {
@@ -389,5 +392,5 @@ pub(crate) fn copy_properties(dead: &BasicProperties, dropped: &[&str]) -> Basic
         }
         new = new.with_headers(kept);
     }
-    new
+    envelope::with_origin(new, envelope::origin(channel, delivery).as_ref())
 }

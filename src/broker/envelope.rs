@@ -1,13 +1,18 @@
 //! Reads an [`Envelope`] from AMQP properties.
 
+use std::sync::Arc;
+
 use chrono::{DateTime, Utc};
 use lapin::BasicProperties;
+use lapin::message::Delivery;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 
+use crate::config::Channel;
 use crate::domain::message::trace;
 use crate::intake::decode::{body, times};
 use crate::intake::envelope::{Envelope, NEW_SINCE};
 use crate::intake::peek::PeekedFields;
+use crate::rules::EventOrigin;
 
 /// The header prefixes of a binary-mode CloudEvent in the AMQP 1.0 binding.
 const AMQP_PREFIXES: &[&str] = &["cloudEvents:", "cloudEvents_"];
@@ -15,11 +20,111 @@ const AMQP_PREFIXES: &[&str] = &["cloudEvents:", "cloudEvents_"];
 /// The prefix in the RabbitMQ binding, which Knative and the Python SDK use.
 const RABBITMQ_PREFIXES: &[&str] = &["ce-"];
 
-/// The envelope of a delivery. `limit` is the largest body, in bytes.
+/// The routing key that an event had before nuncio published it again.
+const ROUTING_KEY: &str = "nuncio-routing-key";
+
+/// Marks a released message. Its `message-id` may be a key from the outbox, and keeps the rank that it had.
+pub(crate) const RELEASED: &str = "nuncio-released";
+
+/// The envelope of a delivery from a channel's queue or dead-letter queue.
+pub(super) fn of_delivery(channel: &Channel, delivery: &Delivery) -> Envelope {
+    let (properties, limit) = (&delivery.properties, channel.max_body_bytes());
+    let is_released = properties
+        .headers()
+        .as_ref()
+        .is_some_and(|it| it.inner().contains_key(RELEASED));
+    let mut envelope = read(properties, &delivery.data, limit);
+    envelope.event = origin(channel, delivery).map(Arc::new);
+    let may_be_outranked =
+        !is_released && (channel.amqp_message_id_last || channel.rules.is_some());
+    // An outranked id is dropped here, so that the quarantine also sees the publishes of one event as one message.
+    if let Some(id) = envelope.message_id.take_if(|_| may_be_outranked)
+        && channel.rules.is_none()
+    {
+        let text = body::text(limit, &delivery.data, envelope.content_encoding.as_deref())
+            .unwrap_or_default();
+        let (fields, key) = PeekedFields::with_key(&text, &envelope);
+        envelope.message_id = Some(id).filter(|_| key.is_none() || fields.own_key().is_some());
+    }
+    envelope
+}
+
+/// `None` on a channel without rules.
+pub(super) fn origin(channel: &Channel, delivery: &Delivery) -> Option<EventOrigin> {
+    channel.rules.as_ref()?;
+    let none = FieldTable::default();
+    let headers = delivery
+        .properties
+        .headers()
+        .as_ref()
+        .unwrap_or(&none)
+        .inner();
+    let before_death = || {
+        let deaths = headers.get("x-death")?.as_array()?.as_slice().iter();
+        let mut deaths = deaths.filter_map(|death| Some(death.as_field_table()?.inner()));
+        let own = deaths
+            .rfind(|death| death.get("queue").and_then(text).as_ref() == Some(&channel.queue))?;
+        own.get("routing-keys")?.as_array()?.as_slice().first()
+    };
+    let earlier = headers
+        .get(ROUTING_KEY)
+        .or_else(before_death)
+        .and_then(text);
+    let attributes = headers.iter().filter_map(|(name, value)| {
+        let mut prefixes = AMQP_PREFIXES.iter().chain(RABBITMQ_PREFIXES);
+        let name = prefixes.find_map(|prefix| name.as_str().strip_prefix(prefix))?;
+        Some((name.to_owned(), text(value)?))
+    });
+    Some(EventOrigin {
+        routing_key: earlier.unwrap_or_else(|| delivery.routing_key.to_string()),
+        attributes: attributes.collect(),
+    })
+}
+
+/// Adds the headers from which an event's origin is read, since nuncio publishes it under its channel's name.
+pub(crate) fn with_origin(
+    properties: BasicProperties,
+    origin: Option<&EventOrigin>,
+) -> BasicProperties {
+    let Some(origin) = origin else {
+        return properties;
+    };
+    let mut headers = properties.headers().clone().unwrap_or_default();
+    let attributes = origin
+        .attributes
+        .iter()
+        .map(|(name, value)| (format!("ce-{name}"), value));
+    for (name, value) in attributes.chain([(ROUTING_KEY.to_owned(), &origin.routing_key)]) {
+        headers.insert(name.into(), AMQPValue::LongString(value.as_str().into()));
+    }
+    properties.with_headers(headers)
+}
+
+/// A header in the string form that CloudEvents defines for its type.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "no attribute has another type"
+)]
+fn text(value: &AMQPValue) -> Option<String> {
+    Some(match value {
+        AMQPValue::LongString(text) => text.to_string(),
+        AMQPValue::Boolean(truth) => truth.to_string(),
+        AMQPValue::ShortShortInt(number) => number.to_string(),
+        AMQPValue::ShortInt(number) => number.to_string(),
+        AMQPValue::ShortUInt(number) => number.to_string(),
+        AMQPValue::LongInt(number) => number.to_string(),
+        AMQPValue::LongUInt(number) => number.to_string(),
+        AMQPValue::LongLongInt(number) => number.to_string(),
+        AMQPValue::Timestamp(time) => moment(Some(*time))?.to_rfc3339(),
+        _ => return None,
+    })
+}
+
+/// Reads the properties. `limit` is the largest body, in bytes.
 ///
 /// `ce-` headers identify only a message without a stream. Releases that ignore them derive its key from `stream` and
 /// `seq`, and another key would send it twice.
-pub(super) fn read(properties: &BasicProperties, body: &[u8], limit: usize) -> Envelope {
+fn read(properties: &BasicProperties, body: &[u8], limit: usize) -> Envelope {
     let mut envelope = Envelope::from(properties);
     let attribute = |name| event(properties.headers().as_ref()?, RABBITMQ_PREFIXES, name);
     if envelope.cloud_event.is_none() {

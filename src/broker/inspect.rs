@@ -199,9 +199,13 @@ impl QueueInspection<'_> {
         let earlier =
             headers.and_then(|headers| headers.inner().get("x-delivery-count")?.as_long_long_int());
         let deliveries = earlier.unwrap_or(0).saturating_add(1);
-        let copy = (deliveries >= self.limit().into())
-            .then(|| Box::new((delivery.data.clone(), copy_properties(properties, &[]))));
-        let envelope = envelope::read(properties, &delivery.data, self.channel.max_body_bytes());
+        let copy = (deliveries >= self.limit().into()).then(|| {
+            Box::new((
+                delivery.data.clone(),
+                copy_properties(self.channel, &delivery, &[]),
+            ))
+        });
+        let envelope = envelope::of_delivery(self.channel, &delivery);
         let message = RawMessage::new(
             delivery.data,
             self.channel.max_body_bytes(),

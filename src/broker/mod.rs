@@ -21,7 +21,7 @@ pub mod connection;
 pub mod consumer;
 pub mod dead_letters;
 pub mod disabled;
-mod envelope;
+pub(crate) mod envelope;
 pub(crate) mod host;
 pub mod inspect;
 pub mod pool;

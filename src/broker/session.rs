@@ -416,7 +416,17 @@ impl<'a> ConsumerSession<'a> {
 
 /// Whether the message is for a paced channel whose send window seems closed.
 fn awaits_window(lane: &Lane, message: &RawMessage) -> bool {
-    let zone = || PeekedFields::read(&message.body).ok()?.time_zone();
+    let zone = || {
+        let (body, origin) = (&message.body, message.envelope.event.as_deref());
+        let mapped = lane
+            .channel
+            .rules
+            .as_ref()
+            .map(|it| it.identify(body, origin));
+        PeekedFields::read(mapped.as_ref().unwrap_or(body))
+            .ok()?
+            .time_zone()
+    };
     lane.paced_window().is_some() && lane.is_paced_window_closed(zone())
 }
 

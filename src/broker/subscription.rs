@@ -26,8 +26,7 @@ use crate::intake::raw::RawMessage;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct Subscription {
-    queue: String,
-    max_body_bytes: usize,
+    channel: Arc<Channel>,
     pub(crate) connection: Arc<Connection>,
     pub(crate) amqp: AmqpChannel,
     pub(crate) progress: Arc<DeliveryProgress>,
@@ -64,15 +63,14 @@ impl Subscription {
         });
         let amqp = amqp.await?;
         let progress = Arc::<DeliveryProgress>::default();
-        let max_body_bytes = channel.max_body_bytes();
+        let channel = Arc::new(channel.clone());
         let consuming = with_timeout(async {
             amqp.basic_qos(prefetch, BasicQosOptions::default()).await?;
-            Ok(consume(&amqp, &channel.queue, max_body_bytes, progress.clone()).await?)
+            Ok(consume(&amqp, channel.clone(), progress.clone()).await?)
         });
         match consuming.await {
             Ok((consumer, inbox)) => Ok(Self {
-                queue: channel.queue.clone(),
-                max_body_bytes,
+                channel,
                 connection,
                 amqp,
                 progress,
@@ -108,13 +106,8 @@ impl Subscription {
         let renewed = async {
             self.cancel().await?;
             with_timeout(async {
-                (self.consumer, self.inbox) = consume(
-                    &self.amqp,
-                    &self.queue,
-                    self.max_body_bytes,
-                    self.progress.clone(),
-                )
-                .await?;
+                (self.consumer, self.inbox) =
+                    consume(&self.amqp, self.channel.clone(), self.progress.clone()).await?;
                 self.ended = false;
                 Ok(())
             })
@@ -138,7 +131,7 @@ impl Subscription {
             // Deliveries between the cancel and its confirmation bypass the inbox. All have arrived by now.
             while let Some(Some(delivery)) = self.consumer.next().now_or_never() {
                 self.waiting
-                    .push_back(ReceivedDelivery::new(delivery?, self.max_body_bytes));
+                    .push_back(ReceivedDelivery::new(delivery?, &self.channel));
             }
             Ok(())
         })
@@ -175,19 +168,18 @@ impl Subscription {
 
 async fn consume(
     amqp: &AmqpChannel,
-    queue: &str,
-    max_body_bytes: usize,
+    channel: Arc<Channel>,
     progress: Arc<DeliveryProgress>,
 ) -> lapin::Result<(Consumer, Inbox)> {
     let consumer = amqp
         .basic_consume(
-            queue.into(),
+            channel.queue.as_str().into(),
             "".into(),
             BasicConsumeOptions::default(),
             FieldTable::default(),
         )
         .await?;
-    let (deliver, inbox) = inbox(max_body_bytes);
+    let (deliver, inbox) = inbox(channel);
     consumer.set_delegate(move |result: DeliveryResult| {
         if let Ok(Some(delivery)) = &result {
             progress.delivered.fetch_max(delivery.delivery_tag, Relaxed);
@@ -205,12 +197,12 @@ pub(crate) struct ReceivedDelivery {
 }
 
 impl ReceivedDelivery {
-    fn new(delivery: Delivery, max_body_bytes: usize) -> Self {
-        let envelope = envelope::read(&delivery.properties, &delivery.data, max_body_bytes);
+    fn new(delivery: Delivery, channel: &Channel) -> Self {
+        let envelope = envelope::of_delivery(channel, &delivery);
         Self {
             message: RawMessage::new(
                 delivery.data,
-                max_body_bytes,
+                channel.max_body_bytes(),
                 envelope,
                 delivery.redelivered,
             ),
@@ -226,14 +218,14 @@ type Inbox = UnboundedReceiver<lapin::Result<Option<ReceivedDelivery>>>;
 /// A delegate for lapin and the inbox that it fills. lapin stops reading the socket while it calls the delegate, so at
 /// most one oversized body is in memory.
 fn inbox(
-    max_body_bytes: usize,
+    channel: Arc<Channel>,
 ) -> (
     impl Fn(DeliveryResult) -> Ready<()> + Send + Sync + 'static,
     Inbox,
 ) {
     let (sender, inbox): (UnboundedSender<_>, _) = unbounded_channel();
     let deliver = move |result: DeliveryResult| {
-        let receive = |delivery| ReceivedDelivery::new(delivery, max_body_bytes);
+        let receive = |delivery| ReceivedDelivery::new(delivery, &channel);
         // Without a receiver, the broker requeues the delivery when the AMQP channel closes.
         let _ = sender.send(result.map(|delivery| delivery.map(receive)));
         ready(())
@@ -254,7 +246,7 @@ mod tests {
 
     #[test]
     fn an_oversized_body_is_replaced_by_its_size_and_hash() {
-        let (deliver, mut inbox) = inbox(MAX_BODY_BYTES);
+        let (deliver, mut inbox) = inbox(crate::intake::rules_tests::channel("sms", ""));
         for bytes in [MAX_BODY_BYTES, MAX_BODY_BYTES + 1] {
             drop(deliver(Ok(Some(delivery(bytes)))));
         }

@@ -1,7 +1,6 @@
 //! Warnings about channels that would refuse ordinary email from SMTP.
 
 use crate::config::{Channel, Config};
-use crate::domain::message::notification::Kind;
 use crate::provider::Provider;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {
@@ -22,7 +21,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
     let channels = config
         .channels
         .iter()
-        .filter(|it| it.kind == Kind::Email && is_reachable(it));
+        .filter(|it| it.takes_smtp() && is_reachable(it));
     let refusing = channels.filter(|it| !it.providers.iter().any(Provider::carries_copies));
     let warning = |name| {
         format!(

@@ -59,8 +59,12 @@ struct TopologyCheck<'a> {
 impl TopologyCheck<'_> {
     async fn test_channel(&mut self, channel: &Channel) -> Result<(), BrokerError> {
         let objects = BrokerObject::of_channel(self.broker, channel);
-        if !self.broker.declare {
-            let [dead, _, own, _] = &objects;
+        if !self.broker.declare
+            && let [dead, _, own, _, bound @ ..] = &objects[..]
+        {
+            for exchange in bound.iter().filter(|it| !it.is_foreign_binding()) {
+                self.test_object(exchange).await?;
+            }
             self.test_optional(dead, "dead letters are not measured")
                 .await?;
             self.client.test_consume(&channel.queue).await?;
@@ -78,6 +82,7 @@ impl TopologyCheck<'_> {
     async fn test_object(&mut self, object: &BrokerObject) -> Result<(), BrokerError> {
         let exists = match object.ends() {
             Some(ends) => !ends.iter().any(|end| self.missing.contains(end)),
+            None if matches!(object, BrokerObject::ForeignExchange(_)) => true,
             None => self.client.exists(object).await?,
         };
         if !exists {
@@ -93,7 +98,7 @@ impl TopologyCheck<'_> {
             None => (DeclareMode::Active, "queue and exchange arguments"),
         };
         match self.client.declare(object, mode).await {
-            Err(error) if error.code() == Some(ACCESSREFUSED) => {
+            Err(error) if error.code() == Some(ACCESSREFUSED) && !object.is_foreign_binding() => {
                 self.skip_once(what, "this user may not declare them, and AMQP cannot read them: compare with examples/rabbitmq.json");
                 Ok(())
             }

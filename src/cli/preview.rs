@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::ensure;
+use anyhow::{Context as _, anyhow, ensure};
 
 use crate::config::Config;
 use crate::intake::manual::{self, MessageArgs};
@@ -33,6 +33,9 @@ pub(super) struct PreviewArgs {
     /// HTTP status of the response, if the file has only the body.
     #[arg(long, value_parser = clap::value_parser!(u16).range(100..600))]
     status: Option<u16>,
+    /// Write the email's HTML to this file, to open it in a browser.
+    #[arg(long, value_name = "FILE")]
+    write_html: Option<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -40,6 +43,15 @@ pub(super) struct PreviewArgs {
 
 pub(super) fn run(config: &Config, args: &PreviewArgs) -> anyhow::Result<ExitCode> {
     let preview = build(config, args)?;
+    if let Some(file) = &args.write_html {
+        let html = preview
+            .html
+            .as_ref()
+            .context("--write-html: the message has no HTML")?;
+        // Without the email's header, only a byte order mark tells a browser the encoding.
+        std::fs::write(file, format!("\u{feff}{html}"))
+            .map_err(|error| anyhow!("{file} cannot be written: {error}"))?;
+    }
     let output = match args.json {
         true => serde_json::to_string(&preview)?,
         false => render(&preview),
@@ -61,6 +73,7 @@ fn build(config: &Config, args: &PreviewArgs) -> anyhow::Result<Preview> {
     let input = PreviewInput {
         provider: args.provider.as_deref(),
         message: message.as_deref(),
+        origin: options.origin(),
         response: response.as_deref(),
         status: args.status,
     };
@@ -79,9 +92,37 @@ fn render(preview: &Preview) -> String {
         head += &format!("\nnote     {note}");
     }
     let mut parts = vec![head];
+    parts.extend(
+        preview
+            .rule
+            .iter()
+            .map(|rule| render_message(rule, preview)),
+    );
     parts.extend(preview.request.iter().map(ToString::to_string));
     parts.extend(preview.response.iter().map(render_response));
     parts.join("\n\n")
+}
+
+/// The fields that a rule rendered, without those that a terminal cannot show.
+fn render_message(rule: &str, preview: &Preview) -> String {
+    let mut text = format!("rule        {rule}");
+    for (name, value) in &preview.message {
+        let value = match &**name {
+            "html" => "(see it with --write-html FILE)".to_owned(),
+            "attachments" => continue,
+            _ => value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned),
+        };
+        for (index, line) in value.lines().enumerate() {
+            let (name, line) = (
+                if index == 0 { name } else { "" },
+                line.replace(char::is_control, " "),
+            );
+            text += format!("\n{name:12}{line}").trim_end_matches(' ');
+        }
+    }
+    text
 }
 
 fn render_response(response: &ResponsePreview) -> String {

@@ -1,10 +1,11 @@
 //! `nuncio publish`.
 
 use anyhow::{anyhow, bail};
-use chrono::{DateTime, Utc};
+use chrono::Utc;
 use lapin::BasicProperties;
 
 use crate::broker::connection::connect;
+use crate::broker::envelope::with_origin;
 use crate::broker::pool::close_connection;
 use crate::broker::publisher::Publisher;
 use crate::broker::topology;
@@ -44,7 +45,7 @@ pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> 
             manual::quarantined(&rejection)
         )
     };
-    let (body, arrived) = manual::read(channel, &input).map_err(invalid)?;
+    let (body, arrived) = manual::read(channel, &input, args.message.origin()).map_err(invalid)?;
     let mut notification = arrived.notification;
     arrived.recipients.address_for_trial(&mut notification);
     if !channel.providers.is_empty() {
@@ -56,12 +57,16 @@ pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> 
     }
     // The time gives workers the message's age, including its time in the queue. A reschedule gets none: the latest one
     // wins, so a slow clock would get it ignored.
-    let time = (!arrived.reschedule).then_some(now);
+    let envelope = Envelope {
+        time: (!arrived.reschedule).then_some(now),
+        event: channel.rules.as_ref().map(|_| args.message.origin().into()),
+        ..Envelope::default()
+    };
     let queue = config.broker.is_enabled().then_some(&*channel.queue);
     let mut is_duplicate = None;
     match queue {
-        Some(_) => to_queue(config, channel, &body, time).await?,
-        None => is_duplicate = Some(to_ledger(config, channel, &body, time).await?),
+        Some(_) => to_queue(config, channel, &body, envelope).await?,
+        None => is_duplicate = Some(to_ledger(config, channel, &body, envelope).await?),
     }
     let expired = notification.expires_at.filter(|end| *end <= now);
     if args.json {
@@ -96,16 +101,17 @@ async fn to_queue(
     config: &Config,
     channel: &Channel,
     body: &[u8],
-    time: Option<DateTime<Utc>>,
+    envelope: Envelope,
 ) -> anyhow::Result<()> {
     let connection = connect(&config.broker, "nuncio publish").await?;
     // Allows publishing before the first worker has started.
     topology::declare(&connection, &config.broker, channel).await?;
     let publisher = Publisher::on_connection(&connection, &config.broker.exchange).await?;
     let mut properties = BasicProperties::default().with_content_type("application/json".into());
-    if let Some(time) = time {
+    if let Some(time) = envelope.time {
         properties = properties.with_timestamp(u64::try_from(time.timestamp()).unwrap_or(0));
     }
+    let properties = with_origin(properties, envelope.event.as_deref());
     publisher
         .publish_with(&channel.name, body, properties)
         .await?;
@@ -118,16 +124,12 @@ async fn to_ledger(
     config: &Config,
     channel: &Channel,
     body: &[u8],
-    time: Option<DateTime<Utc>>,
+    envelope: Envelope,
 ) -> anyhow::Result<bool> {
     let ledger = Ledger::open(LedgerSettings::with_pool(config, 1))?;
     ledger.check_reachable().await.map_err(anyhow::Error::msg)?;
     let intake = DirectIntake::new(config, ledger, Client::new()?);
     intake.prepare().await?;
-    let envelope = Envelope {
-        time,
-        ..Envelope::default()
-    };
     let message = RawMessage::new(body.to_vec(), channel.max_body_bytes(), envelope, false);
     let result = intake.submit(&channel.name, message).await?;
     let result = result.and_then(|stored| match stored.rejection(config.retention.keep) {

@@ -12,7 +12,7 @@ use super::types::{Channel, LEASE_MARGIN, ReceiptsConfig};
 use super::{ConfiguredNames, GateSettings};
 use crate::domain::gate::only_to::OnlyTo;
 use crate::domain::limit::Priority;
-use crate::domain::message::attachment::parse_max_total;
+use crate::domain::message::attachment::{max_body_bytes, parse_max_total};
 use crate::domain::message::notification::Kind;
 use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
@@ -63,6 +63,9 @@ pub(super) fn read_all(
     receipts: Option<&ReceiptsConfig>,
     names: &mut ConfiguredNames,
 ) -> Vec<Arc<Channel>> {
+    let id_last = file
+        .optional("amqp_message_id_last", boolean)
+        .unwrap_or_default();
     let Some(all) = file.section("channels") else {
         file.error(
             "channels",
@@ -94,7 +97,8 @@ pub(super) fn read_all(
         if let Some(other) = queues.insert(queue.clone(), name.clone()) {
             section.error("queue", format!("channel {other} already reads {queue:?}"));
         }
-        channels.extend(read(name, queue, section, providers, receipts, names).map(Arc::new));
+        let channel = read(name, queue, section, providers, receipts, names, id_last);
+        channels.extend(channel.map(Arc::new));
     }
     channels
 }
@@ -106,6 +110,7 @@ fn read(
     providers: &ProviderEntries,
     receipts: Option<&ReceiptsConfig>,
     names: &mut ConfiguredNames,
+    amqp_message_id_last: bool,
 ) -> Option<Channel> {
     let kind = section.required("kind", choice(KINDS));
     let policy = section.required("policy", choice(POLICIES));
@@ -172,6 +177,9 @@ fn read(
     }
     let consent = super::consent::read(&mut section, kind, receipts);
     let max_attachments = section.optional("max_attachments", attachment_limit);
+    let bind = super::rules::bindings(&mut section);
+    let max_bytes = max_body_bytes(max_attachments.unwrap_or(0));
+    let rules = super::rules::read(&mut section, kind.unwrap_or(Kind::Email), max_bytes);
     let tracking = section.optional("tracking", boolean);
     let only_to = only_to(
         &mut section,
@@ -210,6 +218,9 @@ fn read(
         name: name.into(),
         kind: kind?,
         queue,
+        bind,
+        rules: rules.map(Arc::new),
+        amqp_message_id_last,
         quorum: quorum.unwrap_or(true),
         delivery_limit,
         policy: policy?,

@@ -1,6 +1,6 @@
 //! Loads and validates the configuration file, and reports every error at once.
 //!
-//! [`parse`] turns text into a [`Config`] without I/O; [`load`] reads the file first. Rules that span several keys are
+//! [`parse`] turns text into a [`Config`]; [`load`] reads the file first. Rules that span several keys are
 //! checked here, before any port is bound or queue declared. `docs/reference/configuration.md` lists every key.
 //!
 //! Commands that only use the ledger get an [`Outline`], which needs no secret but the database's URL.
@@ -20,6 +20,7 @@ mod outline;
 mod overrides;
 mod process;
 mod retention;
+mod rules;
 pub mod smtp;
 #[cfg(test)]
 mod tests;
@@ -135,6 +136,12 @@ fn read(mut file: Section<'_, '_>) -> Option<Config> {
     let capabilities = capabilities.filter_map(|(name, it)| Some((name.clone(), it.capability?)));
     names.capabilities = capabilities.collect();
     let channels = channel::read_all(&mut file, &providers, receipts.as_ref(), &mut names);
+    if !has_broker && channels.iter().any(|channel| !channel.bind.is_empty()) {
+        file.warn(
+            "broker",
+            "is disabled, so `bind` has no effect, and no event arrives from an exchange",
+        );
+    }
     let intake = intake::intake(&mut file, &channels);
     let console = console::console(&mut file);
     let outboxes = outbox::outboxes(&mut file);

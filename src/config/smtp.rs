@@ -7,7 +7,6 @@ use std::sync::Arc;
 use super::intake::NEEDS_TOKENS;
 use super::process::address;
 use super::types::Channel;
-use crate::domain::message::notification::Kind;
 use crate::section::Section;
 use crate::section::values::{boolean, string, unknown_name};
 
@@ -42,7 +41,15 @@ pub(super) fn read(
     let listen_tls = section.optional("listen_tls", address);
     let channel = section.optional("channel", |value| {
         let named = string(value)?;
-        let email = channels.iter().filter(|it| it.kind == Kind::Email);
+        if channels
+            .iter()
+            .any(|it| *it.name == named && it.rules.is_some())
+        {
+            return Err(format!(
+                "{named} has rules, so it takes only events: use a channel without rules"
+            ));
+        }
+        let email = channels.iter().filter(|it| it.takes_smtp());
         let names = email.map(|channel| &channel.name);
         let found = names.clone().find(|name| ***name == *named).cloned();
         found.ok_or_else(|| unknown_name("email channel", &named, names.map(|name| &**name)))

@@ -171,6 +171,12 @@ pub struct Channel {
     pub kind: Kind,
     /// The queue that it reads; no other channel reads it.
     pub queue: String,
+    /// The applications' exchanges that the queue is bound to.
+    pub bind: Vec<Binding>,
+    /// With rules, it takes only events.
+    pub rules: Option<Arc<crate::rules::Rules>>,
+    /// The top-level setting: an AMQP `message-id` is the key only of a message that has no other.
+    pub amqp_message_id_last: bool,
     /// Whether the queue is a quorum queue rather than a classic one.
     pub quorum: bool,
     /// The queue's delivery limit. `None` uses the broker's default.
@@ -224,6 +230,13 @@ pub struct Channel {
     pub ignores_suppression: bool,
 }
 
+/// An entry of a channel's `bind`.
+#[derive(Clone)]
+pub struct Binding {
+    pub exchange: String,
+    pub routing_key: String,
+}
+
 impl Channel {
     /// Whether it is set to [resend undelivered messages](crate::domain::request::delivery_resend), and can.
     #[must_use]
@@ -235,6 +248,12 @@ impl Channel {
             && !matches!(self.ordering, Some(Ordering::Strict { .. }))
             && self.providers.len() > 1
             && self.providers.iter().any(has_receipts)
+    }
+
+    /// Whether SMTP clients can submit to it.
+    #[must_use]
+    pub fn takes_smtp(&self) -> bool {
+        self.kind == Kind::Email && self.rules.is_none()
     }
 
     /// The suppression list that applies, if any.

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::copies;
 use super::decode::Rejection;
 use super::log_throttle::LogThrottle;
 use super::persist::Writer;
 use super::place::{Candidate, ChannelState, Placement, place};
 use super::prepare::{Prepared, PreparedMessage, prepare, quarantined};
 use super::raw::RawMessage;
+use super::{conflict, copies};
 use crate::domain::gate::Path;
 use crate::domain::message::notification::Notification;
 use crate::ledger::claim::batch::OwnClaim;
@@ -84,14 +84,12 @@ impl Ingested {
                 existing,
                 received,
                 has_other_recipients,
+                phase,
             } => Some(Rejection::new(
                 "key_conflict",
                 format!(
-                    "the key was already used with {}: id {}, stored hash {existing}, received hash {received}",
-                    match has_other_recipients {
-                        true => "other recipients, so these need a new key",
-                        false => "different content or recipients",
-                    },
+                    "{}. Id {}, stored hash {existing}, received hash {received}",
+                    conflict::describe(*has_other_recipients, *phase),
                     self.notification.id
                 ),
             )),
@@ -111,8 +109,8 @@ impl Ingested {
 pub type IngestResult = Result<Ingested, Rejection>;
 
 impl Ingester {
-    /// Writes queue deliveries to the ledger. On `true`, each is committed as a row, a duplicate or a quarantine
-    /// record, and may be acked. `false`: stopped before the database responded.
+    /// Writes queue deliveries to the ledger. On `true`, each is skipped, or committed as a row, a duplicate or a
+    /// quarantine record, and may be acked. `false`: stopped before the database responded.
     pub async fn ingest_deliveries(
         &self,
         lane: &Lane,
@@ -126,6 +124,7 @@ impl Ingester {
         let rejected = batch.iter().zip(results).filter_map(|(message, outcome)| {
             let rejection = match outcome {
                 Ok(ingested) => ingested.rejection(lane.terms.retention)?,
+                Err(rejection) if rejection.is_skip() => return None,
                 Err(rejection) => rejection,
             };
             Some(quarantined(&lane.channel, message, rejection))
@@ -173,7 +172,12 @@ impl Ingester {
                     prepared.push((Candidate::of(&message), (index, message)))
                 }
                 Ok(Prepared::Copies(message)) => with_copies.push((index, *message)),
-                Err(rejection) => results.push((index, Err(rejection))),
+                Err(rejection) => {
+                    if rejection.is_skip() {
+                        lane.metrics.skipped.get_or_create(&label).inc();
+                    }
+                    results.push((index, Err(rejection)));
+                }
             }
         }
 

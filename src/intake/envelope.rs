@@ -1,6 +1,10 @@
 //! Transport metadata that bears on a message's key, encoding and age.
 
+use std::sync::Arc;
+
 use chrono::{DateTime, Utc};
+
+use crate::rules::EventOrigin;
 
 /// The header that `nuncio quarantine release --as-new` adds, with the time of the release.
 pub const NEW_SINCE: &str = "nuncio-new-since";
@@ -16,6 +20,8 @@ pub struct Envelope {
     pub cloud_event: Option<(String, String)>,
     /// The fallback for `occurred_at`: the time of a binary-mode CloudEvent, or else the AMQP timestamp.
     pub time: Option<DateTime<Utc>>,
+    /// What rules see besides the body.
+    pub event: Option<Arc<EventOrigin>>,
     pub traceparent: Option<String>,
     /// See [`NEW_SINCE`]. Overrides every other source of `occurred_at`.
     pub new_since: Option<DateTime<Utc>>,

@@ -16,6 +16,7 @@ use super::prepare::body_too_large;
 use crate::config::Channel;
 use crate::domain::message::notification::Kind;
 use crate::provider::attachments::Base64;
+use crate::rules::EventOrigin;
 use crate::section::values::unknown_name;
 
 /// The options that describe a message.
@@ -26,12 +27,19 @@ pub struct MessageArgs {
     channel: String,
     #[command(flatten)]
     fields: MessageFields,
-    /// File with the whole message as JSON (see docs/reference/messages.md); - reads standard input.
+    /// File with the whole message as JSON (see docs/reference/messages.md), or an event for a channel with rules;
+    /// - reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with_all = field_ids(), conflicts_with = "json_body")]
     message: Option<String>,
     /// The whole message as JSON; - reads standard input.
     #[arg(long, value_name = "JSON", conflicts_with_all = field_ids())]
     json_body: Option<String>,
+    /// For a channel with rules: the routing key that they see.
+    #[arg(long, value_name = "KEY")]
+    routing_key: Option<String>,
+    /// For a channel with rules: an attribute of a CloudEvent in binary mode; can be repeated.
+    #[arg(long = "attribute", value_name = "NAME=VALUE", value_parser = header)]
+    attributes: Vec<(String, String)>,
 }
 
 /// The options that set the message field of the same name.
@@ -102,15 +110,33 @@ impl MessageArgs {
             let known = channels.iter().map(|channel| &*channel.name);
             unknown_name("channel", &self.channel, known)
         })?;
+        let name = &channel.name;
+        if channel.rules.is_some() && self.fields.to.is_some() {
+            bail!("{name} has rules, so it takes only events: give one with --message FILE");
+        }
+        if channel.rules.is_none() && self.origin() != EventOrigin::default() {
+            bail!("--routing-key and --attribute are for events, and {name} has no rules");
+        }
+        if self.attributes.iter().any(|(name, _)| name.len() > 200) {
+            bail!("the name of an --attribute has at most 200 bytes");
+        }
         if self.fields.attach.is_empty() || channel.max_attachments.is_some() {
             return Ok(channel);
         }
-        let name = &channel.name;
         match channel.kind {
             Kind::Sms => bail!("--attach needs an email channel, and {name} sends SMS"),
             Kind::Email => {
                 bail!("--attach needs `max_attachments` in [channels.{name}], such as \"7MB\"")
             }
+        }
+    }
+
+    /// What rules see besides the body.
+    #[must_use]
+    pub fn origin(&self) -> EventOrigin {
+        EventOrigin {
+            routing_key: self.routing_key.clone().unwrap_or_default(),
+            attributes: self.attributes.iter().cloned().collect(),
         }
     }
 
@@ -182,18 +208,26 @@ pub fn input(file: &str) -> anyhow::Result<Vec<u8>> {
 pub fn read<'b>(
     channel: &Channel,
     given: &'b [u8],
+    origin: EventOrigin,
 ) -> Result<(Cow<'b, [u8]>, DecodedMessage), Rejection> {
     if given.len() > channel.max_body_bytes() {
         return Err(body_too_large(channel, given.len()));
     }
     let text = body::text(channel.max_body_bytes(), given, None)?;
-    let arrived = decode_message(channel, &text, &Envelope::default())?;
+    let envelope = Envelope {
+        event: Some(origin.into()),
+        ..Envelope::default()
+    };
+    let arrived = decode_message(channel, &text, &envelope)?;
     Ok((text, arrived))
 }
 
 /// Formats a rejection for the command line.
 #[must_use]
 pub fn quarantined(rejection: &Rejection) -> String {
+    if rejection.is_skip() {
+        return format!("would be skipped by {}", rejection.detail);
+    }
     format!(
         "would be quarantined ({}): {}",
         rejection.reason, rejection.detail

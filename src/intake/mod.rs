@@ -6,6 +6,7 @@
 //! several recipients becomes `copies` instead of being placed.
 
 pub mod batch;
+mod conflict;
 pub(crate) mod copies;
 pub mod decode;
 pub mod direct;
@@ -21,6 +22,8 @@ pub mod prepare;
 pub mod quarantined_key;
 pub mod raw;
 pub mod refusals;
+#[cfg(test)]
+pub(crate) mod rules_tests;
 pub mod submit;
 pub mod summary;
 
@@ -28,7 +31,7 @@ pub mod summary;
 pub const TAKEN_OUT: &str = "taken_out";
 
 /// Every quarantine reason, as stored in the ledger and used in metrics.
-pub const REASONS: [&str; 19] = [
+pub const REASONS: [&str; 21] = [
     "bad_content",
     "bad_key",
     "bad_recipient",
@@ -38,8 +41,10 @@ pub const REASONS: [&str; 19] = [
     "key_conflict",
     "missing_key",
     "no_form",
+    "no_rule",
     "not_json",
     "nul_character",
+    "render_failed",
     TAKEN_OUT,
     "too_large",
     "too_many_segments",

@@ -8,7 +8,8 @@ use serde_json::value::RawValue;
 use super::decode::json::parse;
 use super::decode::recipients::Mailboxes;
 use super::decode::string_map::Scalar;
-use super::decode::{MAX_BODY_BYTES, Rejection, stream_key};
+use super::decode::{MAX_BODY_BYTES, Rejection, event_key, is_structured_event, stream_key};
+use super::envelope::Envelope;
 use crate::time_zone::TimeZone;
 
 /// The unvalidated fields that route and identify a message.
@@ -43,6 +44,30 @@ impl<'a> PeekedFields<'a> {
     /// Parses any JSON object.
     pub fn read(text: &'a [u8]) -> Result<Self, Rejection> {
         parse(text)
+    }
+
+    /// The fields of a message, which may be inside a CloudEvent, and the key that the decoder would give it.
+    #[must_use]
+    pub fn with_key(text: &'a [u8], envelope: &Envelope) -> (Self, Option<String>) {
+        #[derive(Deserialize)]
+        struct EventName {
+            source: String,
+            id: String,
+        }
+        let mut fields = Self::read(text).unwrap_or_default();
+        let mut event = envelope.cloud_event.clone();
+        if is_structured_event(envelope) {
+            let name = serde_json::from_slice::<EventName>(text).ok();
+            event = name.map(|name| (name.source, name.id));
+            let data = fields.data.map(|data| data.get().as_bytes());
+            fields = Self::read(data.unwrap_or_default()).unwrap_or_default();
+        }
+        let key = fields
+            .own_key()
+            .or_else(|| envelope.message_id.clone().filter(|id| !id.is_empty()))
+            .or_else(|| event.and_then(|(source, id)| event_key(&source, &id)))
+            .or_else(|| fields.key());
+        (fields, key)
     }
 }
 
@@ -108,7 +133,7 @@ impl PeekedFields<'_> {
     #[must_use]
     pub fn key(&self) -> Option<String> {
         let derived = || {
-            let stream = Self::text(self.stream)?;
+            let stream = self.stream().filter(|stream| !stream.is_empty())?;
             Some(stream_key(
                 &stream,
                 serde_json::from_str(self.seq?.get()).ok()?,

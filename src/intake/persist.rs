@@ -245,7 +245,7 @@ impl Ingester {
         let writer = Writer::new(self, lane, stop);
         let store = || async {
             self.ledger.quarantine(rejected).await?;
-            super::quarantined_key::link(&self.ledger, &lane.channel.name, rejected).await
+            super::quarantined_key::link(&self.ledger, &lane.channel, rejected).await
         };
         let report =
             |error: &LedgerError| writer.report(error, "quarantine write failed", rejected.len());

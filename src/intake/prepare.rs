@@ -9,6 +9,7 @@ use super::copies::{MAX_COPIED_BYTES, PreparedCopies};
 use super::decode::body::{decompress, too_large};
 use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::raw::RawMessage;
+use super::summary::MessageSummary;
 use crate::config::Channel;
 use crate::domain::message::email_headers;
 use crate::domain::message::notification::{Kind, Notification};
@@ -16,7 +17,7 @@ use crate::domain::send::choice::Candidates;
 use crate::ledger::claim::NewClaim;
 use crate::ledger::claim::content::stored;
 use crate::ledger::claim::reschedule::RequestedTimes;
-use crate::ledger::quarantine::{self, Quarantined};
+use crate::ledger::quarantine::{self, Quarantined, StoredEvent};
 use crate::ledger::suppression::key::ListKey;
 use crate::ledger::suppression::unsubscribe::UnsubscribeToken;
 use crate::provider::{Message, Provider, RenderError, Request};
@@ -218,6 +219,10 @@ pub fn quarantined(channel: &Channel, message: &RawMessage, rejection: Rejection
             cloud_event: beside.cloud_event.clone(),
             occurred_at: beside.new_since.or(beside.time),
             large: message.large,
+            event: channel.rules.as_ref().map(|_| StoredEvent {
+                origin: beside.event.clone().unwrap_or_default(),
+                recipients: MessageSummary::of(Some(channel), message).to,
+            }),
         },
     }
 }

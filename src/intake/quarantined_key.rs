@@ -1,21 +1,27 @@
 //! Recovers the keys of quarantined messages, so that the application can learn what became of them.
 
 use super::batch::TOO_OLD_TO_KNOW;
-use super::decode::{MAX_NAME_BYTES, body, event_key, is_structured_event};
+use super::decode::{MAX_NAME_BYTES, body};
 use super::envelope::Envelope;
 use super::peek::PeekedFields;
+use crate::config::Channel;
 use crate::domain::phase::Phase;
 use crate::ledger::quarantine::Quarantined;
 use crate::ledger::quarantine::keys::KeyedMessage;
 use crate::ledger::{Ledger, LedgerError};
+use crate::rules::Rules;
 
 /// Links stored messages of a channel to their keys, where those are known. Idempotent.
 pub async fn link(
     ledger: &Ledger,
-    channel: &str,
+    channel: &Channel,
     messages: &[Quarantined],
 ) -> Result<(), LedgerError> {
-    let keyed: Vec<KeyedMessage<'_>> = messages.iter().filter_map(identify).collect();
+    let (rules, channel) = (channel.rules.as_deref(), &*channel.name);
+    let keyed: Vec<_> = messages
+        .iter()
+        .filter_map(|it| identify(rules, it))
+        .collect();
     match ledger.link_quarantined(channel, &keyed).await {
         // A bad message must not be able to block its queue.
         Err(error) if error.is_data_error() => {
@@ -26,32 +32,19 @@ pub async fn link(
     }
 }
 
-/// Takes the key from the same sources as the decoder, in the same order.
-fn identify(quarantined: &Quarantined) -> Option<KeyedMessage<'_>> {
-    #[derive(serde::Deserialize)]
-    struct EventName {
-        source: String,
-        id: String,
-    }
+fn identify<'m>(rules: Option<&Rules>, quarantined: &'m Quarantined) -> Option<KeyedMessage<'m>> {
     let stored = &quarantined.message;
-    let text = body::text(stored.body.len(), &stored.body, None).unwrap_or_default();
-    let mut fields = PeekedFields::read(&text).unwrap_or_default();
-    let mut event = stored.cloud_event.clone();
-    let envelope = Envelope {
-        content_type: stored.content_type.clone(),
-        ..Default::default()
-    };
-    if is_structured_event(&envelope) {
-        let name = serde_json::from_slice::<EventName>(&text).ok();
-        event = name.map(|name| (name.source, name.id));
-        let data = fields.data.map(|data| data.get().as_bytes());
-        fields = PeekedFields::read(data.unwrap_or_default()).unwrap_or_default();
+    let mut text = body::text(stored.body.len(), &stored.body, None).unwrap_or_default();
+    let mut envelope = Envelope::default();
+    if let Some((rules, event)) = rules.zip(stored.event.as_ref()) {
+        text = rules.identify(&text, Some(&event.origin)).into();
+    } else {
+        envelope.message_id.clone_from(&stored.message_id);
+        envelope.content_type.clone_from(&stored.content_type);
+        envelope.cloud_event.clone_from(&stored.cloud_event);
     }
-    let key = (fields.own_key())
-        .or_else(|| stored.message_id.clone().filter(|id| !id.is_empty()))
-        .or_else(|| event.and_then(|(source, id)| event_key(&source, &id)))
-        .or_else(|| fields.key())
-        .filter(|key| (1..=MAX_NAME_BYTES).contains(&key.len()) && !key.contains('\0'))?;
+    let (fields, key) = PeekedFields::with_key(&text, &envelope);
+    let key = key.filter(|key| (1..=MAX_NAME_BYTES).contains(&key.len()) && !key.contains('\0'))?;
     let mut metadata = fields.metadata();
     metadata.retain(|name, value| !name.contains('\0') && !value.contains('\0'));
     Some(KeyedMessage {
@@ -82,7 +75,7 @@ mod tests {
                 ..StoredMessage::default()
             },
         };
-        identify(&quarantined).map(|message| message.key)
+        identify(None, &quarantined).map(|message| message.key)
     }
 
     #[test]

@@ -64,6 +64,7 @@ impl From<quarantine::StoredMessage> for RawMessage {
                 content_type: kept.content_type,
                 cloud_event: kept.cloud_event,
                 time: kept.occurred_at,
+                event: kept.event.map(|event| event.origin),
                 ..Envelope::default()
             },
             redelivered: true,

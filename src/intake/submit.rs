@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::batch::{IngestResult, Ingester, MAX_BATCH_BYTES, WITHDRAWN};
 use super::raw::{RawMessage, Ticket};
+use crate::rules::Rules;
 use crate::worker::lane::{Lane, Route};
 use crate::worker::slots::Slots;
 
@@ -45,6 +46,7 @@ pub struct Submissions {
     pub retention: Duration,
     /// The size limit of its messages.
     pub max_body_bytes: usize,
+    pub rules: Option<Arc<Rules>>,
     inbox: async_channel::Sender<Submission>,
 }
 
@@ -76,6 +78,7 @@ impl Submissions {
             provider: lane.terms.provider.clone(),
             retention: lane.terms.retention,
             max_body_bytes: lane.channel.max_body_bytes(),
+            rules: lane.channel.rules.clone(),
             inbox: outbox,
         };
         (submissions, claimers)

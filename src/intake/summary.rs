@@ -42,7 +42,11 @@ impl MessageSummary {
     fn from_peek(channel: Option<&Channel>, message: &RawMessage) -> Option<Self> {
         let beside = &message.envelope;
         let limit = channel.map_or(MAX_BODY_BYTES, Channel::max_body_bytes);
-        let text = body::text(limit, &message.body, beside.content_encoding.as_deref()).ok()?;
+        let mut text = body::text(limit, &message.body, beside.content_encoding.as_deref()).ok()?;
+        let rules = channel.and_then(|channel| channel.rules.as_ref());
+        if let Some(rules) = rules {
+            text = rules.identify(&text, beside.event.as_deref()).into();
+        }
         let outer = PeekedFields::read(&text).ok()?;
         let inner = outer
             .data
@@ -55,7 +59,7 @@ impl MessageSummary {
         });
         Some(Self {
             key: (fields.own_key().filter(|key| !key.is_empty()))
-                .or_else(|| beside.message_id.clone())
+                .or_else(|| beside.message_id.clone().filter(|_| rules.is_none()))
                 .or_else(|| fields.key()),
             to: to.collect(),
             stream: fields.stream(),

@@ -95,8 +95,11 @@ pub(crate) async fn plan(
     }
     // A message without a readable recipient may be theirs.
     let is_to_another = |message: StoredMessage| {
-        let seen = MessageSummary::of(None, &RawMessage::from(message));
-        seen.to.iter().any(|one| !one.eq_ignore_ascii_case(to))
+        let recipients = match message.event {
+            Some(event) => event.recipients,
+            None => MessageSummary::of(None, &RawMessage::from(message)).to,
+        };
+        recipients.iter().any(|one| !one.eq_ignore_ascii_case(to))
     };
     let (pattern, mut cursor) = (pattern(to), Some(0));
     while let Some(after) = cursor {

@@ -215,8 +215,9 @@ impl OutboxRelay {
         let Some((lane, submissions)) = self.channels.get(&channel) else {
             return Ok(()); // the query selects only known channels
         };
-        let (rows, bad_keys): (Vec<OutboxRow>, Vec<OutboxRow>) =
-            rows.into_iter().partition(|row| key_error(row).is_none());
+        let (rows, bad_keys): (Vec<OutboxRow>, Vec<OutboxRow>) = rows
+            .into_iter()
+            .partition(|row| submissions.rules.is_some() || key_error(row).is_none());
         let message = |row: &OutboxRow| message(row, submissions.max_body_bytes);
         let messages: Vec<RawMessage> = rows.iter().map(message).collect();
         let claims = match messages.is_empty() {
@@ -231,7 +232,7 @@ impl OutboxRelay {
         for (row, claim) in rows.into_iter().zip(claims) {
             let rejection = match claim {
                 Ok(taken) => taken.rejection(submissions.retention),
-                Err(rejection) => Some(rejection),
+                Err(rejection) => Some(rejection).filter(|it| !it.is_skip()),
             };
             match rejection {
                 None => done.push(row.id),

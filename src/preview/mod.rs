@@ -10,14 +10,17 @@ use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use chrono::Utc;
 use serde::Serialize;
+use serde_json::{Map, Value};
 
 use crate::config::{Channel, Config};
 use crate::domain::gate::NOT_IN_ONLY_TO;
 use crate::domain::message::notification::Notification;
+use crate::intake::decode::DecodedMessage;
 use crate::intake::manual;
 use crate::intake::prepare::{render, unrenderable};
 
 use crate::provider::{Message, Provider, RenderError, Request, SERVICES};
+use crate::rules::EventOrigin;
 use crate::section::values::unknown_name;
 use crate::worker::gate::{not_in_only_to, region_fault};
 pub use classification::ResponsePreview;
@@ -29,6 +32,8 @@ pub struct PreviewInput<'a> {
     pub provider: Option<&'a str>,
     /// A message, as it would be published.
     pub message: Option<&'a [u8]>,
+    /// What rules see besides the message.
+    pub origin: EventOrigin,
     /// A response, as `curl -i` prints it, or only its body.
     pub response: Option<&'a [u8]>,
     /// The status of a response that has no status line.
@@ -40,6 +45,13 @@ pub struct PreviewInput<'a> {
 pub struct Preview {
     pub(crate) channel: String,
     pub(crate) provider: String,
+    /// For an event: its rule, and the message that the rule made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rule: Option<String>,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub(crate) message: Map<String, Value>,
+    #[serde(skip)]
+    pub(crate) html: Option<String>,
     pub(crate) request: Option<RequestPreview>,
     #[serde(skip)]
     pub(crate) size: Option<MessageSize>,
@@ -66,8 +78,21 @@ pub fn run(
     let mut provider = named.unwrap_or(&channel.providers[0]);
     let mut notes = Vec::new();
     let (mut shown, mut size, mut own_sender) = (None, None, false);
+    let (mut rule, mut fields, mut html) = (None, Map::new(), None);
     if let Some(message) = input.message {
-        let notification = decode(channel, message)?;
+        let (text, decoded) = manual::read(channel, message, input.origin.clone())
+            .map_err(|error| anyhow!("the message {}", manual::quarantined(&error)))?;
+        if let Some(rules) = &channel.rules
+            && let Ok(rendered) = rules.render(&text, Some(&input.origin))
+        {
+            rule = Some(rendered.rule.to_owned());
+            fields = serde_json::from_slice(&rendered.json)?;
+        }
+        let notification = as_claimed(channel, decoded);
+        html = notification
+            .content
+            .with_whole_bodies()
+            .and_then(|it| it.html.clone());
         notes = self::notes(channel, &notification);
         let rendered = match named {
             Some(named) => {
@@ -117,6 +142,9 @@ pub fn run(
     Ok(Preview {
         channel: channel.name.to_string(),
         provider: provider.name.to_string(),
+        rule,
+        message: fields,
+        html,
         request: shown,
         segments: size.as_ref().and_then(|size| size.segments),
         size,
@@ -153,16 +181,14 @@ fn find<'c>(config: &'c Config, channel: &'c Channel, name: &str) -> anyhow::Res
     Ok(provider)
 }
 
-/// Decodes a message as if it came from the queue.
-fn decode(channel: &Channel, message: &[u8]) -> anyhow::Result<Notification> {
-    let (_, arrived) = manual::read(channel, message)
-        .map_err(|error| anyhow!("the message {}", manual::quarantined(&error)))?;
+/// The notification that a worker would claim.
+fn as_claimed(channel: &Channel, arrived: DecodedMessage) -> Notification {
     let mut notification = arrived.notification;
     arrived.recipients.address_for_trial(&mut notification);
     if let Some(after) = channel.expires_after {
         notification.set_default_expiry(after, Utc::now());
     }
-    Ok(notification)
+    notification
 }
 
 /// Why a message would be skipped or delayed.

@@ -13,6 +13,7 @@ pub(crate) mod values;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use secrecy::SecretString;
 use toml_span::Value;
@@ -29,6 +30,9 @@ pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The state that all tables of a file share during parsing.
 pub(crate) struct ParseContext<'a> {
+    /// The file, and the offsets of its line ends.
+    pub(crate) file: PathBuf,
+    pub(crate) line_ends: Vec<usize>,
     pub(crate) errors: ErrorCollector,
     /// Logged at every start.
     pub(crate) warnings: RefCell<Vec<String>>,
@@ -71,6 +75,8 @@ impl RequiredSecrets {
 impl<'a> ParseContext<'a> {
     pub(crate) fn new(env: Env<'a>) -> Self {
         Self {
+            file: PathBuf::new(),
+            line_ends: Vec::new(),
             errors: ErrorCollector::default(),
             warnings: RefCell::default(),
             secrets: RefCell::default(),
@@ -81,6 +87,13 @@ impl<'a> ParseContext<'a> {
             #[cfg(test)]
             known_keys: RefCell::default(),
         }
+    }
+
+    /// A key's location for errors at run time, such as `nuncio.toml:9 (channels.sms.rules[1].to)`.
+    pub(crate) fn describe(&self, key: &KeyLocation) -> String {
+        let line = 1 + self.line_ends.partition_point(|end| *end < key.offset);
+        let file = self.file.file_name().unwrap_or_default().display();
+        format!("{file}:{line} ({})", key.path)
     }
 
     /// Resolves `file:PATH`, `env:NAME` or a literal.
@@ -134,9 +147,11 @@ impl<'a> ParseContext<'a> {
 pub(crate) fn parse<T>(
     name: &str,
     text: &str,
-    reading: ParseContext<'_>,
+    mut reading: ParseContext<'_>,
     read: impl FnOnce(Section<'_, '_>) -> Option<T>,
 ) -> Result<T, ConfigErrors> {
+    reading.file = name.into();
+    reading.line_ends = text.match_indices('\n').map(|(end, _)| end).collect();
     let file = match toml_span::parse(text) {
         Ok(value) => Section::open(&reading, String::new(), value),
         Err(error) => {

@@ -34,7 +34,6 @@ use self::reply::Reply;
 use self::session::{Session, Step};
 use crate::api::Api;
 use crate::config::{Channel, Config};
-use crate::domain::message::notification::Kind;
 use crate::http::connections::Connections;
 use crate::http::server::ListeningSocket;
 use crate::telemetry::metrics::smtp::SmtpMetrics;
@@ -119,6 +118,6 @@ impl SmtpServer {
 
     fn email_channels(&self) -> impl Iterator<Item = &Arc<Channel>> {
         let channels = self.config.channels.iter();
-        channels.filter(|channel| channel.kind == Kind::Email)
+        channels.filter(|channel| channel.takes_smtp())
     }
 }

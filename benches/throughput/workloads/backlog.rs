@@ -5,11 +5,22 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use chrono::{Timelike as _, Utc};
 
+use super::Subject;
 use super::figure::{Figure, Sample};
 use super::run::{Run, Setup};
 use crate::message::CHANNEL;
 
 const FILL_SCRIPT: &str = include_str!("../../../scripts/full-ledger.sql");
+
+const RULE: &str = r#"
+[[channels.bench.rules]]
+when = "event.version == 1"
+key = "paid/{{ event.key }}"
+occurred_at = "{{ event.metadata.published_us | time }}"
+to = "{{ event.to }}"
+text = "Order {{ event.metadata.order }}: {{ event.text }}"
+metadata.published_us = "{{ event.metadata.published_us }}"
+"#;
 
 /// A ledger in use has its statistics. Otherwise the worker would compute a month of them during the measurement.
 const SKIP_STATS_BACKFILL: &str = "
@@ -35,11 +46,30 @@ pub(super) async fn measure(
 
 /// A channel with all limits, compared with one that has none.
 pub(super) async fn limited(setup: &Setup<'_>, messages: u64) -> anyhow::Result<Sample> {
+    compare_with_plain(setup, messages, |config| {
+        config.replacen("concurrency", &(limits() + "concurrency"), 1)
+    })
+    .await
+}
+
+/// A channel that renders its messages. The baseline may not know rules, so its share shows the noise.
+pub(super) async fn with_rule(setup: &Setup<'_>, messages: u64) -> anyhow::Result<Sample> {
+    let is_measured =
+        matches!(setup.subject, Subject::Nuncio(binary) if *binary == setup.args.nuncio());
+    compare_with_plain(setup, messages, |config| {
+        config + if is_measured { RULE } else { "" }
+    })
+    .await
+}
+
+async fn compare_with_plain(
+    setup: &Setup<'_>,
+    messages: u64,
+    configure: impl FnOnce(String) -> String,
+) -> anyhow::Result<Sample> {
     let plain = measure(setup, messages, 0).await?;
     let mut run = Run::new(setup).await?;
-    run.config = run
-        .config
-        .replacen("concurrency", &(limits() + "concurrency"), 1);
+    run.config = configure(std::mem::take(&mut run.config));
     run.bench.producer.fill(CHANNEL, messages).await?;
     let sample = run.measure_backlog(messages).await?;
     let share = sample.get(Figure::Rate) / plain.get(Figure::Rate);

@@ -21,6 +21,8 @@ pub(super) enum Workload {
     Limited,
     /// That channel at 100 messages/s, with receipts, webhook events and keep_content.
     LimitedSteady,
+    /// `backlog` with a rule that renders each message, compared with this build's rate without one.
+    Rules,
     /// 200 messages/s, without and with three receipts each.
     Steady,
     /// Rows that wait in the ledger go to the channel's second provider.
@@ -69,7 +71,7 @@ impl Workload {
     /// The number of messages at scale 1, or the seconds for `Idle`.
     fn size(self) -> u32 {
         match self {
-            Self::Backlog | Self::Limited | Self::Outbox | Self::FullLedger => 50_000,
+            Self::Backlog | Self::Limited | Self::Rules | Self::Outbox | Self::FullLedger => 50_000,
             Self::Steady | Self::LimitedSteady | Self::Mail | Self::SerialSmtp => 2_000,
             Self::SlowBacklog | Self::Failover | Self::ParallelSmtp => 10_000,
             Self::Idle => 10,
@@ -100,6 +102,7 @@ impl Workload {
         match self {
             Self::Backlog | Self::SlowBacklog => backlog::measure(&setup, size, 0).await,
             Self::Limited => backlog::limited(&setup, size).await,
+            Self::Rules => backlog::with_rule(&setup, size).await,
             Self::LimitedSteady => steady::limited(&setup, size).await,
             Self::Steady => steady::measure(&setup, size).await,
             Self::Failover => waiting::failover(&setup, size).await,
@@ -143,6 +146,7 @@ impl Workload {
             (Self::LimitedSteady, _) => {
                 vec![(Figure::Commits, SAME), (Figure::DelayP50, SAME)]
             }
+            (Self::Rules, _) => vec![(Figure::RateShare, Min(0.85))],
             (Self::Failover, _) => vec![(Figure::Commits, Max(0.2))],
             (Self::Outbox, _) => vec![(Figure::RepeatedReads, Max(5.0))],
             (Self::Mail, _) => vec![(Figure::PostgresCpu, SAME)],

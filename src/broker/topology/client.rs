@@ -49,6 +49,9 @@ impl<'c> TopologyClient<'c> {
         mode: DeclareMode,
     ) -> Result<(), BrokerError> {
         match self.call(|amqp| declare(amqp, object, mode)).await {
+            Err(error) if matches!(object, BrokerObject::ForeignExchange(_)) => {
+                Err(error.explain(&format!("find {object}"), object.remedy("")))
+            }
             Err(error) if mode == DeclareMode::Passive => {
                 Err(explain_passive(error, &object.to_string()))
             }
@@ -139,6 +142,14 @@ async fn declare(
             amqp.exchange_declare(name.as_str().into(), kind, options, arguments)
                 .await?;
         }
+        BrokerObject::ForeignExchange(name) => {
+            let options = ExchangeDeclareOptions {
+                passive: true,
+                ..ExchangeDeclareOptions::default()
+            };
+            amqp.exchange_declare(name.as_str().into(), ExchangeKind::Topic, options, none)
+                .await?;
+        }
         BrokerObject::Queue { name, arguments } => {
             let options = QueueDeclareOptions {
                 passive,
@@ -152,6 +163,7 @@ async fn declare(
             queue,
             exchange,
             key,
+            ..
         } => {
             let (queue, exchange) = (queue.as_str().into(), exchange.as_str().into());
             if mode == DeclareMode::Active {

@@ -35,6 +35,11 @@ pub async fn declare(
     broker: &Broker,
     channel: &Channel,
 ) -> Result<(), BrokerError> {
+    // Only a worker starts to collect the applications' events.
+    let channel = &Channel {
+        bind: Vec::new(),
+        ..channel.clone()
+    };
     let topology = Topology::new(broker.clone());
     topology
         .declare_channel(connection, channel, OnMismatch::Stop)
@@ -242,12 +247,17 @@ impl Topology {
         channel: Option<&str>,
         on_mismatch: OnMismatch,
     ) -> Result<(), BrokerError> {
-        if !self.broker.declare {
-            return Ok(());
-        }
         let mut first = Ok(());
         for object in objects {
-            let channel = channel.filter(|_| !matches!(object, BrokerObject::Exchange { .. }));
+            if !self.broker.declare && !matches!(object, BrokerObject::ForeignExchange(_)) {
+                continue;
+            }
+            let channel = channel.filter(|_| {
+                !matches!(
+                    object,
+                    BrokerObject::Exchange { .. } | BrokerObject::ForeignExchange(_)
+                )
+            });
             let result = match self.declare_object(client, object, channel).await {
                 Err(error) if error.code().is_none() || on_mismatch.stops_at(&error) => {
                     return Err(error);
@@ -278,6 +288,13 @@ impl Topology {
         object: &BrokerObject,
         channel: Option<&str>,
     ) -> Result<(), BrokerError> {
+        if matches!(object, BrokerObject::ForeignExchange(_)) {
+            return match client.declare(object, DeclareMode::Passive).await {
+                // Its binding still fails if it is missing.
+                Err(error) if error.code() == Some(ACCESSREFUSED) => Ok(()),
+                found => found,
+            };
+        }
         let state_of = |name: &String| self.objects.lock().get(name).cloned().unwrap_or_default();
         // An exchange of another type could route every channel's messages to this queue.
         if object
@@ -322,7 +339,11 @@ impl Topology {
                 let incident = BrokerIncident::new(FindingCode::TopologyRecreated, channel, object);
                 self.recreated.lock().push(incident);
             }
-            Err(error) if error.code() == Some(ACCESSREFUSED) && !is_lost => {
+            Err(error)
+                if error.code() == Some(ACCESSREFUSED)
+                    && !is_lost
+                    && !object.is_foreign_binding() =>
+            {
                 if !client.exists(object).await? {
                     return Err(error);
                 }

@@ -15,6 +15,8 @@ pub(crate) enum BrokerObject {
         name: String,
         is_topic: bool,
     },
+    /// An application's exchange, which is never declared.
+    ForeignExchange(String),
     Queue {
         name: String,
         arguments: FieldTable,
@@ -23,6 +25,8 @@ pub(crate) enum BrokerObject {
         queue: String,
         exchange: String,
         key: String,
+        /// It is an entry of `bind`.
+        is_foreign: bool,
     },
 }
 
@@ -44,8 +48,8 @@ impl BrokerObject {
     }
 
     /// A channel's two queues, each followed by its binding. The dead-letter queue comes first, so that no dead letter
-    /// is lost.
-    pub fn of_channel(broker: &Broker, channel: &Channel) -> [Self; 4] {
+    /// is lost. The entries of `bind` follow.
+    pub fn of_channel(broker: &Broker, channel: &Channel) -> Vec<Self> {
         let text = |value: &str| AMQPValue::LongString(value.into());
         let mut dead_arguments = FieldTable::default();
         let queue_type = if channel.quorum { "quorum" } else { "classic" };
@@ -59,7 +63,7 @@ impl BrokerObject {
         if let Some(limit) = channel.delivery_limit {
             arguments.insert("x-delivery-limit".into(), i64::from(limit).into());
         }
-        [
+        let mut objects = vec![
             Self::Queue {
                 name: dead_queue(channel),
                 arguments: dead_arguments,
@@ -68,6 +72,7 @@ impl BrokerObject {
                 queue: dead_queue(channel),
                 exchange: dead_exchange(broker),
                 key: channel.queue.clone(),
+                is_foreign: false,
             },
             Self::Queue {
                 name: channel.queue.clone(),
@@ -77,8 +82,30 @@ impl BrokerObject {
                 queue: channel.queue.clone(),
                 exchange: broker.exchange.clone(),
                 key: channel.name.to_string(),
+                is_foreign: false,
             },
-        ]
+        ];
+        for binding in &channel.bind {
+            objects.push(Self::ForeignExchange(binding.exchange.clone()));
+            objects.push(Self::Binding {
+                queue: channel.queue.clone(),
+                exchange: binding.exchange.clone(),
+                key: binding.routing_key.clone(),
+                is_foreign: true,
+            });
+        }
+        objects
+    }
+
+    /// Whether it is an entry of `bind`. Nobody else would create that, so it is never assumed to exist.
+    pub fn is_foreign_binding(&self) -> bool {
+        matches!(
+            self,
+            Self::Binding {
+                is_foreign: true,
+                ..
+            }
+        )
     }
 
     /// The queue and the exchange of a binding, as they are displayed.
@@ -99,6 +126,9 @@ impl BrokerObject {
     pub fn remedy(&self, refusal: &str) -> &'static str {
         let is_mismatch = refusal.contains("inequivalent arg");
         match self {
+            Self::ForeignExchange(_) => {
+                "nuncio never declares an exchange of `bind`: create it, or correct its name."
+            }
             _ if refusal.contains("queue limit") => {
                 "Raise the virtual host's `max-queues`, or the cluster's queue limit: each channel needs two queues."
             }
@@ -128,8 +158,16 @@ impl BrokerObject {
 impl fmt::Display for BrokerObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Exchange { name, .. } => write!(f, "the exchange {name}"),
+            Self::Exchange { name, .. } | Self::ForeignExchange(name) => {
+                write!(f, "the exchange {name}")
+            }
             Self::Queue { name, .. } => write!(f, "the queue {name}"),
+            Self::Binding {
+                queue,
+                exchange,
+                key,
+                is_foreign: true,
+            } => write!(f, "the binding of {queue} to {exchange} for {key:?}"),
             Self::Binding { queue, .. } => write!(f, "the binding of {queue}"),
         }
     }

@@ -8,7 +8,8 @@ use crate::config::{Channel, Config};
 use crate::domain::gate::{Blocked, Facts, Path, evaluate};
 use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::send::outcome::NotSent;
-use crate::intake::manual;
+use crate::intake::decode::decode_finished;
+use crate::intake::envelope::Envelope;
 use crate::ledger::claim::gate_batch::{GateQuery, GateTerms};
 use crate::ledger::{Ledger, LedgerError};
 use crate::ops::OpsError;
@@ -79,7 +80,8 @@ impl<'c> TestMessage<'c> {
             body["subject"] = text.clone().into();
         }
         let body = body.to_string();
-        let (_, decoded) = manual::read(channel, body.as_bytes()).map_err(|it| it.detail)?;
+        let decoded = decode_finished(channel, body.as_bytes(), &Envelope::default())
+            .map_err(|it| it.detail)?;
         let mut notification = decoded.notification;
         if let Some(after) = channel.expires_after {
             notification.set_default_expiry(after, Utc::now());

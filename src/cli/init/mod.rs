@@ -28,6 +28,7 @@ const HEADER: &str = "\
 # A secret is \"env:NAME\" or \"file:/run/secrets/name\". docs/reference/configuration.md describes every key.
 
 decode_ce_headers = true        # the HTTP API percent-decodes ce-id, as the CloudEvents binding requires
+amqp_message_id_last = true     # some clients set a random message-id on each publish, so any other key outranks it
 ";
 
 const SUPPRESSION: &str = "\

@@ -14,6 +14,7 @@ use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
 use crate::ops::quarantine::{self, QuarantineSummary};
 use crate::ops::{OpsError, operator};
 use crate::output::format;
+use crate::rules::EventOrigin;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct QuarantineShowArgs {
@@ -40,6 +41,8 @@ struct QuarantineDetails<'a> {
     body: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     body_base64: Option<String>,
+    #[serde(flatten)]
+    origin: Option<&'a EventOrigin>,
 }
 
 pub(super) async fn run(
@@ -58,6 +61,13 @@ pub(super) async fn run(
         }
         false => None,
     };
+    // A routing key may name a person, so it is shown only with the body.
+    let kept = ledger
+        .kept_messages(body.as_ref().map(|_| row.id).as_slice())
+        .await?;
+    let origin = kept
+        .first()
+        .and_then(|(_, message)| Some(&*message.event.as_ref()?.origin));
     let (history, body) = (quarantine::history(ledger, row.id).await?, body.as_deref());
     if args.json {
         let text = body.and_then(|body| str::from_utf8(body).ok());
@@ -65,10 +75,11 @@ pub(super) async fn run(
             summary: (&row).into(),
             history,
             body: text,
+            origin,
             body_base64: (body.filter(|_| text.is_none())).map(|body| STANDARD.encode(body)),
         })?;
     } else {
-        terminal.print(&render(&row, &history, args.body, body))?;
+        terminal.print(&render(&row, &history, args.body, body, origin))?;
     }
     Ok(DONE)
 }
@@ -78,6 +89,7 @@ fn render(
     history: &[QuarantineLine],
     wants_body: bool,
     body: Option<&[u8]>,
+    origin: Option<&EventOrigin>,
 ) -> String {
     let summary = QuarantineSummary::from(row);
     let at = |time| format::ago(time, row.now);
@@ -109,6 +121,10 @@ fn render(
     fact("sha-256", summary.body_sha256);
     if let Some(id) = &row.message_id {
         fact("message id", format::key(id));
+    }
+    if let Some(origin) = origin {
+        fact("routing key", format!("{:?}", origin.routing_key));
+        fact("attributes", format!("{:?}", origin.attributes));
     }
     match body {
         // The body can be anything, so all but printable ASCII is escaped.

@@ -93,7 +93,7 @@ fn the_example_has_every_key_of_the_reference() {
     assert_eq!(unknown_or_unset, [""; 0]);
 
     let unset = keys.iter().filter(|(_, is_set)| !**is_set);
-    let unset = unset.filter(|(key, _)| !key.starts_with("providers."));
+    let unset = unset.filter(|(key, _)| !key.starts_with("providers.") && !key.contains(".rules["));
     assert_eq!(unset.map(|(key, _)| key).collect::<Vec<_>>(), [""; 0]);
 }
 
@@ -103,7 +103,10 @@ fn the_reference_has_every_key_outside_providers() {
     let is_documented = |key: &str| {
         let (table, name) = key.rsplit_once('.').unwrap_or(("", key));
         let in_table_row = |row: &&str| row.contains(&format!("`{name}`"));
+        let in_rules_page =
+            || crate::manual::page("docs/reference/rules.md").contains(&format!("`{name}`"));
         rows.contains_key(key)
+            || table.ends_with(']') && in_rules_page()
             || rows.keys().any(|row| row.starts_with(&format!("{key}.")))
             || rows.get(table).is_some_and(in_table_row)
     };

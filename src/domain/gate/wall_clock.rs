@@ -58,7 +58,7 @@ fn to_utc(local: NaiveDateTime, offset: Offset) -> Option<DateTime<Utc>> {
 }
 
 /// Saturates, because jiff's range ends before 9999-12-31, which producers use for "never".
-fn timestamp(at: DateTime<Utc>) -> Timestamp {
+pub(crate) fn timestamp(at: DateTime<Utc>) -> Timestamp {
     let second = at.timestamp().max(Timestamp::MIN.as_second());
     Timestamp::from_second(second).unwrap_or(Timestamp::MAX)
 }

@@ -8,4 +8,5 @@ pub mod email_headers;
 pub mod identity;
 pub mod notification;
 pub mod segments;
+pub(crate) mod time;
 pub mod trace;

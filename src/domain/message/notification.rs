@@ -88,6 +88,9 @@ pub struct Content {
     /// The recipient's time zone, kept only on channels with a `send_window`. Not compared, and stored inside the metadata.
     #[serde(skip)]
     pub time_zone: Option<crate::time_zone::TimeZone>,
+    /// The `occurred_at` of the event from which a rule rendered this. Stored inside the metadata.
+    #[serde(skip)]
+    pub event_time: Option<DateTime<Utc>>,
 }
 
 impl Content {
@@ -112,6 +115,7 @@ impl Content {
             metadata: _,
             headers: _,
             time_zone: _,
+            event_time: _,
         } = self;
         let values: [_; Self::FIELDS.len()] = [text, subject, html, from, reply_to];
         Self::FIELDS.into_iter().zip(values.map(Option::as_deref))
@@ -135,6 +139,7 @@ impl Content {
             metadata: BTreeMap::new(),
             headers: BTreeMap::new(),
             time_zone: None,
+            event_time: None,
             ..self.clone()
         }
     }

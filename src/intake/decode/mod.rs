@@ -5,6 +5,7 @@
 pub(crate) mod attachments;
 pub mod body;
 mod email;
+mod event;
 pub(crate) mod json;
 pub(crate) mod recipients;
 mod references;
@@ -34,6 +35,9 @@ pub const MAX_NAME_BYTES: usize = 1024;
 /// The newest message version that this program knows.
 pub const VERSION: u64 = 1;
 
+/// The reason for an event that a rule drops. It is counted, and never quarantined.
+const SKIPPED: &str = "skipped";
+
 /// Why a message cannot become a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
@@ -46,6 +50,12 @@ pub struct Rejection {
 }
 
 impl Rejection {
+    /// Whether a rule dropped the event on purpose. The detail is then the rule's location.
+    #[must_use]
+    pub fn is_skip(&self) -> bool {
+        self.reason == SKIPPED
+    }
+
     /// A rejection that is not about a single field.
     #[must_use]
     pub fn new(reason: &'static str, detail: impl Into<String>) -> Self {
@@ -101,8 +111,22 @@ pub fn decode(
     decode_message(channel, body, envelope).map(|arrived| arrived.notification)
 }
 
-/// Decodes one message for a channel.
+/// Decodes one message, or on a channel with rules one event.
 pub fn decode_message(
+    channel: &Channel,
+    body: &[u8],
+    envelope: &Envelope,
+) -> Result<DecodedMessage, Rejection> {
+    let Some(rules) = &channel.rules else {
+        return decode_finished(channel, body, envelope);
+    };
+    let encoding = envelope.content_encoding.as_deref();
+    let text = body::text(channel.max_body_bytes(), body, encoding)?;
+    event::decode(channel, rules, &text, envelope)
+}
+
+/// Decodes a message that needs no rules.
+pub(crate) fn decode_finished(
     channel: &Channel,
     body: &[u8],
     envelope: &Envelope,

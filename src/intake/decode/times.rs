@@ -1,23 +1,11 @@
 //! Parses a message's times, with an offset or as local times in a time zone.
 
-use chrono::{DateTime, NaiveDateTime, Utc};
+use chrono::{DateTime, Utc};
 
 use super::{Rejection, reject_field};
 use crate::domain::gate::wall_clock;
+use crate::domain::message::time::{ParsedTime, parse_time, was_never_set};
 use crate::time_zone::TimeZone;
-
-/// Zero values, which count as absent: Go's and .NET's (also when converted from a zone east of UTC), and the Unix
-/// epoch.
-const ZERO_VALUES: [&str; 4] = [
-    "0001-01-01",
-    "0000-12-31",
-    "1970-01-01T00:00:00",
-    "1970-01-01 00:00:00",
-];
-
-fn was_never_set(text: &str) -> bool {
-    ZERO_VALUES.iter().any(|start| text.starts_with(start))
-}
 
 /// The time fields as written.
 #[derive(Clone, Copy, Default)]
@@ -36,12 +24,6 @@ pub(crate) struct MessageTimes {
     pub(crate) occurred_at: Option<DateTime<Utc>>,
     /// The zone in which the channel's `send_window` applies.
     pub(crate) window_zone: Option<TimeZone>,
-}
-
-/// A parsed time, with or without an offset.
-enum ParsedTime {
-    Moment(DateTime<Utc>),
-    Local(NaiveDateTime),
 }
 
 impl TimeFields<'_> {
@@ -88,7 +70,7 @@ fn written(name: &str, text: Option<&str>) -> Result<Option<ParsedTime>, Rejecti
     match text {
         None => Ok(None),
         Some(text) if was_never_set(text) => Ok(None),
-        Some(text) => read(text).map(Some).map_or_else(
+        Some(text) => parse_time(text).map(Some).map_or_else(
             || {
                 reject_field(
                     "bad_time",
@@ -101,37 +83,9 @@ fn written(name: &str, text: Option<&str>) -> Result<Option<ParsedTime>, Rejecti
     }
 }
 
-fn read(text: &str) -> Option<ParsedTime> {
-    // 27-01-31 would otherwise parse as the year 27.
-    let digits = text.trim_start_matches(['+', '-']).bytes();
-    if digits.take_while(u8::is_ascii_digit).count() < 4 {
-        return None;
-    }
-    let parse = |text: &str| {
-        let moment = text.parse().map(ParsedTime::Moment);
-        moment.or_else(|_| text.parse().map(ParsedTime::Local)).ok()
-    };
-    parse(text).or_else(|| parse(&normalize(text)?))
-}
-
-/// Normalizes to RFC 3339. Java omits zero seconds and appends the zone's name, Postgres omits the offset's minutes,
-/// and many use a space for the `T`.
-fn normalize(text: &str) -> Option<String> {
-    let (date, rest) = text.split_at_checked(10)?;
-    let rest = rest.strip_prefix(['T', 't', ' '])?;
-    let (time, offset) = rest.split_at(rest.find(['+', '-', 'Z', 'z']).unwrap_or(rest.len()));
-    let offset = offset.split_once('[').map_or(offset, |(offset, _)| offset);
-    let seconds = if time.len() == 5 { ":00" } else { "" };
-    let minutes = match offset.as_bytes() {
-        [b'+' | b'-', _, _] => ":00",
-        _ => "",
-    };
-    Some(format!("{date}T{time}{seconds}{offset}{minutes}"))
-}
-
 /// Parses a time from an envelope. An invalid one counts as absent.
 pub(crate) fn instant(text: &str) -> Option<DateTime<Utc>> {
-    match read(text).filter(|_| !was_never_set(text))? {
+    match parse_time(text).filter(|_| !was_never_set(text))? {
         ParsedTime::Moment(moment) => Some(moment),
         ParsedTime::Local(_) => None,
     }

@@ -93,6 +93,7 @@ impl Wire {
                 .map(StringMap::into_strings)
                 .unwrap_or_default(),
             time_zone: None,
+            event_time: None,
         }
     }
 }

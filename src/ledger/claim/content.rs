@@ -14,6 +14,7 @@ use crate::time_zone::TimeZone;
 /// The metadata key under which email headers are stored, as JSON. The first release rejects content with unknown
 /// fields and would send an empty email; this way it only omits the headers. Extended content has them elsewhere.
 pub(crate) const HEADERS: &str = "\u{1}headers";
+const EVENT_TIME: &str = "\u{1}event_time";
 const TIME_ZONE: &str = "\u{1}time_zone";
 /// The metadata key under which `keep_content` leaves the keyed hash of an SMS's own sender. The index
 /// `entry_own_sender` matches its ending.
@@ -45,6 +46,10 @@ pub(crate) fn stored(content: &Content) -> Vec<u8> {
     if let Some(zone) = content.time_zone {
         let metadata = &mut content.to_mut().metadata;
         metadata.insert(TIME_ZONE.into(), zone.name().into());
+    }
+    if let Some(time) = content.event_time {
+        let metadata = &mut content.to_mut().metadata;
+        metadata.insert(EVENT_TIME.into(), time.to_rfc3339());
     }
     // Large enough for nearly all messages, to avoid reallocation.
     let mut stored = Vec::with_capacity(512);
@@ -79,6 +84,8 @@ pub(crate) fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
     let Ok(mut content) = serde_json::from_slice::<Content>(bytes) else {
         if let Some(ErasedContent { mut metadata, .. }) = ErasedContent::read(bytes) {
             metadata.remove(ERASED_SENDER);
+            // Older releases erase the content around it.
+            metadata.remove(EVENT_TIME);
             let headers = metadata.remove(HEADERS).unwrap_or_default();
             return Ok(Content {
                 metadata,
@@ -101,6 +108,8 @@ pub(crate) fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
         content.metadata.remove(HEADERS);
     }
     content.metadata.remove(ERASED_SENDER);
+    let time = content.metadata.remove(EVENT_TIME);
+    content.event_time = time.and_then(|time| time.parse().ok());
     let zone = content.metadata.remove(TIME_ZONE);
     content.time_zone = zone.and_then(|zone| TimeZone::named(&zone));
     Ok(content)

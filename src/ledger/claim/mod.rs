@@ -62,6 +62,8 @@ pub enum Claim {
         received: String,
         /// The recipients differ, or cannot be shown to be the same. The content may be the same.
         has_other_recipients: bool,
+        /// The phase of the original. `None` if it has copies in several phases, or that is not known.
+        phase: Option<Phase>,
     },
 }
 
@@ -243,11 +245,16 @@ fn claim_result(row: Inserted) -> Claim {
 }
 
 fn compare(to: &str, content: &Content, received: &Notification, phase: Phase) -> Claim {
-    if to == NO_RECIPIENT || to == received.to && content.has_same_fields(&received.content) {
+    // The template may have changed since the event first arrived.
+    let is_same_event =
+        content.event_time.is_some() && content.event_time == received.content.event_time;
+    let is_same = is_same_event || content.has_same_fields(&received.content);
+    if to == NO_RECIPIENT || to == received.to && is_same {
         Claim::Duplicate(phase)
     } else {
         Claim::Conflict {
             has_other_recipients: to != received.to,
+            phase: Some(phase),
             existing: fingerprint(to, content),
             received: fingerprint(&received.to, &received.content),
         }
@@ -263,7 +270,8 @@ fn compare_erased(
     match erased.differs_from(key, &received.to, &received.content) {
         false => Claim::Duplicate(phase),
         true => Claim::Conflict {
-            has_other_recipients: false,
+            has_other_recipients: !erased.has_recipient(key, &received.to),
+            phase: Some(phase),
             existing: erased.fingerprint(),
             received: Tombstone::of(key, &received.to, &received.content).fingerprint(),
         },
@@ -274,6 +282,7 @@ fn compare_erased(
 fn other_recipients(received: &Notification) -> Claim {
     Claim::Conflict {
         has_other_recipients: true,
+        phase: None,
         existing: received.id.to_string(),
         received: fingerprint(&received.to, &received.content),
     }

@@ -7,12 +7,14 @@ mod quota;
 pub mod review;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chrono::{DateTime, Datelike as _, Utc};
 use sha2::{Digest, Sha256};
 
 use super::control::bulk_action::BulkAction;
 use super::{Ledger, LedgerError};
+use crate::rules::EventOrigin;
 use quota::QUOTA_BYTES;
 
 /// The [digest] of the row that counts messages over the quota.
@@ -43,6 +45,35 @@ pub struct StoredMessage {
     pub occurred_at: Option<DateTime<Utc>>,
     /// Replaces a body over its channel's limit, which is not stored.
     pub large: Option<BodyDigest>,
+    /// Present on a channel with rules.
+    pub event: Option<StoredEvent>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredEvent {
+    pub origin: Arc<EventOrigin>,
+    /// As far as the rules rendered them. `forget` reads no templates, and an event may not spell its recipient out.
+    pub recipients: Vec<String>,
+}
+
+impl StoredEvent {
+    fn read(
+        routing_key: Option<String>,
+        attributes: Option<String>,
+        recipients: Option<String>,
+    ) -> Option<Self> {
+        Some(Self {
+            origin: Arc::new(EventOrigin {
+                routing_key: routing_key?,
+                attributes: serde_json::from_str(&attributes?).ok()?,
+            }),
+            recipients: recipients?.lines().map(str::to_owned).collect(),
+        })
+    }
+
+    fn attributes(&self) -> String {
+        serde_json::json!(self.origin.attributes).to_string()
+    }
 }
 
 /// The size and hash of a body.
@@ -115,6 +146,9 @@ struct QuarantineColumns {
     digests: Vec<Vec<u8>>,
     occurrence_times: Vec<Option<DateTime<Utc>>>,
     seen: Vec<i64>,
+    routing_keys: Vec<Option<String>>,
+    attributes: Vec<Option<String>>,
+    recipients: Vec<Option<String>>,
 }
 
 impl QuarantineColumns {
@@ -162,6 +196,12 @@ impl QuarantineColumns {
         self.digests.push(digest.to_vec());
         let occurred_at = message.occurred_at.filter(|time| time.year() > 0);
         self.occurrence_times.push(occurred_at);
+        let event = message.event.as_ref().filter(|_| is_within_quota);
+        self.routing_keys
+            .push(event.map(|it| storable(&it.origin.routing_key)));
+        self.attributes.push(event.map(StoredEvent::attributes));
+        self.recipients
+            .push(event.map(|it| storable(&it.recipients.join("\n"))));
     }
 }
 
@@ -234,6 +274,14 @@ impl Ledger {
                            message_id = excluded.message_id, content_type = excluded.content_type,
                            event_source = excluded.event_source, event_id = excluded.event_id
              returning queue, reason, digest, octet_length(body) + 500 as bytes, xmax = 0 as is_new
+             ), replaced as (
+             delete from quarantined_event e using kept k
+             where (e.queue, e.digest, e.reason) = (k.queue, k.digest, k.reason)
+             ), events as (
+             insert into quarantined_event (queue, digest, reason, routing_key, attributes, recipients)
+             select * from unnest($1, $11, $2, $15::text[], $16::text[], $17::text[])
+                as u(queue, digest, reason, routing_key, attributes, recipients)
+             where routing_key is not null
              ), logged as (
              insert into quarantine_kept as k (queue, reason, bytes)
              select queue, reason, sum(bytes) from kept where is_new
@@ -254,6 +302,9 @@ impl Ledger {
             &rows.occurrence_times as &[Option<DateTime<Utc>>], // $12
             &rows.seen, // $13
             &OVERFLOW_DIGEST[..], // $14
+            &rows.routing_keys as &[Option<String>], // $15
+            &rows.attributes as &[Option<String>], // $16
+            &rows.recipients as &[Option<String>], // $17
         );
         let others = self.fetch_all(query).await?.into_iter();
         Ok(others.map(|kind| (kind.queue, kind.reason)).collect())
@@ -306,6 +357,10 @@ fn digest(body_sha256: [u8; 32], message: &StoredMessage) -> [u8; 32] {
                 .to_be_bytes(),
         );
         hash.update(text.map_or("", String::as_str));
+    }
+    if let Some(event) = &message.event {
+        hash.update(event.attributes());
+        hash.update(&event.origin.routing_key);
     }
     hash.finalize().into()
 }

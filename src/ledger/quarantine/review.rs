@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, Utc};
 
-use super::StoredMessage;
+use super::{StoredEvent, StoredMessage};
 use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::query::filter::{Filter, moment_params};
 use crate::ledger::{Ledger, LedgerError};
@@ -152,10 +152,11 @@ impl Ledger {
     /// arrival. `None` if it is not held, or its body is not stored.
     pub async fn held_message(&self, id: i64) -> Result<Option<(StoredMessage, i64)>, LedgerError> {
         let query = sqlx::query!(
-            "select body, message_id, content_type, event_source, event_id, seen,
-                coalesce(occurred_at, first_at) as occurred_at
-             from quarantine
-             where id = $1 and state = 'held' and octet_length(body) = body_size",
+            r#"select body, message_id, content_type, event_source, event_id, seen,
+                coalesce(occurred_at, first_at) as occurred_at,
+                e.routing_key as "routing_key?", e.attributes as "attributes?", e.recipients as "recipients?"
+             from quarantine left join quarantined_event e using (queue, digest, reason)
+             where id = $1 and state = 'held' and octet_length(body) = body_size limit 1"#,
             id,
         );
         let row = self.fetch_optional(query).await?;
@@ -167,6 +168,7 @@ impl Ledger {
                 cloud_event: row.event_source.zip(row.event_id),
                 occurred_at: row.occurred_at,
                 large: None,
+                event: StoredEvent::read(row.routing_key, row.attributes, row.recipients),
             };
             (message, row.seen)
         }))
@@ -178,8 +180,10 @@ impl Ledger {
         ids: &[i64],
     ) -> Result<Vec<(i64, StoredMessage)>, LedgerError> {
         let query = sqlx::query!(
-            "select id, body, message_id, content_type, event_source, event_id, occurred_at
-             from quarantine where id = any($1)",
+            r#"select distinct on (id) id, body, message_id, content_type, event_source, event_id, occurred_at,
+                e.routing_key as "routing_key?", e.attributes as "attributes?", e.recipients as "recipients?"
+             from quarantine left join quarantined_event e using (queue, digest, reason)
+             where id = any($1)"#,
             ids,
         );
         let rows = self.fetch_all(query).await?;
@@ -191,6 +195,7 @@ impl Ledger {
                 cloud_event: row.event_source.zip(row.event_id),
                 occurred_at: row.occurred_at,
                 large: None,
+                event: StoredEvent::read(row.routing_key, row.attributes, row.recipients),
             };
             (row.id, message)
         });
@@ -231,7 +236,10 @@ impl Ledger {
             r#"with released as (
                 update quarantine set state = 'released', body = ''
                 where id = $1 and seen = $2 and state = 'held'
-                returning id
+                returning id, queue, digest, reason
+             ), events as (
+                delete from quarantined_event v using released q
+                where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
              ), logged as (
                 insert into quarantine_history (quarantine_id, actor, event, detail)
                 select id, $3, 'released', $4 from released
@@ -260,7 +268,10 @@ impl Ledger {
             r#"with dropped as (
                 update quarantine set state = 'dropped', body = ''
                 where id = any($1) and state = 'held'
-                returning id
+                returning id, queue, digest, reason
+             ), events as (
+                delete from quarantined_event v using dropped q
+                where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
              ), logged as (
                 insert into quarantine_history (quarantine_id, actor, event, detail)
                 select id, $2, 'dropped', $3 from dropped

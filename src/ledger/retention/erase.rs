@@ -168,7 +168,9 @@ impl Ledger {
         after: i64,
     ) -> Result<(Vec<i64>, Option<i64>), LedgerError> {
         let query = sqlx::query!(
-            r#"select id, concat_ws(' ', encode(body, 'escape'), message_id, event_source, event_id)
+            r#"select id, concat_ws(' ', encode(body, 'escape'), message_id, event_source, event_id,
+                    (select string_agg(concat_ws(' ', routing_key, attributes, recipients), ' ') from quarantined_event v
+                     where (v.queue, v.digest, v.reason) = (sized.queue, sized.digest, sized.reason)))
                     ~* $1 as "has!"
                from (
                     select *, sum(octet_length(body)) over (order by id) - octet_length(body) as before
@@ -197,6 +199,9 @@ impl Ledger {
                 update quarantine set state = case when state = 'held' then 'dropped' else state end,
                     body = '', message_id = null, event_source = null, event_id = null
                 where id = any($1) returning id, queue, digest, reason
+             ), events as (
+                delete from quarantined_event v using erased q
+                where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
              ), unlinked as (
                 delete from quarantined_key k using erased e
                 where (k.queue, k.digest, k.reason) = (e.queue, e.digest, e.reason)

@@ -302,6 +302,11 @@ impl Ledger {
                     order by id limit $2 for update skip locked)
                 and last_at < now() - make_interval(secs => $1)
                 returning queue, digest, reason
+             ), events as (
+                -- Also those whose message an older release has pruned.
+                delete from quarantined_event v
+                where (queue, digest, reason) in (select * from deleted) or not exists (
+                    select from quarantine q where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason))
              ), unlinked as (
                 delete from quarantined_key k using deleted d
                 where (k.queue, k.digest, k.reason) = (d.queue, d.digest, d.reason)

@@ -16,6 +16,9 @@ use crate::domain::message::segments::segments;
 use crate::ledger::claim::content::{ERASED_SENDER, HEADERS};
 use crate::ledger::suppression::key::ListKey;
 
+/// Half of a hash, in hexadecimal digits.
+const HALF: usize = 32;
+
 /// The keyed hashes, in hexadecimal.
 #[derive(Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
@@ -23,7 +26,8 @@ pub(crate) struct Tombstone {
     /// Of the recipient, as on the suppression list.
     erased: String,
     kind: Kind,
-    /// Of the recipient and the visible content.
+    /// Of the recipient and the visible content. For an event, the second half is of the recipient and the event's time
+    /// instead: released workers reject a further field.
     content: String,
     /// The key's fingerprint, which shows whether the other hashes were made with the current key.
     key: String,
@@ -31,10 +35,15 @@ pub(crate) struct Tombstone {
 
 impl Tombstone {
     pub fn of(key: &ListKey, to: &str, content: &Content) -> Self {
+        let mut hash = hex::encode(key.hash_bytes(&content_hash(to, content)));
+        if let Some(time) = content.event_time {
+            let event = key.hash_bytes(format!("\0event\0{to}\0{time}").as_bytes());
+            hash.replace_range(HALF.., &hex::encode(event)[HALF..]);
+        }
         Self {
             erased: hex::encode(key.hash(to)),
             kind: Kind::of(to),
-            content: hex::encode(key.hash_bytes(&content_hash(to, content))),
+            content: hash,
             key: hex::encode(key.fingerprint()),
         }
     }
@@ -54,7 +63,13 @@ impl Tombstone {
     /// Whether a message provably differs from the erased one.
     pub fn differs_from(&self, key: &ListKey, to: &str, content: &Content) -> bool {
         let arrived = Self::of(key, to, content);
-        self.key == arrived.key && self.content != arrived.content
+        self.key == arrived.key
+            && self.content.get(..HALF) != arrived.content.get(..HALF)
+            && self.content.get(HALF..) != arrived.content.get(HALF..)
+    }
+
+    pub fn has_recipient(&self, key: &ListKey, to: &str) -> bool {
+        self.erased == hex::encode(key.hash(to))
     }
 
     /// Whether it can be compared with other tombstones of this key.

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{QuarantinePlan, messages};
 use crate::broker::connection::connect;
+use crate::broker::envelope::{RELEASED, with_origin};
 use crate::broker::pool::close_connection;
 use crate::broker::publisher::{PublishError, Publisher};
 use crate::config::{Broker, Channel};
@@ -265,6 +266,7 @@ fn properties(message: &StoredMessage, new_since: Option<DateTime<Utc>>) -> Basi
         properties = properties.with_timestamp(seconds(time));
     }
     let mut headers = FieldTable::default();
+    headers.insert(RELEASED.into(), true.into());
     if let Some(time) = new_since {
         headers.insert(NEW_SINCE.into(), AMQPValue::Timestamp(seconds(time)));
     }
@@ -273,5 +275,6 @@ fn properties(message: &StoredMessage, new_since: Option<DateTime<Utc>>) -> Basi
             headers.insert(name.into(), AMQPValue::LongString(value.as_str().into()));
         }
     }
-    properties.with_headers(headers)
+    let origin = message.event.as_ref().map(|event| &*event.origin);
+    with_origin(properties.with_headers(headers), origin)
 }

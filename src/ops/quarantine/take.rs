@@ -72,7 +72,7 @@ pub(crate) async fn apply(
             .collect();
         let store = async {
             ledger.quarantine_taken(&kept, &action).await?;
-            quarantined_key::link(ledger, &channel.name, &kept).await
+            quarantined_key::link(ledger, channel, &kept).await
         };
         if let Err(error) = Box::pin(store).await {
             done.failed = Some(error.to_string());

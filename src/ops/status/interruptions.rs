@@ -165,7 +165,11 @@ fn quarantined(held: &[HeldMessages], channel: Option<&str>) -> Option<HealthFin
             format::name(&most.reason)
         ),
         RichText::since(last_at, most.now),
-        ". They stay unsent until you release or drop them.",
+        if held.iter().any(|one| one.reason == "key_conflict") {
+            ". The original of a key conflict may have been sent: read its detail before you publish it again."
+        } else {
+            ". They stay unsent until you release or drop them."
+        },
     ];
     let filter = channel.map_or_else(String::new, |name| format!(" --channel {name}"));
     let command = format!("nuncio quarantine list{filter}");

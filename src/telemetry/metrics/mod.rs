@@ -82,6 +82,8 @@ metrics! {
         "Notifications read from the queue, by claim result";
     pub duplicates_dropped: Family<ByChannel, Counter> => "duplicates_dropped",
         "Duplicate notifications that were dropped; always zero means that deduplication is untested";
+    pub skipped: Family<ByChannel, Counter> => "skipped",
+        "Events that a rule with `skip = true` dropped";
     pub changed_times: Family<ByResult, Counter> => "changed_times",
         "Duplicates with a different send_at or expires_at, by result";
     pub stream_gaps: Family<ByResult, Counter> => "stream_gaps",

@@ -45,6 +45,7 @@ const FACTORS: &[&[&str]] = &[
     &["", "deadline"],
     &["", "latest-only"],
     &["", "undelivered"],
+    &["", "rules"],
 ];
 
 /// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients or a spare.
@@ -467,7 +468,43 @@ impl Case {
                 channel.settle, channel.provider_extra
             ));
         }
+        if self.has("rules") && !self.has("smtp") && deployment != Deployment::PreviousRelease {
+            channel = channel.setting(&self.rules(name));
+        }
         channel
+    }
+
+    /// Rules that read a message as an event, and render the same message. So the previous release can share the queue.
+    fn rules(&self, channel: &str) -> String {
+        let mut names = vec![
+            "key",
+            "occurred_at",
+            "to",
+            "from",
+            "text",
+            "stream",
+            "seq",
+            "send_at",
+            "expires_at",
+            "time_zone",
+            "reschedule",
+            "metadata.campaign",
+        ];
+        if !self.is_sms() {
+            names.extend(["subject", "cc", "bcc"]);
+        }
+        let fields = names
+            .iter()
+            .map(|name| format!("{name} = \"{{{{ event.{name} | default('') }}}}\"\n"));
+        let rule = format!(
+            "[[channels.{channel}.rules]]\n{}",
+            String::from_iter(fields)
+        );
+        if !self.has("attachments") {
+            return rule;
+        }
+        let file = "attachments = [{ filename = 'a.txt', content = '{{ event.attachments[0].content }}' }]";
+        format!("{rule}when = 'event.attachments'\n{file}\n{rule}")
     }
 
     fn names(&self) -> impl Iterator<Item = &'static str> {

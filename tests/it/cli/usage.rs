@@ -78,10 +78,10 @@ async fn an_unknown_name_is_an_error_that_lists_the_valid_ones() {
     nuncio: there is no channel "SMS-OTP": did you mean sms-otp? There are old and sms-otp
     nuncio: there is no channel "SMS-OTP": did you mean sms-otp? There are old and sms-otp
     nuncio: there is no channel "sms-opt": did you mean sms-otp? There is only sms-otp
-    nuncio: there is no reason "not-json": did you mean not_json? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, not_json, nul_character, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
-    nuncio: there is no reason "wrong-shape": did you mean wrong_shape? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, not_json, nul_character, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
+    nuncio: there is no reason "not-json": did you mean not_json? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, no_rule, not_json, nul_character, render_failed, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
+    nuncio: there is no reason "wrong-shape": did you mean wrong_shape? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, no_rule, not_json, nul_character, render_failed, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
     nuncio: there is no queue "sms-otp": channel sms-otp reads WORLD.nuncio.sms-otp
-    nuncio: there is no reason "notjson": did you mean not_json? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, not_json, nul_character, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
+    nuncio: there is no reason "notjson": did you mean not_json? There are bad_content, bad_key, bad_recipient, bad_stream, bad_time, fault_of_nuncio, key_conflict, missing_key, no_form, no_rule, not_json, nul_character, render_failed, taken_out, too_large, too_many_segments, too_old_to_know, unknown_channel, unknown_version, unstorable and wrong_shape
     "#);
     let ended = world.nuncio(&config, &["list", "--phase", "Parked"]).await;
     assert_eq!(ended.code, Some(2));

@@ -42,7 +42,7 @@ pub async fn dead(world: &World, config: &Config, keys: &[&str]) {
 }
 
 /// Rejects this many messages from the channel's queue.
-async fn dead_letter(world: &World, config: &Config, messages: usize) {
+pub async fn dead_letter(world: &World, config: &Config, messages: usize) {
     let (_connection, amqp) = world.broker.channel().await;
     for _ in 0..messages {
         let message = take(&amqp, &config.queue("sms")).await;

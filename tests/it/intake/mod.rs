@@ -13,5 +13,6 @@ mod mime;
 mod outbox;
 mod quarantine;
 pub mod queue;
+pub mod rules;
 mod smtp;
 mod traceparent;

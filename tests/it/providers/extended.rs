@@ -34,7 +34,8 @@ fn submit(account: &mut Account, fields: Value) {
     let fields = message.as_object_mut().unwrap();
     fields.retain(|_, value| !value.is_null());
     let body = message.to_string();
-    let (_, decoded) = manual::read(account.channel(), body.as_bytes()).unwrap();
+    let (_, decoded) =
+        manual::read(account.channel(), body.as_bytes(), Default::default()).unwrap();
     account.notification().content = decoded.notification.content;
 }
 

@@ -48,7 +48,12 @@ pub(super) fn decide(
     key: &ListKey,
     horizon: DateTime<Utc>,
 ) -> Vec<CopyClaim> {
-    decide_each(message, stored, key, horizon).unwrap_or_else(|claim| {
+    decide_each(message, stored, key, horizon).unwrap_or_else(|mut claim| {
+        if let Claim::Conflict { phase, .. } = &mut claim {
+            let mut phases = stored.iter().map(|one| Some(one.row.as_ref()?.phase));
+            let first = phases.next().flatten();
+            *phase = first.filter(|_| phases.all(|other| other == first));
+        }
         vec![CopyClaim {
             id: message.id,
             key: message.key.clone(),

@@ -4,6 +4,7 @@ mod first_steps;
 mod ledgers;
 mod move_an_application;
 mod readme;
+mod rules;
 
 use std::path::Path;
 

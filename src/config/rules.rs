@@ -1,0 +1,306 @@
+//! A channel's `bind` and `[[rules]]`, with their template files.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use toml_span::value::ValueInner;
+
+use super::types::Binding;
+use crate::domain::message::notification::Kind;
+use crate::rules::templates::{Expression, Templates};
+use crate::rules::{FieldTemplate, Fields, Rule, Rules, normalize_language};
+use crate::section::values::{boolean, line, string};
+use crate::section::{RequiredSecrets, Section, inner};
+
+const FIELDS: [&str; 13] = [
+    "key",
+    "occurred_at",
+    "to",
+    "text",
+    "from",
+    "send_at",
+    "expires_at",
+    "time_zone",
+    "reschedule",
+    "stream",
+    "seq",
+    "metadata",
+    "traceparent",
+];
+const EMAIL_FIELDS: [&str; 9] = [
+    "subject",
+    "html",
+    "cc",
+    "bcc",
+    "reply_to",
+    "headers",
+    "unsubscribe",
+    "calendar",
+    "attachments",
+];
+
+/// The ending of each template file, and the field that it renders.
+const FILE_ENDINGS: [(&str, &str); 3] = [
+    (".subject.txt", "subject"),
+    (".txt", "text"),
+    (".html", "html"),
+];
+
+pub(super) fn bindings(channel: &mut Section<'_, '_>) -> Vec<Binding> {
+    let name = |value| {
+        let name = Some(string(value)?).filter(|name| name.len() <= 255);
+        name.ok_or_else(|| "must have at most 255 bytes".to_owned())
+    };
+    let read = channel
+        .sections("bind")
+        .into_iter()
+        .filter_map(|mut binding| {
+            let [exchange, routing_key] =
+                ["exchange", "routing_key"].map(|key| binding.required(key, name));
+            if exchange.as_deref() == Some("") {
+                binding.error(
+                    "exchange",
+                    "the default exchange has no bindings: set the channel's `queue` instead",
+                );
+            }
+            binding.finish();
+            Some(Binding {
+                exchange: exchange?,
+                routing_key: routing_key?,
+            })
+        });
+    read.collect()
+}
+
+/// `max_bytes` is the size limit of the channel's messages.
+pub(super) fn read(channel: &mut Section<'_, '_>, kind: Kind, max_bytes: usize) -> Option<Rules> {
+    let (sections, context) = (channel.sections("rules"), channel.context);
+    // Commands that only use the ledger, such as `pause`, must work while a template is missing or broken.
+    if sections.is_empty() || context.needs == RequiredSecrets::Database {
+        return None;
+    }
+    let mut reader = RuleReader {
+        templates: Templates::new(max_bytes),
+        directory: context.file.parent().unwrap_or(Path::new("")),
+        variables: Vec::new(),
+        kind,
+    };
+    let (last, mut rules) = (sections.len() - 1, Vec::new());
+    for (index, mut section) in sections.into_iter().enumerate() {
+        if index < last && !section.has("when") {
+            section.error(
+                "when",
+                "is missing, so the rules after this one would never apply",
+            );
+        }
+        rules.push(reader.rule(&mut section));
+        section.finish();
+    }
+    Some(Rules {
+        rules,
+        templates: reader.templates,
+    })
+}
+
+struct RuleReader<'a> {
+    templates: Templates,
+    directory: &'a Path,
+    /// What the next key of the current rule may read.
+    variables: Vec<&'static str>,
+    kind: Kind,
+}
+
+impl RuleReader<'_> {
+    fn rule(&mut self, section: &mut Section<'_, '_>) -> Rule {
+        self.variables = vec!["event", "routing_key", "cloudevent"];
+        let data = self.expression(section, "data");
+        self.variables
+            .extend(section.is_specified("data").then_some("data"));
+        let mut rule = Rule {
+            location: section.context.describe(&section.own_location()),
+            when: self.expression(section, "when"),
+            data,
+            skips: section.optional("skip", boolean).unwrap_or_default(),
+            fields: Vec::new(),
+            language: None,
+            files: BTreeMap::new(),
+        };
+        let name = section.context.describe(&section.location("language"));
+        rule.language = section.optional("language", |value| self.inline(name, string(value)?));
+        self.variables.push("language");
+        let files = section.optional("template", |value| self.files(&line(value)?));
+        rule.files = files.unwrap_or_default();
+        for field in FIELDS.into_iter().chain(EMAIL_FIELDS) {
+            let name = section.context.describe(&section.location(field));
+            let template = section.optional(field, |value| {
+                let template = self.field(name.clone(), value)?;
+                let is_constant = self.templates.check_variables(&name, &self.variables) != Ok(true);
+                if is_constant && ["key", "occurred_at"].contains(&field) {
+                    return Err("would be the same for every event: use a field, as in \"{{ event.NAME }}\"".into());
+                }
+                Ok(template)
+            });
+            rule.fields
+                .extend(template.map(|it| (field.to_owned(), it)));
+        }
+        self.check_fields(section, &rule);
+        rule
+    }
+
+    fn check_fields(&self, section: &Section<'_, '_>, rule: &Rule) {
+        let in_file = |field: &str| rule.files.values().flatten().any(|(name, _)| name == field);
+        let has = |field: &str| section.is_specified(field) || in_file(field);
+        for field in FIELDS.into_iter().chain(EMAIL_FIELDS).chain(["language"]) {
+            let is_required = match field {
+                "key" | "occurred_at" | "to" => true,
+                // An invalid `template` has its own error.
+                _ if has("template") && rule.files.is_empty() => false,
+                "subject" => self.kind == Kind::Email,
+                _ => field == "text" && !has("html"),
+            };
+            let problem = match has(field) {
+                false if is_required && !rule.skips => "is missing",
+                true if rule.skips => "has no effect, because this rule skips its events",
+                true if self.kind == Kind::Sms && EMAIL_FIELDS.contains(&field) => {
+                    "only applies to email, as a key or as a file of `template`"
+                }
+                true if field == "language" && !has("template") => {
+                    "chooses a file, so it needs `template`"
+                }
+                true if in_file(field) && section.is_specified(field) => {
+                    "also has a file in `template`: remove one"
+                }
+                _ => continue,
+            };
+            section.error(field, problem);
+        }
+    }
+
+    fn expression(&self, section: &mut Section<'_, '_>, key: &'static str) -> Option<Expression> {
+        let name = section.context.describe(&section.location(key));
+        section.optional(key, |value| {
+            Expression::compile(&name, &string(value)?, &self.variables)
+        })
+    }
+
+    fn field(&mut self, name: String, value: ValueInner<'_>) -> Result<FieldTemplate, String> {
+        let mut part = |key: &str, value| {
+            self.field(
+                format!("{}.{key})", name.trim_end_matches(')')),
+                inner(value),
+            )
+        };
+        Ok(match value {
+            ValueInner::String(text) => FieldTemplate::Text(self.inline(name, text.into_owned())?),
+            ValueInner::Integer(number) => FieldTemplate::Constant(number.into()),
+            ValueInner::Float(number) => FieldTemplate::Constant(number.into()),
+            ValueInner::Boolean(truth) => FieldTemplate::Constant(truth.into()),
+            ValueInner::Array(items) => {
+                let items = (1..)
+                    .zip(items)
+                    .map(|(number, item): (u32, _)| part(&number.to_string(), item));
+                FieldTemplate::List(items.collect::<Result<_, _>>()?)
+            }
+            ValueInner::Table(table) => {
+                let entries = table
+                    .into_iter()
+                    .map(|(key, value)| Ok((key.name.to_string(), part(&key.name, value)?)));
+                FieldTemplate::Table(entries.collect::<Result<_, String>>()?)
+            }
+        })
+    }
+
+    /// Compiles a template in the configuration, and returns its name.
+    fn inline(&mut self, name: String, source: String) -> Result<String, String> {
+        self.templates
+            .add(&name, source, &|file| read_file(self.directory, file))?;
+        self.templates
+            .check_variables(&name, &self.variables)
+            .map(|_| name)
+    }
+
+    /// Compiles the files `PREFIX[.LANGUAGE].ENDING`.
+    fn files(&mut self, prefix: &str) -> Result<BTreeMap<String, Fields>, String> {
+        let read = |file: &str| read_file(self.directory, file);
+        let mut files: BTreeMap<String, Fields> = BTreeMap::new();
+        for suffix in suffixes(&Path::new(".").join(self.directory).join(prefix))? {
+            let file = format!("{prefix}{suffix}");
+            let Some((language, field)) =
+                classify(&suffix).map_err(|why| format!("{file} {why}"))?
+            else {
+                continue;
+            };
+            let source = read(&file)?;
+            // A layout may define further variables.
+            let has_layout = source.contains("extends");
+            self.templates.add(&file, source, &read)?;
+            if !has_layout && let Err(why) = self.templates.check_variables(&file, &self.variables)
+            {
+                return Err(format!("{file}: {why}"));
+            }
+            files
+                .entry(language)
+                .or_default()
+                .push((field.to_owned(), FieldTemplate::Text(file)));
+        }
+        let parts =
+            |fields: &Fields| Vec::from_iter(fields.iter().map(|(name, _)| &**name)).join(", ");
+        let Some(default) = files.get("").map(parts) else {
+            return Err(format!(
+                "there is no file {prefix}.txt or {prefix}.html, for the default language"
+            ));
+        };
+        match files.iter().find(|(_, fields)| parts(fields) != default) {
+            Some((language, fields)) => Err(format!(
+                "the language {language} has files for {}, but needs the same as the default: {default}",
+                parts(fields)
+            )),
+            None => Ok(files),
+        }
+    }
+}
+
+/// What follows `prefix` in the names of the files that have a dot after it, in order.
+fn suffixes(prefix: &Path) -> Result<Vec<String>, String> {
+    let directory = prefix.parent().unwrap_or(prefix);
+    let stem = prefix.file_name().unwrap_or_default().to_string_lossy();
+    let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let entries =
+        entries.map_err(|error| format!("{} cannot be read: {error}", directory.display()))?;
+    let mut suffixes: Vec<String> = entries
+        .iter()
+        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_prefix(&*stem)?.to_owned()))
+        .filter(|suffix| suffix.starts_with('.'))
+        .collect();
+    suffixes.sort();
+    Ok(suffixes)
+}
+
+/// The language and the field of a file. `None` for other files, such as a sample event or an editor's backup.
+fn classify(suffix: &str) -> Result<Option<(String, &'static str)>, &'static str> {
+    for (ending, field) in FILE_ENDINGS {
+        let tag = suffix
+            .strip_suffix(ending)
+            .map(|tag| tag.trim_start_matches('.'));
+        let is_language = |tag: &&str| {
+            !tag.contains('.') && matches!(tag.find(['-', '_']).unwrap_or(tag.len()), 0 | 2 | 3)
+        };
+        if let Some(tag) = tag.filter(is_language) {
+            return Ok(Some((normalize_language(tag), field)));
+        }
+    }
+    match suffix.to_ascii_lowercase().rsplit('.').next() {
+        Some("txt" | "text" | "html" | "htm" | "subject" | "j2" | "jinja") => Err(
+            "would not be used: after an optional language such as .de, its name must end with .subject.txt, .txt or .html",
+        ),
+        _ => Ok(None),
+    }
+}
+
+fn read_file(directory: &Path, file: &str) -> Result<String, String> {
+    match super::file::text(&directory.join(file)) {
+        // A carriage return would cost an SMS a character.
+        Ok(text) => Ok(text.replace("\r\n", "\n")),
+        Err(errors) => Err(errors.to_string().lines().take(1).collect()),
+    }
+}

@@ -1,0 +1,522 @@
+//! Rules, from the configuration to the decoded message.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::decode::{Rejection, decode, decode_message};
+use super::envelope::Envelope;
+use crate::config::{self, Channel};
+use crate::domain::message::notification::Notification;
+use crate::rules::EventOrigin;
+
+const TIME: &str = "2027-01-31T08:30:00Z";
+const RULE: &str = "[[channels.c.rules]]\n";
+const IDENTITY: &str =
+    "key = 'k/{{ event.id }}'\noccurred_at = '{{ event.time }}'\nto = '{{ event.to }}'\n";
+
+/// `settings` begin in line 7.
+fn parse(kind: &str, settings: &str, files: &[(&str, &str)]) -> Result<Arc<Channel>, String> {
+    let directory = std::env::temp_dir().join(format!("nuncio-rules-{}", uuid::Uuid::new_v4()));
+    std::fs::create_dir(&directory).unwrap();
+    for (name, text) in files {
+        std::fs::write(directory.join(name), text).unwrap();
+    }
+    let text = format!(
+        "broker.enabled = false\ndatabase.url = 'postgres://localhost/nuncio'\n\
+         [channels.c]\nkind = '{kind}'\npolicy = 'at-most-once'\nproviders = ['{kind}']\n{settings}\n\
+         [providers.sms]\nkind = 'bird'\napi_key = 'bk_eu1_k'\n[providers.email]\nkind = 'postmark'\nserver_token = 't'"
+    );
+    let config = config::parse(
+        directory.join("nuncio.toml").to_str().unwrap(),
+        &text,
+        &|_| None,
+    );
+    std::fs::remove_dir_all(directory).unwrap();
+    Ok(config
+        .map_err(|errors| errors.to_string())?
+        .channels
+        .remove(0))
+}
+
+pub(crate) fn channel(kind: &str, settings: &str) -> Arc<Channel> {
+    parse(kind, settings, &[]).unwrap_or_else(|errors| panic!("{errors}"))
+}
+
+fn event(x: Value) -> Value {
+    json!({"id": 1, "time": TIME, "to": "ann@example.org", "x": x})
+}
+
+fn apply(channel: &Channel, event: &Value) -> Result<Notification, Rejection> {
+    decode(channel, event.to_string().as_bytes(), &Envelope::default())
+}
+
+fn email(more: &str) -> String {
+    format!("{RULE}{IDENTITY}subject = 's'\n{more}\n")
+}
+
+fn text(template: &str, x: Value) -> Result<String, Rejection> {
+    let channel = channel("email", &email(&format!("text = {template:?}")));
+    Ok(apply(&channel, &event(x))?.content.text.unwrap())
+}
+
+#[test]
+fn common_envelopes_yield_the_same_message() {
+    let order = json!({"id": 42, "at": TIME, "phone": "+442079460018"});
+    let (string, cloud) = (order.to_string(), "cloudevent.type == 'paid'");
+    for (when, data, body, attributes) in [
+        ("routing_key == 'order.paid'", "event", order.clone(), None),
+        (
+            cloud,
+            "cloudevent.data",
+            order.clone(),
+            Some(("type", "paid")),
+        ),
+        (
+            cloud,
+            "cloudevent.data",
+            json!({"specversion": "1.0", "id": "1", "source": "/s", "type": "paid", "data": order}),
+            None,
+        ),
+        // NestJS
+        (
+            "event.pattern == 'paid'",
+            "event.data",
+            json!({"pattern": "paid", "data": order}),
+            None,
+        ),
+        // MassTransit
+        (
+            "'urn:message:Shop:Paid' in event.messageType",
+            "event.message",
+            json!({"messageType": ["urn:message:Shop:Paid"], "message": order, "headers": {}}),
+            None,
+        ),
+        // Debezium's outbox, with and without a schema
+        (
+            "data.id",
+            "event.payload | from_json",
+            json!({"schema": {"type": "string"}, "payload": string}),
+            None,
+        ),
+        ("data.id", "event", json!(string), None),
+    ] {
+        let fields = "key = 'order/{{ data.id }}'\noccurred_at = '{{ data.at }}'\nto = '{{ data.phone }}'\ntext = 'Paid'";
+        let channel = channel(
+            "sms",
+            &format!("{RULE}when = {when:?}\ndata = {data:?}\n{fields}"),
+        );
+        let attributes = attributes.map(|(name, value)| (name.into(), value.into()));
+        let origin = EventOrigin {
+            routing_key: "order.paid".into(),
+            attributes: attributes.into_iter().collect(),
+        };
+        let envelope = Envelope {
+            event: Some(origin.into()),
+            message_id: Some("random".into()),
+            ..Envelope::default()
+        };
+        let message = decode(&channel, body.to_string().as_bytes(), &envelope).expect(when);
+        assert_eq!((&*message.key, &*message.to), ("order/42", "+442079460018"));
+        assert_eq!(message.content.event_time, TIME.parse().ok());
+    }
+}
+
+#[test]
+fn only_an_explicit_rule_drops_an_event() {
+    let before = "event.x is before('2027-01-31T09:30:00+01:00')";
+    for (when, x, reason) in [
+        ("event.x == 1", json!(1), "skipped"),
+        ("event.x == 1", json!(2), "no_rule"),
+        ("event.y != 1", json!(1), "no_rule"),
+        ("not event.y.z", json!(1), "no_rule"),
+        ("event.y is not none", json!(1), "no_rule"),
+        ("event.x is not none", json!(1), "skipped"),
+        (
+            "(event.y | default({})).z is undefined",
+            json!(1),
+            "skipped",
+        ),
+        (before, json!("0001-01-01T00:00:00Z"), "render_failed"),
+        ("data is defined", json!("{damaged"), "render_failed"),
+        ("false and data.a", json!("{damaged"), "no_rule"),
+        ("event.y", json!(1), "no_rule"),
+        ("event.y is undefined", json!(1), "skipped"),
+        ("not event.x", json!(null), "skipped"),
+        (before, json!("2027-01-31T10:29:59.9+02:00"), "skipped"),
+        (before, json!(TIME), "no_rule"),
+        (before, json!(1_801_384_199_999_u64), "skipped"),
+        (before, json!(null), "no_rule"),
+        (before, json!("2027-01-31T01:00:00"), "render_failed"),
+        (
+            "event.time is after(event.x)",
+            json!(1_801_384_199),
+            "skipped",
+        ),
+        ("data.a", json!("{damaged"), "render_failed"),
+    ] {
+        let data = if when.contains("data") {
+            "data = 'event.x | from_json'"
+        } else {
+            ""
+        };
+        let channel = channel(
+            "sms",
+            &format!("{RULE}when = {when:?}\nskip = true\n{data}"),
+        );
+        assert_eq!(
+            apply(&channel, &event(x.clone())).unwrap_err().reason,
+            reason,
+            "{when} {x}"
+        );
+    }
+}
+
+#[test]
+fn the_first_matching_rule_sets_every_field() {
+    let first = email(
+        "when = 'event.x'\ntext = 'first'\nstream = 's'\nseq = '{{ event.x }}'\nsend_at = '{{ event.time }}'\nmetadata.n = '{{ event.x }}'\nreschedule = '{{ event.x > 1 }}'",
+    );
+    let channel = channel(
+        "email",
+        &(first + &email("text = 'second'\ncc = ['', 'a@example.org', 'b@example.org']")),
+    );
+    let [first, second] = [7, 0].map(|x| {
+        decode_message(
+            &channel,
+            event(x.into()).to_string().as_bytes(),
+            &Envelope::default(),
+        )
+        .unwrap()
+    });
+    assert!(first.reschedule);
+    let first = first.notification;
+    assert_eq!(
+        (first.seq, first.send_at, &*first.content.metadata["n"]),
+        (Some(7), TIME.parse().ok(), "7")
+    );
+    assert_eq!(second.recipients.all.len(), 3);
+}
+
+#[test]
+fn filters_format_dates_and_amounts() {
+    for (expression, x, expected) in [
+        ("| amount", json!(1_234_567.005), "1,234,567.01"),
+        ("| amount", json!("-0.004"), "0.00"),
+        ("| amount", json!(-999.995), "-1,000.00"),
+        ("| amount(2, ',')", json!(123_456), "123.456,00"),
+        ("| amount(0, '.', ' ')", json!("1999.5"), "2 000"),
+        (
+            "| date('%d.%m. %H:%M %Z', 'Europe/Berlin')",
+            json!("2027-06-30T22:30:00Z"),
+            "01.07. 00:30 CEST",
+        ),
+        ("| date('%-d %B')", json!("2027-03-01"), "1 March"),
+        ("| time", json!(1_801_384_200_000_000_u64), TIME),
+        ("| time('Europe/Berlin')", json!("2027-01-31 09:30"), TIME),
+        ("| default('none given')", json!(null), "none given"),
+        ("| urlencode", json!("a/b&c"), "a%2Fb%26c"),
+        ("| map('upper') | join(', ')", json!(["a", "b"]), "A, B"),
+        ("", json!(u64::MAX), "18446744073709551615"),
+        ("", json!("{{ 7 * 7 }}"), "{{ 7 * 7 }}"),
+    ] {
+        assert_eq!(
+            text(&format!("{{{{ event.x {expression} }}}}"), x).as_deref(),
+            Ok(expected)
+        );
+    }
+}
+
+#[test]
+fn a_value_without_an_exact_text_fails_and_is_never_quoted() {
+    let filters = [
+        "",
+        "| upper",
+        "| string",
+        "| trim",
+        "| e",
+        "| urlencode",
+        "| int",
+        "| amount",
+        "| time",
+        "| replace('a', 'b')",
+    ];
+    for filter in filters {
+        for x in [
+            json!(null),
+            json!(["secret"]),
+            json!({"secret": 1}),
+            json!(1e20),
+        ] {
+            let error = text(&format!("a {{{{ event.x {filter} }}}}"), x).expect_err(filter);
+            assert_eq!(
+                (error.reason, error.field.as_deref()),
+                ("render_failed", Some("text"))
+            );
+            assert!(
+                error
+                    .detail
+                    .starts_with("nuncio.toml:12 (channels.c.rules[1].text): `event.x"),
+                "{error:?}"
+            );
+            assert!(!error.detail.contains("secret"));
+        }
+    }
+    for template in [
+        "{{ event.x | int }}",
+        "{{ event.x + 1 }}",
+        "{{ [1] | map(event.x) | join }}",
+        "{{ [none] | join }}",
+        "{{ event.x | from_json }}",
+        "{{ now() }}",
+    ] {
+        let Ok(channel) = parse("email", &email(&format!("text = {template:?}")), &[]) else {
+            assert_eq!(template, "{{ now() }}");
+            continue;
+        };
+        assert!(
+            !apply(&channel, &event("secret".into()))
+                .expect_err(template)
+                .detail
+                .contains("secret")
+        );
+    }
+}
+
+#[test]
+fn work_and_output_are_bounded() {
+    let loops =
+        "{% for a in range(event.x) %}{% for b in range(event.x) %}{% endfor %}{% endfor %}";
+    assert!(
+        text(loops, json!(9999))
+            .unwrap_err()
+            .detail
+            .ends_with("limit on work and output")
+    );
+    assert_eq!(
+        text("{{ 'a' * event.x }}", json!(90_000_000))
+            .unwrap_err()
+            .reason,
+        "render_failed"
+    );
+    assert_eq!(
+        text("{{ 'a' * event.x }}", json!(1_000_000))
+            .unwrap_err()
+            .reason,
+        "too_large"
+    );
+}
+
+#[test]
+fn a_value_cannot_empty_the_key_or_add_a_header_or_recipient() {
+    let channel = channel(
+        "email",
+        &format!("{RULE}{IDENTITY}subject = 'a{{{{ event.x }}}}'\ntext = 't'"),
+    );
+    for (field, value, reason) in [
+        ("id", " ", "render_failed"),
+        ("time", "", "bad_time"),
+        ("time", "0001-01-01T00:00:00Z", "bad_time"),
+        ("to", "ann@example.org, eve@example.org", "bad_recipient"),
+        (
+            "to",
+            "<eve@example.org>, Ann <ann@example.org>",
+            "bad_recipient",
+        ),
+        (
+            "to",
+            r#"ann@example.org","bcc":"eve@example.org"#,
+            "bad_recipient",
+        ),
+        ("x", "\r\nBcc: eve@example.org", "bad_content"),
+    ] {
+        let mut event = event("".into());
+        event[field] = value.into();
+        assert_eq!(
+            apply(&channel, &event).expect_err(value).reason,
+            reason,
+            "{value}"
+        );
+    }
+    let repeated = decode(
+        &channel,
+        br#"{"a": {"to": 1, "to": 2}}"#,
+        &Envelope::default(),
+    );
+    assert_eq!(repeated.unwrap_err().reason, "wrong_shape");
+}
+
+#[test]
+fn a_language_falls_back_and_html_is_escaped() {
+    let files = [
+        (
+            "layout.html",
+            "\u{feff}<p>\r\n{% block b %}{% endblock %}{{ event.name }}</p>\r\n",
+        ),
+        (
+            "t.html",
+            "{% extends 'layout.html' %}{% block b %}en{% endblock %}",
+        ),
+        (
+            "t.de.html",
+            "{% extends 'layout.html' %}{% block b %}de{% endblock %}",
+        ),
+        (
+            "t.de-CH.html",
+            "{% extends 'layout.html' %}{% block b %}{{ language }}{% endblock %}",
+        ),
+    ];
+    let channel = parse(
+        "email",
+        &email("template = 't'\nlanguage = '{{ event.x.tag }}'"),
+        &files,
+    )
+    .unwrap();
+    for (tag, expected) in [
+        (json!("de-AT"), "de"),
+        (json!("de_CH"), "de-ch"),
+        (json!("fr"), "en"),
+        (json!(null), "en"),
+        (json!("../layout"), "en"),
+    ] {
+        let mut event = event(json!({"tag": tag}));
+        event["name"] = "<b>".into();
+        assert_eq!(
+            apply(&channel, &event).unwrap().content.html.unwrap(),
+            format!("<p>\n{expected}&lt;b&gt;</p>")
+        );
+    }
+    let error = apply(&channel, &event(json!({}))).unwrap_err();
+    assert!(
+        error
+            .detail
+            .starts_with("layout.html:2: `event.name` uses a missing field"),
+        "{error:?}"
+    );
+    let inline = self::channel("email", &email("html = '{{ event.x }}'"));
+    assert_eq!(
+        apply(&inline, &event("<".into()))
+            .unwrap()
+            .content
+            .html
+            .unwrap(),
+        "&lt;"
+    );
+}
+
+#[test]
+fn mistakes_are_configuration_errors() {
+    let when = |when: &str| email(&format!("text = 't'\nwhen = {when:?}"));
+    let template = || email("template = 't'");
+    for (settings, files, expected) in [
+        (
+            when("true").replace("{{ event.id }}", "1"),
+            &[][..],
+            "key: would be the same",
+        ),
+        (
+            when("true").replace("occurred_at", "send_at"),
+            &[],
+            "occurred_at: is missing",
+        ),
+        (when("evnt.type == 'a'"), &[], "did you mean event?"),
+        (
+            when("event.time < '2027-01-01T00:00:00Z'"),
+            &[],
+            "use `is before",
+        ),
+        (
+            when("event.time is before('2027-01-01 00:00')"),
+            &[],
+            "not a time with an offset",
+        ),
+        (email("text = 't'").repeat(2), &[], "would never apply"),
+        (
+            when("true").replace("event.id", "event.a + event.b"),
+            &[],
+            "its own placeholder",
+        ),
+        (
+            template(),
+            &[("t.txt", "{{ evnt.a }}")],
+            "t.txt: there is no variable",
+        ),
+        (email("skip = true"), &[], "has no effect"),
+        (
+            when("true") + "[intake.smtp]\nchannel = 'c'",
+            &[],
+            "takes only events",
+        ),
+        (template(), &[("t.de.txt", "")], "for the default language"),
+        (
+            template(),
+            &[("t.txt", ""), ("t.de.html", "")],
+            "the language de has files for html",
+        ),
+        (
+            template(),
+            &[("t.txt", ""), ("t.htm", "")],
+            "t.htm would not be used",
+        ),
+        (template(), &[("t.txt", "\n{{ a")], "t.txt:2: bad template"),
+        (
+            template(),
+            &[("t.txt", "{% block a %}\n{{ a | money }}{% endblock %}")],
+            "t.txt:2: there is no filter `money`",
+        ),
+        (
+            template(),
+            &[("t.txt", "{{ a | date('%H', 'Berlin') }}")],
+            "not an IANA time zone",
+        ),
+        (template(), &[("t.txt", "{{ a ~ b }}")], "would print null"),
+        (
+            template(),
+            &[("t.txt", "{% include event.x %}")],
+            "must be a constant",
+        ),
+        (
+            template(),
+            &[("t.html", "{% extends 'gone.html' %}")],
+            "gone.html: cannot be read",
+        ),
+        (
+            template(),
+            &[("t.html", "{% include 'a.txt' %}"), ("a.txt", "")],
+            "escaped only in .html",
+        ),
+    ] {
+        let errors = parse("email", &settings, files).err().expect(expected);
+        assert!(errors.contains(expected), "{expected}: {errors}");
+    }
+}
+
+#[test]
+fn any_text_arrives_unchanged_and_no_damaged_event_panics() {
+    let (with_rule, plain) = (
+        channel("email", &email("text = '[{{ event.x }}]'")),
+        channel("email", ""),
+    );
+    let pieces = [
+        "{{", "}}", "{%", "event.id", "\"", "\\", "\n", "<", "é", "😀", " ",
+    ];
+    let mut rng = fastrand::Rng::with_seed(72);
+    for _ in 0..500 {
+        let x: String = (0..rng.usize(..8))
+            .filter_map(|_| rng.choice(pieces))
+            .collect();
+        let (event, expected) = (event(x.clone().into()), Some(format!("[{x}]")));
+        assert_eq!(apply(&with_rule, &event).unwrap().content.text, expected);
+        let finished = json!({"key": "k", "to": "ann@example.org", "text": expected});
+        assert_eq!(apply(&plain, &finished).unwrap().content.text, expected);
+        let mut damaged = event.to_string().replace("ann", "hidden").into_bytes();
+        let index = rng.usize(..damaged.len());
+        damaged[index] = rng.u8(..);
+        if let Err(rejection) = decode(&with_rule, &damaged, &Envelope::default()) {
+            assert!(
+                super::REASONS.contains(&rejection.reason) && !rejection.detail.contains("hidden"),
+                "{rejection:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! What a rule sees of an event.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use minijinja::Value;
+use minijinja::value::{Object, ValueKind};
+use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Serialize};
+
+/// Parsed JSON takes many times its size, and a channel with attachments accepts megabytes.
+const MAX_VALUES: usize = 200_000;
+
+/// What the transport says about an event, besides its body.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct EventOrigin {
+    /// As its producer published it. Empty for HTTP and the outbox.
+    pub routing_key: String,
+    /// The attributes of a CloudEvent in binary mode.
+    pub attributes: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Variables {
+    event: Value,
+    routing_key: Value,
+    cloudevent: Option<Value>,
+    pub(super) data: Option<Value>,
+    pub(super) language: Option<Value>,
+}
+
+impl Variables {
+    pub(super) fn read(body: &[u8], origin: Option<&EventOrigin>) -> Result<Self, String> {
+        let mut event = parse(body)?;
+        // Debezium's outbox publishes its payload as a JSON string.
+        if let Some(inner) = event.as_str() {
+            event = parse(inner.as_bytes())?;
+        }
+        if event.kind() != ValueKind::Map {
+            return Err("not a JSON object".into());
+        }
+        let is_structured = event
+            .get_attr("specversion")
+            .is_ok_and(|it| !it.is_undefined());
+        let cloudevent = match origin.filter(|origin| !origin.attributes.is_empty()) {
+            _ if is_structured => Some(event.clone()),
+            Some(EventOrigin { attributes, .. }) => {
+                let pairs = attributes
+                    .iter()
+                    .map(|(name, value)| (&**name, Value::from(&**value)));
+                Some(Value::from_pairs(pairs.chain([("data", event.clone())])))
+            }
+            None => None,
+        };
+        Ok(Self {
+            event,
+            routing_key: origin.map_or("", |origin| &origin.routing_key).into(),
+            cloudevent,
+            data: None,
+            language: None,
+        })
+    }
+}
+
+impl Object for Variables {
+    fn get_value(self: &Arc<Self>, name: &Value) -> Option<Value> {
+        match name.as_str()? {
+            "event" => Some(self.event.clone()),
+            "routing_key" => Some(self.routing_key.clone()),
+            "cloudevent" => self.cloudevent.clone(),
+            "data" => self.data.clone(),
+            "language" => self.language.clone(),
+            _ => None,
+        }
+    }
+}
+
+/// Parses JSON. The error has a position, and no content.
+pub(super) fn parse(text: &[u8]) -> Result<Value, String> {
+    // Every value but the first follows one of these.
+    if text.len() > MAX_VALUES
+        && text.iter().filter(|byte| b",[{".contains(byte)).count() > MAX_VALUES
+    {
+        return Err(format!("more than {MAX_VALUES} values"));
+    }
+    let parsed = serde_json::from_slice(text);
+    parsed
+        .map(|Unambiguous(value)| value)
+        .map_err(|error| error.to_string())
+}
+
+/// JSON in which no object repeats a name, since parsers disagree about which value counts.
+struct Unambiguous(Value);
+
+impl<'de> Deserialize<'de> for Unambiguous {
+    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_any(ValueVisitor).map(Self)
+    }
+}
+
+struct ValueVisitor;
+
+macro_rules! visit_scalars {
+    ($($method:ident: $type:ty),*) => {
+        $(fn $method<E: Error>(self, value: $type) -> Result<Value, E> {
+            Ok(value.into())
+        })*
+    };
+}
+
+impl<'de> Visitor<'de> for ValueVisitor {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    visit_scalars!(visit_bool: bool, visit_i64: i64, visit_u64: u64, visit_f64: f64, visit_str: &str);
+
+    fn visit_unit<E: Error>(self) -> Result<Value, E> {
+        Ok(().into())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+        let mut list = Vec::new();
+        while let Some(Unambiguous(item)) = items.next_element()? {
+            list.push(item);
+        }
+        Ok(Value::from_object(list))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
+        let mut map = BTreeMap::<String, Value>::new();
+        while let Some((name, Unambiguous(value))) = entries.next_entry()? {
+            if map.insert(name, value).is_some() {
+                return Err(Error::custom("an object repeats a field"));
+            }
+        }
+        Ok(Value::from_object(map))
+    }
+}

@@ -1,0 +1,233 @@
+//! Rules turn an application's own event into a message, which intake then decodes like any other.
+//!
+//! Rendering is a pure function of the event and the configuration. Errors quote templates, but never an event's values.
+
+mod event;
+mod filters;
+pub(crate) mod templates;
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use minijinja::Value;
+use serde_json::{Map, Value as Json};
+
+pub use self::event::EventOrigin;
+use self::event::Variables;
+use self::templates::{Expression, TemplateError, Templates};
+
+/// The fields by which operators and applications find a message.
+const IDENTIFYING_FIELDS: [&str; 8] = [
+    "key",
+    "to",
+    "cc",
+    "bcc",
+    "stream",
+    "metadata",
+    "send_at",
+    "time_zone",
+];
+
+/// The rules of one channel, in order.
+pub struct Rules {
+    pub(crate) rules: Vec<Rule>,
+    pub(crate) templates: Templates,
+}
+
+pub(crate) struct Rule {
+    /// The file, line and path.
+    pub location: String,
+    pub when: Option<Expression>,
+    /// Defines the variable `data`.
+    pub data: Option<Expression>,
+    pub skips: bool,
+    pub fields: Fields,
+    /// The name of the template that gives the language.
+    pub language: Option<String>,
+    /// The fields that come from files, by language in lower case. The default language is empty.
+    pub files: BTreeMap<String, Fields>,
+}
+
+pub(crate) type Fields = Vec<(String, FieldTemplate)>;
+
+/// The value of a message field. Each string is rendered alone, so no value can change the structure.
+pub(crate) enum FieldTemplate {
+    Constant(Json),
+    /// The name of a template.
+    Text(String),
+    List(Vec<FieldTemplate>),
+    Table(Fields),
+}
+
+/// Why an event makes no message.
+#[derive(Debug, PartialEq, Eq)]
+pub enum RuleError {
+    /// The body is not one unambiguous JSON object.
+    Malformed(String),
+    NoRule,
+    /// The rule at this location drops it.
+    Skipped(String),
+    Failed {
+        field: String,
+        detail: String,
+    },
+}
+
+/// A message as JSON.
+pub struct RenderedMessage<'r> {
+    pub json: Vec<u8>,
+    /// The location of its rule.
+    pub rule: &'r str,
+}
+
+impl Rules {
+    /// Applies the first rule that matches.
+    pub fn render(
+        &self,
+        body: &[u8],
+        origin: Option<&EventOrigin>,
+    ) -> Result<RenderedMessage<'_>, RuleError> {
+        let (rule, mut variables) = self.select(body, origin)?;
+        let files = self.files_for(rule, &mut variables)?;
+        let variables = Value::from_object(variables);
+        let mut message = Map::new();
+        for (name, template) in rule.fields.iter().chain(files) {
+            let value = self
+                .value(template, &variables)
+                .map_err(|error| error.in_field(name))?;
+            message.insert(name.clone(), with_type(name, value));
+        }
+        Ok(RenderedMessage {
+            json: to_bytes(&message),
+            rule: &rule.location,
+        })
+    }
+
+    /// A message with only the key, the recipients and the other filterable fields, as far as they render.
+    #[must_use]
+    pub fn identify(&self, body: &[u8], origin: Option<&EventOrigin>) -> Vec<u8> {
+        let mut message = Map::new();
+        // An event that made rendering panic must still reach the quarantine.
+        let _ = catch_unwind(AssertUnwindSafe(|| {
+            let Ok((rule, mut variables)) = self.select(body, origin) else {
+                return;
+            };
+            // Without a language, only the fields that use it are missing.
+            let _ = self.files_for(rule, &mut variables);
+            let variables = Value::from_object(variables);
+            for (name, template) in &rule.fields {
+                if IDENTIFYING_FIELDS.contains(&name.as_str())
+                    && let Ok(value) = self.value(template, &variables)
+                {
+                    message.insert(name.clone(), value);
+                }
+            }
+        }));
+        to_bytes(&message)
+    }
+
+    fn select(
+        &self,
+        body: &[u8],
+        origin: Option<&EventOrigin>,
+    ) -> Result<(&Rule, Variables), RuleError> {
+        let event = Variables::read(body, origin).map_err(RuleError::Malformed)?;
+        for rule in &self.rules {
+            match rule.matches(event.clone())? {
+                Some(_) if rule.skips => return Err(RuleError::Skipped(rule.location.clone())),
+                Some(variables) => return Ok((rule, variables)),
+                None => {}
+            }
+        }
+        Err(RuleError::NoRule)
+    }
+
+    /// Chooses the files of the closest language, and sets that variable.
+    fn files_for<'r>(
+        &self,
+        rule: &'r Rule,
+        variables: &mut Variables,
+    ) -> Result<&'r [(String, FieldTemplate)], RuleError> {
+        let render = |name| {
+            self.templates
+                .render(name, &Value::from_object(variables.clone()))
+        };
+        let mut language = match rule.language.as_deref().map(render) {
+            Some(Ok(language)) => normalize_language(&language),
+            Some(Err(error)) if !error.is_missing => return Err(error.in_field("language")),
+            Some(Err(_)) | None => String::new(),
+        };
+        while !language.is_empty() && !rule.files.contains_key(&language) {
+            language.truncate(language.rfind('-').unwrap_or(0));
+        }
+        variables.language = Some(language.as_str().into());
+        Ok(rule.files.get(&language).map_or(&[], Vec::as_slice))
+    }
+
+    fn value(&self, template: &FieldTemplate, variables: &Value) -> Result<Json, TemplateError> {
+        match template {
+            FieldTemplate::Constant(value) => Ok(value.clone()),
+            FieldTemplate::Text(name) => self.templates.render(name, variables).map(Json::from),
+            FieldTemplate::List(items) => items
+                .iter()
+                .map(|item| self.value(item, variables))
+                .filter(|item| !item.as_ref().is_ok_and(|item| item == ""))
+                .collect(),
+            FieldTemplate::Table(entries) => entries
+                .iter()
+                .map(|(name, entry)| Ok((name.clone(), self.value(entry, variables)?)))
+                .collect(),
+        }
+    }
+}
+
+impl Rule {
+    /// The variables, with `data`, if the rule matches.
+    fn matches(&self, mut variables: Variables) -> Result<Option<Variables>, RuleError> {
+        let data = self
+            .data
+            .as_ref()
+            .map(|data| data.evaluate(&variables))
+            .transpose();
+        // Reading an unreadable payload fails, so that it cannot pass on to a rule that skips everything else.
+        let poison =
+            |error: TemplateError| (!error.is_missing).then(|| filters::invalid("").into());
+        variables.data = data.clone().unwrap_or_else(poison);
+        if let Some(when) = &self.when {
+            match when.evaluate(&variables) {
+                Ok(value) if value.is_true() => {}
+                Err(error) if !error.is_missing && data.is_err() => {}
+                Err(error) if !error.is_missing => return Err(error.in_field("when")),
+                Ok(_) | Err(_) => return Ok(None),
+            }
+        }
+        data.map(|_| Some(variables))
+            .map_err(|error| error.in_field("data"))
+    }
+}
+
+/// `de_AT.UTF-8` as `de-at`.
+pub(crate) fn normalize_language(tag: &str) -> String {
+    let tag = tag
+        .trim()
+        .split(['.', ',', ';', '@'])
+        .next()
+        .unwrap_or_default();
+    tag.to_ascii_lowercase().replace('_', "-")
+}
+
+/// Parses the fields that are not strings. The decoder rejects one that does not parse.
+fn with_type(name: &str, value: Json) -> Json {
+    let parsed = match (name, value.as_str()) {
+        ("seq" | "reschedule", Some("")) => Some(Json::Null),
+        ("seq", Some(text)) => text.parse::<i64>().ok().map(Json::from),
+        ("reschedule", Some(text)) => text.parse::<bool>().ok().map(Json::from),
+        _ => None,
+    };
+    parsed.unwrap_or(value)
+}
+
+fn to_bytes(message: &Map<String, Json>) -> Vec<u8> {
+    // Serializing JSON cannot fail.
+    serde_json::to_vec(message).unwrap_or_default()
+}

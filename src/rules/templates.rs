@@ -1,0 +1,306 @@
+//! Compiles, checks and renders the templates of a channel's rules.
+
+use std::error::Error as _;
+use std::sync::LazyLock;
+
+use minijinja::machinery::{Instruction, get_compiled_template};
+use minijinja::value::ValueKind;
+use minijinja::{
+    AutoEscape, Environment, Error, ErrorKind, Output, State, UndefinedBehavior, Value,
+};
+
+use super::RuleError;
+use super::event::Variables;
+use super::filters::{self, INVALID, invalid};
+use crate::domain::message::time::parse_time;
+use crate::section::values::unknown_name;
+
+/// The work of one template: an instruction, or 64 bytes of text, costs one unit.
+const FUEL: u64 = 100_000;
+
+/// Enough for a layout with nested macros, and far from the end of the stack.
+const MAX_RECURSION: usize = 100;
+
+static BASE: LazyLock<Environment<'static>> = LazyLock::new(|| {
+    let mut environment = Environment::new();
+    environment.set_debug(false); // It would copy values into errors.
+    environment.set_undefined_behavior(UndefinedBehavior::Strict);
+    environment.set_fuel(Some(FUEL));
+    environment.set_recursion_limit(MAX_RECURSION);
+    environment.set_auto_escape_callback(|name| {
+        if is_html(name) {
+            AutoEscape::Html
+        } else {
+            AutoEscape::None
+        }
+    });
+    environment.set_path_join_callback(|name, parent| beside(parent, name).into());
+    environment.set_formatter(print);
+    filters::add_all(&mut environment);
+    environment
+});
+
+/// Templates by name: a file's path, or the location of a key, such as `nuncio.toml:9 (channels.sms.rules[1].to)`.
+pub(crate) struct Templates(Environment<'static>);
+
+/// Reads a file, given its path from the configuration's directory.
+pub(crate) type ReadFile<'a> = &'a dyn Fn(&str) -> Result<String, String>;
+
+#[derive(Clone)]
+pub(super) struct TemplateError {
+    /// A field is missing or null.
+    pub is_missing: bool,
+    detail: String,
+}
+
+pub(crate) struct Expression {
+    compiled: minijinja::Expression<'static, 'static>,
+    /// The location and the source.
+    description: String,
+}
+
+impl Templates {
+    /// `max_bytes` is the size limit of a message.
+    pub fn new(max_bytes: usize) -> Self {
+        let mut environment = BASE.clone();
+        environment.set_fuel(Some(FUEL + max_bytes as u64 / 32));
+        Self(environment)
+    }
+
+    /// Compiles a template and the files that it includes, so that rendering reads none.
+    pub fn add(&mut self, name: &str, source: String, read: ReadFile<'_>) -> Result<(), String> {
+        self.0
+            .add_template_owned(name.to_owned(), source)
+            .map_err(|error| syntax_error(name, &error))?;
+        for included in self.check_instructions(name)? {
+            if self.0.get_template(&included).is_err() {
+                self.add(&included, read(&included)?, read)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a template reads an unknown variable. Returns whether it reads any.
+    pub fn check_variables(&self, name: &str, known: &[&str]) -> Result<bool, String> {
+        let template = self
+            .0
+            .get_template(name)
+            .map_err(|error| error.to_string())?;
+        let mut read = template.undeclared_variables(false);
+        // minijinja also reports a variable that is set only inside an `if`.
+        read.retain(|name| !template.source().contains(&format!("set {name}")));
+        read.retain(|name| BASE.globals().all(|(global, _)| global != name));
+        match read
+            .iter()
+            .filter(|name| !known.contains(&name.as_str()))
+            .min()
+        {
+            Some(name) => Err(unknown_name("variable", name, known.iter().copied())),
+            None => Ok(!read.is_empty()),
+        }
+    }
+
+    /// Finds the mistakes that minijinja would report only for an event, or never. Returns the included files.
+    fn check_instructions(&self, name: &str) -> Result<Vec<String>, String> {
+        let template = self
+            .0
+            .get_template(name)
+            .map_err(|error| error.to_string())?;
+        let (compiled, mut included) = (get_compiled_template(&template), Vec::new());
+        for block in compiled.blocks.values().chain([&compiled.instructions]) {
+            let mut literal = None;
+            for (index, instruction) in (0..).map_while(|index| Some((index, block.get(index)?))) {
+                let file = check_instruction(name, instruction, literal);
+                included.extend(file.map_err(|why| in_file(name, block.get_line(index), &why))?);
+                literal = if let Instruction::LoadConst(value) = instruction {
+                    value.as_str()
+                } else {
+                    None
+                };
+            }
+        }
+        Ok(included)
+    }
+
+    /// The text, without the white space around it.
+    pub(super) fn render(&self, name: &str, variables: &Value) -> Result<String, TemplateError> {
+        let text = self
+            .0
+            .get_template(name)
+            .and_then(|it| it.render(variables.clone()));
+        text.map(|text| text.trim().to_owned()).map_err(|error| {
+            let mut error = &error;
+            while let Some(cause) = error.source().and_then(|cause| cause.downcast_ref()) {
+                error = cause;
+            }
+            let name = error.name().unwrap_or(name);
+            let line = error.line().filter(|_| !is_inline(name));
+            let line = line.map(|line| format!(":{line}")).unwrap_or_default();
+            let tag = self
+                .failed_tag(error)
+                .unwrap_or_else(|| "the template".into());
+            TemplateError::new(&format!("{name}{line}: {tag}"), error)
+        })
+    }
+
+    /// The source of the `{{ … }}` or `{% … %}` that failed.
+    fn failed_tag(&self, error: &Error) -> Option<String> {
+        let template = self.0.get_template(error.name()?).ok()?;
+        let (before, after) = template.source().split_at_checked(error.range()?.start)?;
+        let start = before.rfind("{{").max(before.rfind("{%"))? + 2;
+        let end = after.find("}}").into_iter().chain(after.find("%}")).min()?;
+        let tag = [&before[start..], &after[..end]].concat();
+        Some(format!("`{}`", tag.trim_matches(['-', ' ', '\n'])))
+    }
+}
+
+impl Expression {
+    pub fn compile(name: &str, source: &str, known: &[&str]) -> Result<Self, String> {
+        if source.trim_start().starts_with("{{") {
+            return Err("is an expression: omit the {{ and }}".into());
+        }
+        let compiled = BASE
+            .compile_expression_owned(source.to_owned())
+            .map_err(|error| syntax_error(name, &error))?;
+        let mut printed = Templates::new(0);
+        printed.add(name, format!("{{{{ {source} }}}}"), &|_| Ok(String::new()))?;
+        printed.check_variables(name, known)?;
+        Ok(Self {
+            description: format!("{name}: `{source}`"),
+            compiled,
+        })
+    }
+
+    pub(super) fn evaluate(&self, variables: &Variables) -> Result<Value, TemplateError> {
+        let value = self.compiled.eval(Value::from_object(variables.clone()));
+        value.map_err(|error| TemplateError::new(&self.description, &error))
+    }
+}
+
+impl TemplateError {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the enum is minijinja's")]
+    fn new(subject: &str, error: &Error) -> Self {
+        let problem = match error.kind() {
+            ErrorKind::UndefinedError => {
+                "uses a missing field or null: give optional fields and objects a `default`"
+            }
+            ErrorKind::OutOfFuel => "exceeds the limit on work and output",
+            INVALID => error.detail().unwrap_or_default(),
+            kind => &format!("fails: {kind}"),
+        };
+        Self {
+            is_missing: error.kind() == ErrorKind::UndefinedError,
+            detail: format!("{subject} {problem}"),
+        }
+    }
+
+    pub fn in_field(self, field: &str) -> RuleError {
+        RuleError::Failed {
+            field: field.to_owned(),
+            detail: self.detail,
+        }
+    }
+}
+
+/// Returns the file that an instruction includes. `literal` is its last operand, if that is a constant string.
+fn check_instruction(
+    template: &str,
+    instruction: &Instruction<'_>,
+    literal: Option<&str>,
+) -> Result<Option<String>, String> {
+    use Instruction::{
+        ApplyFilter, Gt, Gte, Include, LoadBlocks, Lt, Lte, PerformTest, StringConcat,
+    };
+    let exists = |kind, name: &str| {
+        BASE.empty_state()
+            .perform_test(kind, &[name.into()])
+            .is_ok_and(|it| it)
+    };
+    let problem = match (instruction, literal) {
+        (ApplyFilter(name, ..), _) if !exists("filter", name) => {
+            &format!("there is no filter `{name}`")
+        }
+        (PerformTest(name, ..), _) if !exists("test", name) => {
+            &format!("there is no test `{name}`")
+        }
+        (ApplyFilter("date", Some(3), _) | ApplyFilter("time", Some(2), _), Some(zone))
+            if filters::zone(zone).is_err() =>
+        {
+            &format!("{zone:?} is not an IANA time zone, such as Europe/Berlin")
+        }
+        (PerformTest("before" | "after", ..), Some(time))
+            if filters::instant(&time.into(), None).is_err() =>
+        {
+            &format!("{time:?} is not a time with an offset, such as 2027-01-31T09:00:00Z")
+        }
+        (Lt | Lte | Gt | Gte, Some(time)) if parse_time(time).is_some() => {
+            "`<` and `>` would compare times as text: use `is before(…)` or `is after(…)`"
+        }
+        (Instruction::Add | StringConcat | ApplyFilter("join" | "format", ..), _)
+            if is_key(template) =>
+        {
+            "give each part its own placeholder, so that an empty one is noticed"
+        }
+        (StringConcat, _) => "`~` would print null as \"None\": use `+`, or two placeholders",
+        (Include(_) | LoadBlocks, Some(file)) if is_html(file) == is_html(template) => {
+            return Ok(Some(beside(template, file)));
+        }
+        (Include(_) | LoadBlocks, Some(_)) => {
+            "values are escaped only in .html files, so these and other files cannot include each other"
+        }
+        (Include(_) | LoadBlocks, None) => "the name of an included file must be a constant",
+        _ => return Ok(None),
+    };
+    Err(problem.to_owned())
+}
+
+fn print(out: &mut Output, state: &mut State, value: &Value) -> Result<(), Error> {
+    let is_empty = value.is_undefined() || value.as_str().is_some_and(|it| it.trim().is_empty());
+    if is_empty && is_key(state.name()) {
+        return Err(invalid(
+            "is empty, so different events could share this key",
+        ));
+    }
+    if value.kind() == ValueKind::Bool {
+        return Ok(write!(out, "{}", value.is_true())?);
+    }
+    // Only `a if b` without an `else` is still undefined here.
+    if !value.is_undefined() {
+        filters::require_scalar(value)?;
+    }
+    minijinja::escape_formatter(out, state, value)
+}
+
+fn is_inline(name: &str) -> bool {
+    name.ends_with(')')
+}
+
+fn is_key(name: &str) -> bool {
+    name.ends_with("].key)")
+}
+
+fn is_html(name: &str) -> bool {
+    name.ends_with(".html") || name.ends_with("].html)")
+}
+
+/// The path of a file that `template` includes.
+fn beside(template: &str, file: &str) -> String {
+    let directory = template.rfind('/').map_or("", |end| &template[..=end]);
+    format!("{directory}{file}")
+}
+
+fn syntax_error(name: &str, error: &Error) -> String {
+    in_file(
+        name,
+        error.line(),
+        &format!("bad template: {}", error.detail().unwrap_or_default()),
+    )
+}
+
+/// Adds the location in a file. A configuration error already has that of its key.
+fn in_file(name: &str, line: Option<usize>, problem: &str) -> String {
+    if is_inline(name) {
+        return problem.to_owned();
+    }
+    format!("{name}:{}: {problem}", line.unwrap_or(1))
+}

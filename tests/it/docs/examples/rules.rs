@@ -1,0 +1,212 @@
+//! The examples with rules, and the bridge.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use chrono::Utc;
+use nuncio::domain::phase::Phase::Sent;
+use nuncio::simulation::sandbox::Fault;
+use serde_json::{Value, json};
+
+use super::EXAMPLES;
+use crate::harness::{Config, HttpClient, Mailpit, World, tools};
+use crate::intake::rules::{Producer, wait_for_count, world};
+
+/// The example with this test's servers, its event, and the directory of its templates.
+fn example(world: &World, producer: &Producer, name: &str) -> (Config, Value, PathBuf) {
+    let (source, mut config) = (Path::new(EXAMPLES).join(name), world.config());
+    let read = |file| std::fs::read_to_string(source.join(file)).unwrap();
+    let exchange = format!("{:?}", producer.exchange);
+    let text = read("nuncio.toml")
+        .replace("\"shop\"", &exchange)
+        .replace("\"fleet\"", &exchange);
+    for line in text
+        .replace("127.0.0.1:8025", &world.sandbox.address.to_string())
+        .lines()
+    {
+        config.end += &format!("{line}\n");
+        if let Some(channel) = line.strip_prefix("[channels.") {
+            config.end += &format!(
+                "queue = {:?}\n",
+                config.queue(channel.trim_end_matches(']'))
+            );
+        }
+    }
+    let templates = world.file(&config).with_file_name("templates");
+    std::fs::create_dir(&templates).unwrap();
+    for file in std::fs::read_dir(source.join("templates"))
+        .unwrap()
+        .map(Result::unwrap)
+    {
+        std::fs::copy(file.path(), templates.join(file.file_name())).unwrap();
+    }
+    (
+        config,
+        serde_json::from_str(&read("event.json")).unwrap(),
+        templates,
+    )
+}
+
+#[tokio::test]
+async fn an_order_event_becomes_an_email_and_a_text_in_two_languages() {
+    let (world, mailpit) = (world().await, Mailpit::start().await);
+    let producer = Producer::new(&world).await;
+    let (mut config, mut event, templates) = example(&world, &producer, "orders");
+    config.end = config
+        .end
+        .replace("127.0.0.1:1025", &mailpit.smtp.to_string());
+    let (html, sample) = (templates.join("preview.html"), event.to_string());
+    let preview = [
+        "preview",
+        "--channel",
+        "order-emails",
+        "--json-body",
+        &sample,
+        "--write-html",
+        html.to_str().unwrap(),
+    ];
+    let shown = world.nuncio(&config, &preview).await;
+    assert!(
+        shown
+            .stdout
+            .contains("am 31.01. um 09:30 Uhr 1.249,50 € erhalten"),
+        "{}{}",
+        shown.stdout,
+        shown.stderr
+    );
+    assert!(
+        std::fs::read_to_string(&html)
+            .unwrap()
+            .contains("<li>1 × Desk &amp; lamp</li>")
+    );
+
+    let mut worker = world.start(&config).await;
+    event["time"] = json!(Utc::now());
+    producer.publish("order.paid", &event, &[]).await;
+    (event["order"]["id"], event["customer"]["locale"]) = (43.into(), "en-IE".into());
+    producer.publish("order.paid", &event, &[]).await;
+
+    let queue = config.queue("bridge");
+    let (name, exchange) = (|| queue.as_str().into(), producer.exchange.as_str().into());
+    let options = lapin::options::QueueDeclareOptions {
+        durable: true,
+        auto_delete: true,
+        ..Default::default()
+    };
+    producer
+        .amqp
+        .queue_declare(name(), options, Default::default())
+        .await
+        .unwrap();
+    producer
+        .amqp
+        .queue_bind(
+            name(),
+            exchange,
+            "thin".into(),
+            Default::default(),
+            Default::default(),
+        )
+        .await
+        .unwrap();
+    (
+        event["order"]["id"],
+        event["customer"],
+        event["customer_id"],
+    ) = (44.into(), Value::Null, 7.into());
+    for _ in 0..2 {
+        producer.publish("thin", &event, &[]).await;
+    }
+    let mut bridge = tools::python().await;
+    bridge
+        .arg(format!("{EXAMPLES}/python/bridge.py"))
+        .env("AMQP_URL", world.broker.url.as_str());
+    bridge
+        .env("ORDER_QUEUE", &queue)
+        .env("NUNCIO_EXCHANGE", config.exchange());
+    let _bridge = bridge.kill_on_drop(true).spawn().unwrap();
+
+    wait_for_count(&mut worker, "nuncio_duplicates_dropped_total", 1.0).await;
+    assert!(
+        world
+            .wait_until_terminal(5)
+            .await
+            .iter()
+            .all(|row| row.phase == Sent)
+    );
+    let inbox = HttpClient::new()
+        .get(&format!("http://{}/api/v1/messages", mailpit.http))
+        .await
+        .json();
+    let mut subjects: Vec<_> = inbox["messages"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["Subject"].as_str().unwrap())
+        .collect();
+    subjects.sort_unstable();
+    assert_eq!(
+        subjects,
+        [
+            "Bestellung 42 ist bezahlt",
+            "Order 43 is paid",
+            "Order 44 is paid"
+        ]
+    );
+    for (key, text) in [
+        ("order/42/paid", "Bestellung 42 ist bezahlt. Danke!"),
+        ("order/43/paid", "Order 43 is paid. Thank you!"),
+    ] {
+        assert_eq!(
+            world
+                .sandbox
+                .bodies(World::reference("order-texts", key))
+                .await[0]["text"],
+            text
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_vehicle_event_makes_one_text_despite_seven_publishes_crashes_and_new_templates() {
+    let world = world().await;
+    let producer = Producer::new(&world).await;
+    let (config, mut event, templates) = example(&world, &producer, "vehicles");
+    event["recorded_at"] = Utc::now().timestamp().into();
+    let reference = World::reference("vehicle-alerts", "tracker-17/5081/zone_left");
+    world.sandbox.script([(reference, vec![Fault::Hang])]).await;
+    for round in 1..=3 {
+        let mut worker = world.start(&config).await;
+        for _ in 0..2 {
+            producer.publish("vehicle.17.zone", &event, &[]).await;
+        }
+        // The first worker dies after the provider has sent the text, and before its response.
+        world.sandbox.wait_for_sends(reference, 1).await;
+        worker.kill().await;
+        std::fs::write(templates.join("zone-left.txt"), format!("Wording {round}")).unwrap();
+    }
+    world.sandbox.release().await;
+    world.age_leases(Duration::from_secs(60)).await;
+    let mut worker = world.start(&config).await;
+    producer.publish("vehicle.17.zone", &event, &[]).await;
+    // The queue is in order, so all seven have been read once this one has.
+    producer
+        .publish("vehicle.17.zone", &json!({"type": "zone_entered"}), &[])
+        .await;
+    wait_for_count(&mut worker, "nuncio_skipped_total", 1.0).await;
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
+    worker.stop().await;
+
+    assert_eq!(
+        Vec::from_iter(world.sandbox.counts().await),
+        [(reference.to_string(), 1)]
+    );
+    let bodies = world.sandbox.bodies(reference).await;
+    assert!(
+        bodies[0]["text"]
+            .as_str()
+            .unwrap()
+            .starts_with("Van 3 left Depot at ")
+    );
+    assert!(world.quarantine().await.is_empty());
+}

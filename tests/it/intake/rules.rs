@@ -1,0 +1,419 @@
+//! Channels with rules, and the rank of AMQP's `message-id`, on a real broker.
+
+use chrono::Utc;
+use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, ExchangeDeclareOptions};
+use lapin::types::{AMQPValue, FieldTable};
+use lapin::{BasicProperties, ExchangeKind};
+use nuncio::domain::phase::Phase::Sent;
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::simulation::sandbox::Settings;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::dead_letters::dead_letter;
+use crate::harness::wording::stdout_json;
+use crate::harness::{Channel, Config, Supports, Worker, World, wait_until};
+
+const PHONE: &str = "+442079460018";
+
+/// An application with its own topic exchange.
+pub struct Producer {
+    _connection: lapin::Connection,
+    pub amqp: lapin::Channel,
+    pub exchange: String,
+}
+
+impl Producer {
+    pub async fn new(world: &World) -> Self {
+        let (_connection, amqp) = world.broker.channel().await;
+        let exchange = exchange(world);
+        let options = ExchangeDeclareOptions {
+            auto_delete: true,
+            ..Default::default()
+        };
+        amqp.exchange_declare(
+            exchange.as_str().into(),
+            ExchangeKind::Topic,
+            options,
+            FieldTable::default(),
+        )
+        .await
+        .unwrap();
+        amqp.confirm_select(ConfirmSelectOptions::default())
+            .await
+            .unwrap();
+        Self {
+            _connection,
+            amqp,
+            exchange,
+        }
+    }
+
+    /// Like aio-pika, it gives each publish a random `message-id`.
+    pub async fn publish(&self, routing_key: &str, event: &Value, headers: &[(&str, &str)]) {
+        let mut table = FieldTable::default();
+        for (name, value) in headers {
+            table.insert((*name).into(), AMQPValue::LongString((*value).into()));
+        }
+        let properties = BasicProperties::default()
+            .with_message_id(Uuid::new_v4().to_string().into())
+            .with_headers(table);
+        let (options, body) = (BasicPublishOptions::default(), event.to_string());
+        let sent = self.amqp.basic_publish(
+            self.exchange.as_str().into(),
+            routing_key.into(),
+            options,
+            body.as_bytes(),
+            properties,
+        );
+        assert!(sent.await.unwrap().await.unwrap().is_ack());
+    }
+}
+
+/// A world whose sandbox keeps the requests' bodies.
+pub async fn world() -> World {
+    World::with_sandbox(Settings {
+        keep_bodies: true,
+        ..Settings::default()
+    })
+    .await
+}
+
+fn exchange(world: &World) -> String {
+    format!("{}.shop", world.config().exchange())
+}
+
+fn bound(world: &World, settings: &str) -> Config {
+    let bind = format!(
+        "bind = [{{ exchange = {:?}, routing_key = '#' }}]\n{settings}",
+        exchange(world)
+    );
+    world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing).setting(&bind))
+}
+
+/// No event spells its recipient out.
+fn rules(key: &str, text: &str) -> String {
+    format!(
+        "[[channels.sms.rules]]\nwhen = 'event.ignore'\nskip = true\n[[channels.sms.rules]]\nwhen = 'event.id'\n\
+         key = {key:?}\ntext = {text:?}\noccurred_at = '{{{{ event.time }}}}'\nto = '+4420794600{{{{ event.line }}}}'"
+    )
+}
+
+/// Its other fields have names that nuncio uses too.
+fn event(id: u32) -> Value {
+    json!({"id": id, "time": Utc::now(), "line": 18, "channel": "web", "key": "theirs", "to": "+442079460999"})
+}
+
+async fn run(world: &World, config: &Config, line: &str) -> Value {
+    let done = world
+        .nuncio(config, &Vec::from_iter(line.split(' ').chain(["--json"])))
+        .await;
+    assert_eq!(done.code, Some(0), "{line}: {}{}", done.stdout, done.stderr);
+    stdout_json(&done)
+}
+
+pub async fn wait_for_count(worker: &mut Worker, metric: &str, count: f64) {
+    wait_until(&format!("{metric} is {count}"), async || {
+        (worker.metrics().await.sum(metric, "") == count).then_some(())
+    })
+    .await;
+}
+
+async fn sent_keys(world: &World, count: usize) -> Vec<String> {
+    let rows = world.wait_until_terminal(count).await;
+    assert!(
+        rows.iter().all(|row| (row.phase, row.sends) == (Sent, 1)),
+        "{rows:#?}"
+    );
+    let mut keys: Vec<_> = rows.into_iter().map(|row| row.key).collect();
+    keys.sort();
+    keys
+}
+
+async fn post(worker: &mut Worker, body: &Value) -> (u16, Value) {
+    let line = worker.wait_for_log("listening for notifications").await;
+    let address = line.split_once("address=").unwrap().1.trim();
+    let mut request =
+        reqwest::Client::new().post(format!("http://{address}/v1/notifications?channel=sms"));
+    if body.is_object() {
+        request = request
+            .header("idempotency-key", "other")
+            .header("ce-subject", "caf%C3%A9");
+    }
+    let response = request
+        .header("content-type", "application/json")
+        .body(body.to_string())
+        .send()
+        .await
+        .unwrap();
+    (
+        response.status().as_u16(),
+        serde_json::from_str(&response.text().await.unwrap()).unwrap(),
+    )
+}
+
+async fn with_http_and_outbox(world: &World, mut config: Config) -> Config {
+    config.end = format!(
+        "[intake]\nlisten = '127.0.0.1:0'\n[outbox.shop]\nurl = '{}'\nschema = 'shop'\nevery = '20ms'\n",
+        world.database.url
+    );
+    let installed = world
+        .nuncio(&config, &["outbox", "install", "--apply", "shop"])
+        .await;
+    assert_eq!(installed.code, Some(0), "{}", installed.stderr);
+    config
+}
+
+async fn to_outbox(world: &World, message: &Value) {
+    let send = sqlx::query("select shop.send('sms', 'outbox-key', $1)").bind(message.to_string());
+    send.execute(&world.database.pool).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_event_keeps_its_origin_through_redrive_inspection_and_release() {
+    let world = world().await;
+    let producer = Producer::new(&world).await;
+    let key = "{{ routing_key }}/{{ cloudevent.subject }}";
+    let (broken, fixed) = (
+        bound(&world, &rules(key, "{{ event.typo }}")),
+        bound(&world, &rules(key, "Hello")),
+    );
+    world.start(&broken).await.stop().await;
+    let event = event(1);
+    for (routing_key, subject) in [("a", "x"), ("a", "x"), ("a", "y"), ("b", "x")] {
+        producer
+            .publish(routing_key, &event, &[("cloudEvents:subject", subject)])
+            .await;
+    }
+    dead_letter(&world, &broken, 4).await;
+    assert_eq!(
+        run(&world, &broken, "redrive --channel sms --to +442079460999").await["others"],
+        4
+    );
+    assert_eq!(
+        run(
+            &world,
+            &broken,
+            &format!("redrive --channel sms --to {PHONE}")
+        )
+        .await["moved"],
+        4
+    );
+    assert_eq!(
+        run(
+            &world,
+            &broken,
+            "quarantine take --channel sms --key-prefix b/ --yes --by anna"
+        )
+        .await["taken"],
+        1
+    );
+
+    let mut worker = world.start(&broken).await;
+    wait_for_count(&mut worker, "nuncio_quarantined_total", 3.0).await;
+    worker.stop().await;
+    assert_eq!(
+        world.quarantine().await.len(),
+        3,
+        "only the same origin makes the same message"
+    );
+    let shown = run(&world, &broken, "quarantine show 1 --body --by anna").await;
+    assert_eq!(
+        json!([shown["routing_key"], shown["attributes"]]),
+        json!(["b", {"subject": "x"}])
+    );
+
+    let _worker = world.start(&fixed).await;
+    run(
+        &world,
+        &fixed,
+        &format!("quarantine release --all --to {PHONE} --yes --by anna"),
+    )
+    .await;
+    assert_eq!(sent_keys(&world, 3).await, ["a/x", "a/y", "b/x"]);
+}
+
+#[tokio::test]
+async fn every_event_is_a_row_a_duplicate_quarantined_or_counted_as_skipped() {
+    let world = world().await;
+    let producer = Producer::new(&world).await;
+    let config = bound(
+        &world,
+        &rules(
+            "k{{ event.id }}",
+            "{{ cloudevent.subject if cloudevent is defined else 'Hi' }}",
+        ),
+    );
+    let config = with_http_and_outbox(&world, config).await;
+    let mut worker = world
+        .start_with_roles(&config, "worker,intake,outbox")
+        .await;
+    let (first, ignored) = (event(1), json!({"ignore": true}));
+    let (status, accepted) = post(&mut worker, &first).await;
+    assert_eq!((status, &accepted["key"]), (202, &json!("k1")));
+    assert_eq!(
+        post(&mut worker, &ignored).await,
+        (
+            200,
+            json!({"status": 200, "channel": "sms", "skipped": true})
+        )
+    );
+    let (_, batch) = post(&mut worker, &json!([first, ignored, {}, {"id": 9}])).await;
+    let results = batch["results"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| json!([it["status"], it["reason"]]));
+    assert_eq!(
+        Value::from_iter(results),
+        json!([
+            [202, null],
+            [200, null],
+            [422, "no_rule"],
+            [422, "render_failed"]
+        ])
+    );
+    for event in [event(2), ignored, json!({})] {
+        producer.publish("a", &event, &[]).await;
+        to_outbox(&world, &event).await;
+    }
+    for (metric, count) in [
+        ("received", 12.0),
+        ("duplicates_dropped", 2.0),
+        ("quarantined", 2.0),
+        ("skipped", 4.0),
+    ] {
+        wait_for_count(&mut worker, &format!("nuncio_{metric}_total"), count).await;
+    }
+    assert_eq!(sent_keys(&world, 2).await, ["k1", "k2"]);
+    assert_eq!(
+        world.sandbox.bodies(World::reference("sms", "k1")).await[0]["text"],
+        "café"
+    );
+}
+
+#[tokio::test]
+async fn a_reworded_event_is_a_duplicate_and_a_reused_key_a_conflict_also_after_erasure() {
+    let world = world().await;
+    let producer = Producer::new(&world).await;
+    let rules = rules("k{{ event.id }}", "{{ event.text }}");
+    let config = with_http_and_outbox(&world, bound(&world, &rules)).await;
+    let mut worker = world.start_with_roles(&config, "worker,intake").await;
+    let (time, later) = (Utc::now(), Utc::now() + chrono::Duration::seconds(1));
+    let version = |text, time, line| json!({"id": 1, "text": text, "time": time, "line": line});
+    post(&mut worker, &version("old", time, 18)).await;
+    sent_keys(&world, 1).await;
+    // It has no text, so it waits in quarantine.
+    producer.publish("a", &event(2), &[]).await;
+    wait_for_count(&mut worker, "nuncio_quarantined_total", 1.0).await;
+    for erasure in ["none", "keep_content", "forget"] {
+        if erasure == "keep_content" {
+            let _eraser = world
+                .start(&bound(&world, &format!("keep_content = '0s'\n{rules}")))
+                .await;
+            wait_until("the content is erased", async || {
+                let erased = sqlx::query("select from entry where is_content_erased(content)");
+                erased.fetch_optional(&world.database.pool).await.unwrap()
+            })
+            .await;
+        } else if erasure == "forget" {
+            run(
+                &world,
+                &config,
+                &format!("forget {PHONE} --yes --by anna --reason asked"),
+            )
+            .await;
+        }
+        for (event, expected) in [
+            (version("new", time, 18), "\"duplicate\":true"),
+            (version("old", later, 18), "\"duplicate\":true"),
+            (
+                version("new", later, 18),
+                "with other content, and the original was sent",
+            ),
+            (
+                version("old", time, 19),
+                "for other recipients, and the original was sent",
+            ),
+        ] {
+            let (_, response) = post(&mut worker, &event).await;
+            assert!(
+                response.to_string().contains(expected),
+                "{erasure}, {event}: {response}"
+            );
+        }
+    }
+    assert_eq!(world.quarantine().await[0].state, "dropped");
+    assert!(
+        sqlx::query("select from quarantined_event")
+            .fetch_all(&world.database.pool)
+            .await
+            .unwrap()
+            .is_empty()
+    );
+}
+
+#[tokio::test]
+async fn a_missing_exchange_fails_check_is_a_finding_and_is_never_declared() {
+    let world = world().await;
+    let mut config = bound(&world, &rules("k{{ event.id }}", "Hi"));
+    let _worker = world.start(&config).await;
+    wait_until("the finding names the exchange", async || {
+        let status = world
+            .nuncio(&config, &["list", "--stuck", "--json"])
+            .await
+            .stdout;
+        (status.contains("topology_broken") && status.contains(&exchange(&world))).then_some(())
+    })
+    .await;
+    for declare in [true, false] {
+        config.declare = declare;
+        let checked = world.nuncio(&config, &["check"]).await;
+        assert!(
+            checked.code != Some(0) && checked.stdout.contains("never declares"),
+            "{}",
+            checked.stdout
+        );
+    }
+    let _producer = Producer::new(&world).await;
+    run(&world, &config, "check").await;
+}
+
+#[tokio::test]
+async fn only_the_amqp_message_id_ranks_last_and_only_with_the_setting() {
+    let world = world().await;
+    let producer = Producer::new(&world).await;
+    let mut config = with_http_and_outbox(&world, bound(&world, "")).await;
+    let (plain, in_stream) = (
+        json!({"to": PHONE, "text": "a"}),
+        json!({"to": PHONE, "text": "a", "stream": "s", "seq": 1}),
+    );
+    let worker = world.start(&config).await;
+    producer.publish("a", &in_stream, &[]).await;
+    assert!(sent_keys(&world, 1).await[0].parse::<Uuid>().is_ok());
+    worker.stop().await;
+
+    config.top = "amqp_message_id_last = true".into();
+    let mut worker = world
+        .start_with_roles(&config, "worker,intake,outbox")
+        .await;
+    for _ in 0..7 {
+        producer.publish("a", &in_stream, &[]).await;
+        producer
+            .publish("a", &plain, &[("ce-source", "/shop"), ("ce-id", "1")])
+            .await;
+    }
+    producer.publish("a", &plain, &[]).await;
+    assert_eq!(post(&mut worker, &in_stream).await.1["key"], "other");
+    let mut old = in_stream.clone();
+    old["occurred_at"] = "2020-01-01T00:00:00Z".into();
+    to_outbox(&world, &old).await;
+    wait_for_count(&mut worker, "nuncio_quarantined_total", 1.0).await;
+    run(&world, &config, "quarantine release 1 --as-new --by anna").await;
+    wait_for_count(&mut worker, "nuncio_duplicates_dropped_total", 12.0).await;
+    let mut keys = sent_keys(&world, 6).await;
+    keys.retain(|key| key.parse::<Uuid>().is_err());
+    assert_eq!(keys, ["/shop 1", "other", "outbox-key", "s#1"]);
+}
