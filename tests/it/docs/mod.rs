@@ -2,6 +2,7 @@
 
 mod deploy;
 mod examples;
+mod generated;
 mod ledger_page;
 mod queries;
 pub mod references;

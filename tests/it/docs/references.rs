@@ -17,7 +17,7 @@ pub fn page(path: &str) -> &'static str {
 }
 
 /// Every Markdown page of the manual, relative to the repository.
-fn pages() -> Vec<PathBuf> {
+pub fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut pages = Vec::new();
     let mut directories = vec![PathBuf::new()];

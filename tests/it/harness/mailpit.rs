@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixStream};
 use tokio::process::Child;
 use tokio::task::JoinSet;
 
@@ -44,18 +44,11 @@ impl Mailpit {
     pub async fn start_with(arguments: &[&str]) -> Self {
         // The path of a socket must be short.
         let directory = std::env::temp_dir().join(environment::unique_name());
-        std::fs::create_dir_all(&directory).expect("a directory can be made");
         let sockets = ["smtp", "http"].map(|name| directory.join(name));
-        let mut mailpit = tools::mailpit().await;
-        mailpit.args(arguments).current_dir(&directory);
-        for (flag, socket) in ["--smtp", "--listen"].iter().zip(&sockets) {
-            mailpit.args([*flag, &format!("unix:{}:600", socket.display())]);
-        }
-        let process = mailpit
-            .args(["--quiet", "--smtp-disable-rdns", "--database", "mail.db"])
-            .process_group(group::of_workers())
-            .spawn()
-            .expect("Mailpit can be started");
+        let listen = sockets
+            .each_ref()
+            .map(|socket| format!("unix:{}:600", socket.display()));
+        let process = spawn(arguments, &directory, listen).await;
 
         let (received, mut forwarders) = (Arc::default(), JoinSet::new());
         let mut addresses = Vec::new();
@@ -78,6 +71,38 @@ impl Mailpit {
         }
     }
 
+    /// For its API that sends, which refuses Unix sockets. Without the forwarders, [`Self::received`] stays empty.
+    pub async fn start_on_tcp(arguments: &[&str]) -> Self {
+        // A socket that is bound but not listening reserves its port, and still lets Mailpit bind it.
+        let reserved = [(); 2].map(|()| {
+            let socket = TcpSocket::new_v4().expect("a socket");
+            socket.set_reuseaddr(true).expect("a known option");
+            socket
+                .bind(([127, 0, 0, 1], 0).into())
+                .expect("a free port");
+            socket
+        });
+        let [smtp, http] = reserved
+            .each_ref()
+            .map(|it| it.local_addr().expect("bound"));
+        let directory = std::env::temp_dir().join(environment::unique_name());
+        let process = spawn(arguments, &directory, [smtp.to_string(), http.to_string()]).await;
+        for address in [smtp, http] {
+            wait_until("Mailpit listens", async || {
+                TcpStream::connect(address).await.ok()
+            })
+            .await;
+        }
+        Self {
+            smtp,
+            http,
+            received: Arc::default(),
+            directory,
+            _process: process,
+            _forwarders: JoinSet::new(),
+        }
+    }
+
     /// The emails accepted so far, oldest first.
     pub fn received(&self) -> Vec<Received> {
         self.received.lock().expect("not poisoned").clone()
@@ -97,6 +122,19 @@ impl Drop for Mailpit {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.directory);
     }
+}
+
+async fn spawn(arguments: &[&str], directory: &Path, [smtp, http]: [String; 2]) -> Child {
+    std::fs::create_dir_all(directory).expect("a directory can be made");
+    tools::mailpit()
+        .await
+        .args(arguments)
+        .args(["--smtp", &smtp, "--listen", &http])
+        .args(["--quiet", "--smtp-disable-rdns", "--database", "mail.db"])
+        .current_dir(directory)
+        .process_group(group::of_workers())
+        .spawn()
+        .expect("Mailpit can be started")
 }
 
 async fn forward(listener: TcpListener, socket: PathBuf, received: Arc<Mutex<Vec<Received>>>) {

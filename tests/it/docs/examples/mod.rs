@@ -1,6 +1,7 @@
 //! The programs in `examples/`, run unchanged, and a new user's first steps.
 
 mod first_steps;
+mod guides;
 mod ledgers;
 mod move_an_application;
 mod readme;

@@ -1,0 +1,141 @@
+//! docs/reference/commands.md, from the output of `--help`.
+
+use std::process::Command;
+
+use super::{assert_current, capture, row, table_header};
+
+/// Every command has these, so the introduction describes them.
+const COMMON: [&str; 4] = ["help", "--config <CONFIG>", "-h, --help", "-V, --version"];
+
+#[test]
+fn the_reference_of_commands_is_current() {
+    let (mut index, mut commands) = (String::new(), String::new());
+    for section in Help::of("").sections {
+        if section.title == "Exit codes" {
+            index += &format!("\n## Exit codes\n{}", section.table());
+        } else {
+            let links = section
+                .names()
+                .map(|name| format!("[{name}](#nuncio-{name})"));
+            index += &format!(
+                "- {}: {}\n",
+                section.title,
+                Vec::from_iter(links).join(", ")
+            );
+            commands.extend(section.names().map(render));
+        }
+    }
+    assert_current("docs/reference/commands.md", &(index + &commands));
+}
+
+/// A command and its subcommands.
+fn render(command: &str) -> String {
+    let help = Help::of(command);
+    let level = if command.contains(' ') { "###" } else { "##" };
+    let mut text = format!(
+        "\n{level} nuncio {command}\n\n{}\n\n```text\n{}\n```\n",
+        help.description, help.usage
+    );
+    let mut subcommands = String::new();
+    for section in &help.sections {
+        if section.title == "Commands" {
+            subcommands.extend(
+                section
+                    .names()
+                    .map(|name| render(&format!("{command} {name}"))),
+            );
+        } else {
+            text += &section.table();
+        }
+    }
+    text + &subcommands
+}
+
+struct Help {
+    description: String,
+    usage: String,
+    sections: Vec<Section>,
+}
+
+struct Section {
+    title: String,
+    /// Each name with its description.
+    entries: Vec<(String, String)>,
+}
+
+impl Help {
+    fn of(command: &str) -> Self {
+        let output = Command::new(env!("CARGO_BIN_EXE_nuncio"))
+            .args(command.split_whitespace())
+            .arg("--help")
+            .env_clear()
+            // Detached from any terminal, whose width would change the wrapping.
+            .stdin(std::process::Stdio::null())
+            .output()
+            .expect("nuncio runs");
+        assert!(output.status.success(), "{command}: {output:?}");
+        Self::parse(&String::from_utf8_lossy(&output.stdout))
+    }
+
+    fn parse(help: &str) -> Self {
+        let (description, rest) = help.split_once("\n\nUsage: ").expect("a usage");
+        let (usage, rest) = rest.split_once("\n\n").expect("options");
+        let mut description = description.to_owned();
+        let mut sections: Vec<Section> = Vec::new();
+        for line in rest.lines().filter(|line| !line.trim().is_empty()) {
+            if line.starts_with(' ') {
+                sections.last_mut().expect("a title").push(line);
+            } else if let Some(title) = line.strip_suffix(':') {
+                sections.push(Section {
+                    title: title.into(),
+                    entries: Vec::new(),
+                });
+            } else {
+                description += &format!("\n{line}");
+            }
+        }
+        sections.retain_mut(|section| {
+            section
+                .entries
+                .retain(|(name, _)| !COMMON.contains(&name.as_str()));
+            !section.entries.is_empty()
+        });
+        Self {
+            description,
+            usage: usage.replace("\n       ", "\n"),
+            sections,
+        }
+    }
+}
+
+impl Section {
+    fn push(&mut self, line: &str) {
+        let text = line.trim();
+        // clap indents names by up to 6 columns, and wraps free text without further indentation.
+        let is_name = text.contains("  ") || text.starts_with(['-', '<', '[']);
+        match self.entries.last_mut() {
+            Some((_, description)) if line.starts_with("       ") || !is_name => {
+                let is_list =
+                    text == "Possible values:" || capture(r"^- ([\w-]+):", text).is_some();
+                *description += if is_list { "<br>" } else { " " };
+                *description += text;
+            }
+            _ => {
+                let (name, description) = text.split_once("  ").unwrap_or((text, ""));
+                self.entries.push((name.into(), description.into()));
+            }
+        }
+    }
+
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.entries.iter().map(|(name, _)| name.as_str())
+    }
+
+    fn table(&self) -> String {
+        let mut table = table_header(&[&self.title.to_lowercase(), "meaning"]);
+        for (name, description) in &self.entries {
+            table += &row(&[&format!("`{name}`"), description]);
+        }
+        table
+    }
+}

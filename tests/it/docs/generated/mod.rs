@@ -1,0 +1,51 @@
+//! The reference pages that are generated from their definitions.
+
+mod alerts;
+mod commands;
+mod metrics;
+
+use std::path::Path;
+
+use regex::Regex;
+
+use super::references::page;
+
+const REGENERATE: &str = "NUNCIO_UPDATE_DOCS=1 scripts/test --test it -- docs::generated";
+
+/// Compares, or with `NUNCIO_UPDATE_DOCS` replaces, what follows a page's handwritten introduction.
+fn assert_current(path: &str, generated: &str) {
+    let marker = format!("<!-- The rest is generated: {REGENERATE} -->\n");
+    let current = page(path);
+    let (introduction, _) = current.split_once(&marker).expect("the marker");
+    let expected = format!("{introduction}{marker}\n{}\n", generated.trim());
+    if std::env::var_os("NUNCIO_UPDATE_DOCS").is_some() {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+        return std::fs::write(file, expected).expect("the page is writable");
+    }
+    assert!(
+        current == expected,
+        "{path} is stale. Run `{REGENERATE}`. First difference: {:#?}",
+        current.lines().zip(expected.lines()).find(|(a, b)| a != b)
+    );
+}
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a valid regex")
+}
+
+/// The first group of the first match.
+fn capture<'a>(pattern: &str, text: &'a str) -> Option<&'a str> {
+    Some(regex(pattern).captures(text)?.get(1)?.as_str())
+}
+
+fn row(cells: &[&str]) -> String {
+    let cells = cells.iter().map(|cell| {
+        let words = Vec::from_iter(cell.split_whitespace());
+        words.join(" ").replace('|', "\\|")
+    });
+    format!("| {} |\n", Vec::from_iter(cells).join(" | "))
+}
+
+fn table_header(cells: &[&str]) -> String {
+    format!("\n{}{}|\n", row(cells), "|---".repeat(cells.len()))
+}
