@@ -93,10 +93,16 @@ groups:
           runbook_url: runbook.md#task-a-worker-is-crash-looping
 
       # An unavailable provider is probed once a minute, so 3 minutes mean several failed probes. Its channels do not
-      # count as stopped during a probe. A provider that is only throttling recovers by itself.
+      # count as stopped while a probe runs or waits for a message, so the findings bridge those times.
+      # A provider that is only throttling recovers by itself.
       - alert: NuncioChannelStopped
         expr: |
-          max by (cluster, namespace, job, channel) (max_over_time(nuncio_channel_stopped[2m])) == 1
+          max by (cluster, namespace, job, channel) (
+            max_over_time(nuncio_channel_stopped[2m]) == 1
+            or max_over_time(nuncio_channel_stopped[15m]) == 1
+              and on (cluster, namespace, job) max_over_time(nuncio_health_finding{code="provider_unavailable",level="critical"}[2m]) > 0
+            or max_over_time(nuncio_channel_stopped[1h]) == 1
+              and on (cluster, namespace, job, channel) nuncio_health_finding{code="channel_failing"} > 0)
           unless on (cluster, namespace, job, channel) (nuncio_channel_paused_by_hand == 1)
           and on (cluster, namespace, job) max_over_time(nuncio_health_finding{code="provider_unavailable"}[2m]) > 0
         for: 3m
@@ -105,7 +111,7 @@ groups:
           summary: "Channel {{ $labels.channel }} is not sending: all its providers are unavailable"
           runbook_url: runbook.md#task-a-provider-is-unavailable
 
-      # With little traffic, the circuit breaker takes up to an hour to trip.
+      # With little traffic, the circuit breaker takes up to an hour to trip. This goes on firing when it does.
       - alert: NuncioChannelFailing
         expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="channel_failing"}) > 0
         labels: { severity: page }
@@ -167,12 +173,18 @@ groups:
       # ---- messages are sent twice ---------------------------------------------------------------
 
       # A few are expected on at-least-once channels. More than 10 and 1 % in half an hour annoy recipients.
+      # Resends through a spare are intended, and so left out: those of undelivered messages, and those in doubt if a
+      # provider was avoided or unavailable. The spare accepts them within 2 minutes.
       - alert: NuncioPossibleDuplicates
         expr: |
-          sum by (cluster, namespace, job, channel) (increase(nuncio_possible_duplicates_total[30m])) > 10
-          and
-          sum by (cluster, namespace, job, channel) (increase(nuncio_possible_duplicates_total[30m]))
+          sum by (cluster, namespace, job, channel) (
+            increase(nuncio_possible_duplicates_total[30m])
+            or -increase(nuncio_spare_resends_total{result="undelivered"}[30m])
+            or -increase(nuncio_spare_resends_total{result="in_doubt"}[30m])
+              and on (cluster, namespace, job) max_over_time(nuncio_health_finding{code=~"provider_avoided|provider_unavailable"}[1h]) > 0
+          ) > 10
             > 0.01 * sum by (cluster, namespace, job, channel) (increase(nuncio_outcomes_total{result="accepted"}[30m]))
+        for: 2m
         labels: { severity: page }
         annotations:
           summary: "{{ $value | printf \"%.0f\" }} possible duplicates were sent on channel {{ $labels.channel }} in 30 minutes"
@@ -476,6 +488,15 @@ groups:
         annotations:
           summary: "The database was restored or failed over, and may have lost writes"
           runbook_url: runbook.md#task-the-ledger-was-restored
+
+      # Lasts until the notifications are released or due.
+      - alert: NuncioHeldByGap
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="ledger_gap"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Waiting notifications on channel {{ $labels.channel }} are in doubt after a restore or move of the database"
+          runbook_url: runbook.md#task-move-the-ledger
 
       - alert: NuncioReceiptsContradict
         expr: |

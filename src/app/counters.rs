@@ -45,6 +45,7 @@ pub(super) fn initialize(metrics: &Metrics, config: &Config) {
             (&metrics.outcomes, &outcomes),
             (&metrics.settled, &phases),
             (&metrics.verdicts, &resolver::VERDICTS),
+            (&metrics.spare_resends, &["in_doubt", "undelivered"]),
             (&metrics.stream_gaps, gaps),
             (&metrics.turns_not_awaited, turns),
         ] {

@@ -1,4 +1,4 @@
-//! Keeps readiness and the gauges current.
+//! Keeps readiness, the gauges and the history of findings current.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,7 +8,10 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::RunningProcess;
+use super::alerts::log_change;
 use crate::broker::pool::{ConnectionPool, release};
+use crate::http::probes::DeliveryHealth;
+use crate::ledger::LedgerError;
 use crate::ledger::query::filter::Filter;
 use crate::ops::status::queues::{QueueDepths, measure};
 use crate::ops::status::{StatusSection, StatusSnapshot};
@@ -33,9 +36,14 @@ const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 impl RunningProcess {
     /// Separate tasks, so that heartbeats never wait for a count: if they stop, other processes conclude that this one
     /// has lost the ledger.
-    pub(super) fn start_monitors(&self) {
+    pub(super) fn start_monitors(&self, is_worker: bool) {
         self.start_incident_reports();
-        self.spawn_periodic(self.clone(), |this| this.evaluate_health().boxed());
+        self.start_alerts();
+        let queues_due = (is_worker && self.config.broker.is_enabled())
+            .then(|| Instant::now() + SCRAPE_INTERVAL);
+        self.spawn_periodic((self.clone(), queues_due), |(this, queues_due)| {
+            this.evaluate_health(*queues_due).boxed()
+        });
         self.spawn_periodic(self.clone(), |this| this.beat().boxed());
         self.spawn_periodic((self.clone(), None), |(this, no_orphans_at)| {
             this.count_rows(no_orphans_at).boxed()
@@ -92,32 +100,65 @@ impl RunningProcess {
         HEARTBEAT_INTERVAL.max(began.elapsed() * COUNT_SHARE)
     }
 
-    /// Evaluates the health rules. Only a worker knows the depths of its queues.
-    async fn evaluate_health(&self) -> Duration {
-        let (names, gauges, began) = (&self.config.names, &self.metrics.health, Instant::now());
+    /// Evaluates the health rules. Only a worker measures its queues, and should have by `queues_due`.
+    async fn evaluate_health(&self, queues_due: Option<Instant>) -> Duration {
+        let (names, began) = (&self.config.names, Instant::now());
         let sections = StatusSection::ALL;
-        match StatusSnapshot::read(&self.ledger, names, &Filter::default(), &sections).await {
+        let result = match StatusSnapshot::read(&self.ledger, names, &Filter::default(), &sections)
+            .await
+        {
             Ok(mut status) => {
                 status.queues = self.queues.borrow().clone();
-                gauges.set_findings(status.findings(names).iter().map(|one| {
-                    let scope = [&one.channel, &one.provider, &one.country, &one.outbox];
-                    (one.code, one.level, scope.map(Option::as_deref))
-                }));
-                let data = &status.health;
-                gauges.set_recent(&data.cohorts, data.now.unwrap_or_default());
-                gauges.set_outboxes(&data.outboxes);
-                gauges.set_reconciliations(&data.reconciliations);
-                if let Err(error) = self.ledger.record_silences(&data.send_histories).await {
-                    tracing::warn!(%error, "cannot record which channels are silent");
+                // Measuring starts only after the first connection.
+                if status.queues.is_without_broker() && queues_due.is_some_and(|due| due <= began) {
+                    status.queues.error =
+                        Some("it has not responded since this process started".into());
                 }
+                self.report_health(&status).await
             }
             Err(error) => {
-                gauges.clear();
-                tracing::warn!(%error, "cannot evaluate delivery health");
+                self.metrics.health.clear();
+                Err(error)
             }
-        }
+        };
+        self.health.set_delivery(result.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot evaluate delivery health");
+            DeliveryHealth::Failed
+        }));
         // A statement that timed out must not suspend the alerts for long.
         (began.elapsed() * COUNT_SHARE).clamp(SCRAPE_INTERVAL, 4 * SCRAPE_INTERVAL)
+    }
+
+    /// Updates the gauges and the history of findings.
+    async fn report_health(&self, status: &StatusSnapshot) -> Result<DeliveryHealth, LedgerError> {
+        let (ledger, names, gauges) = (&self.ledger, &self.config.names, &self.metrics.health);
+        let (findings, data) = (status.findings(names), &status.health);
+        gauges.set_findings(findings.iter().map(|one| {
+            let scope = [&one.channel, &one.provider, &one.country, &one.outbox];
+            (one.code, one.level, scope.map(Option::as_deref))
+        }));
+        gauges.set_recent(&data.cohorts, data.now.unwrap_or_default());
+        gauges.set_outboxes(&data.outboxes);
+        gauges.set_reconciliations(&data.reconciliations);
+        if let Err(error) = ledger.record_silences(&data.send_histories).await {
+            tracing::warn!(%error, "cannot record which channels are silent");
+        }
+        let sources = status.sources(names, self.config.broker.is_enabled());
+        let evaluation = status.evaluation(names, &findings, &sources);
+        ledger
+            .record_findings(&evaluation)
+            .await?
+            .iter()
+            .for_each(log_change);
+        ledger
+            .record_monitored_channels(&names.channels, self.config.retention.keep)
+            .await?;
+        let findings = evaluation.urgent_codes();
+        Ok(if findings.is_empty() {
+            DeliveryHealth::Ok
+        } else {
+            DeliveryHealth::Critical { findings }
+        })
     }
 
     async fn measure_queues(&self, connections: &ConnectionPool) -> Duration {

@@ -1,6 +1,7 @@
 //! `nuncio run`: starts the configured roles (`start`, `workers`), supervises them (`supervisor`) and shuts
 //! them down gracefully (`drain`).
 
+mod alerts;
 mod broker_monitor;
 mod counters;
 mod credentials;

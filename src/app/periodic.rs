@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Role, RunningProcess};
-use crate::config::WebhookConfig;
+use crate::config::{AlertsConfig, WebhookConfig};
 use crate::domain::sanitize::sanitize;
 use crate::ledger::status::processes::ProcessInfo;
 use crate::provider::Provider;
@@ -43,7 +43,7 @@ impl RunningProcess {
         });
     }
 
-    /// Applies changes of the secret files of providers, the webhook and databases.
+    /// Applies changes of the secret files of providers, webhooks and databases.
     pub(super) fn start_secret_reload(&self) {
         self.spawn_periodic(self.config.clone(), |config| {
             let config = config.clone();
@@ -52,6 +52,7 @@ impl RunningProcess {
                     config.providers.iter().for_each(Provider::reload_secrets);
                     let webhook = config.events.iter().flat_map(|events| &events.webhook);
                     webhook.for_each(WebhookConfig::reload_secrets);
+                    config.alerts.iter().for_each(AlertsConfig::reload_secrets);
                     if let Some(file) = &config.database.url_file {
                         file.reload("database");
                     }

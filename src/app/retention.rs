@@ -1,5 +1,5 @@
 //! Erasure that cannot wait for `nuncio prune`: `keep_content`, `retention.quarantine`, expired counters of send limits,
-//! and what the erasures of earlier releases left.
+//! and what the erasures of earlier releases left. With `retention.prune_every`, also the pruning itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 
 use super::RunningProcess;
 use crate::ledger::{Ledger, LedgerError};
+use crate::ops::prune;
 
 /// How soon `keep_content = "0s"` takes effect.
 const CONTENT_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,6 +19,8 @@ const PARKED_INTERVAL: Duration = Duration::from_secs(10);
 const QUOTA_INTERVAL: Duration = Duration::from_secs(10);
 const QUARANTINE_INTERVAL: Duration = Duration::from_secs(60);
 const QUARANTINE_BATCH: u32 = 1000;
+/// How often a worker asks whether pruning is due.
+const PRUNE_POLL: Duration = Duration::from_secs(60);
 const ERROR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A channel with `keep_content`.
@@ -64,6 +67,12 @@ impl RunningProcess {
         if has_counters {
             self.spawn_periodic(self.ledger.clone(), |ledger| prune_quotas(ledger).boxed());
         }
+        if let Some(every) = self.config.retention.prune_every {
+            let state = (self.ledger.clone(), self.config.retention.keep, every);
+            self.spawn_periodic(state, |(ledger, keep, every)| {
+                prune_if_due(ledger, *keep, *every).boxed()
+            });
+        }
         if let Some(age) = self.config.retention.quarantine {
             self.spawn_periodic((self.ledger.clone(), age), |(ledger, age)| {
                 prune_quarantine(ledger, *age).boxed()
@@ -106,6 +115,18 @@ async fn close_expired_parked(ledger: &Ledger, channels: &[String]) -> Duration 
 async fn scrub(ledger: &Ledger) -> Duration {
     let result = ledger.scrub_backlog().await;
     pause_after("scrub erased notifications", result, BACKLOG_INTERVAL)
+}
+
+async fn prune_if_due(ledger: &Ledger, keep: Duration, every: Duration) -> Duration {
+    let result = prune::run_if_due(ledger, keep, every).await;
+    if let Ok(Some(report)) = &result {
+        tracing::info!("pruned the ledger: {report}");
+    }
+    pause_after(
+        "prune the ledger",
+        result.map(|_| false),
+        every.min(PRUNE_POLL),
+    )
 }
 
 async fn prune_quotas(ledger: &Ledger) -> Duration {

@@ -105,6 +105,7 @@ pub(super) fn health(
         consumers: (consumed.map(|it| (it.name.clone(), Arc::default()))).collect(),
         listeners: balanced.map(|name| (name, false.into())).collect(),
         stop: stop.clone(),
+        ..Health::default()
     }
 }
 
@@ -119,6 +120,7 @@ impl RunningProcess {
         let is_worker = roles.contains(&Role::Worker);
         self.start_probes(listeners.probes, roles);
         self.start_secret_reload();
+        self.start_ledger_watch();
         // The console is needed most during startup and shutdown.
         if let Some(listener) = listeners.console {
             self.start_console(listener)?;
@@ -143,7 +145,7 @@ impl RunningProcess {
             let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
             self.spawn_background(templates::keep_in_use(ledger, templates, stop));
         }
-        self.start_monitors();
+        self.start_monitors(is_worker);
 
         let breakers = Arc::new(Breakers::new(self.ledger.clone(), self.metrics.clone()));
         if !breakers.poll_first(&self.stop).await {

@@ -18,6 +18,7 @@ use serde::{Serialize, Serializer};
 
 use crate::config::{Channel, Config, describe_copies, max_copies};
 use crate::ledger::control::pauses::Pause;
+use crate::ops::alerts::post_test;
 use crate::ops::status::outages::PauseJson;
 use crate::outbox;
 use crate::provider::guarantees::describe_capability;
@@ -136,6 +137,16 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
     }
     providers::test(config, &mut report).await;
     report
+}
+
+/// Posts a test alert only if asked to, because people would see it.
+pub(crate) async fn test_alerts(config: &Config, should_post: bool, report: &mut CheckReport) {
+    let what = "the webhook for alerts";
+    if should_post {
+        report.record(what, post_test(config.alerts.as_ref()).await);
+    } else if config.alerts.is_some() {
+        report.skip(what, "it needs --send-alert");
+    }
 }
 
 fn guarantees(channel: &Channel) -> ChannelGuarantees {

@@ -26,6 +26,9 @@ pub(super) struct CheckArgs {
     /// With --offline: list the secrets that are not available as not tested, instead of failing.
     #[arg(long, requires = "offline")]
     pub(super) without_secrets: bool,
+    /// Also post a test message to the webhook of `alerts.url`.
+    #[arg(long, conflicts_with_all = ["offline", "send_to"])]
+    send_alert: bool,
     #[command(flatten)]
     account: AccountArgs,
     /// Print JSON.
@@ -40,7 +43,10 @@ pub(super) async fn run(config: &Config, args: &CheckArgs) -> ExitCode {
         })
         .await;
     }
-    let report = check::run(config, args.offline).await;
+    let mut report = check::run(config, args.offline).await;
+    if !args.offline {
+        check::test_alerts(config, args.send_alert, &mut report).await;
+    }
     let output = match args.json {
         true => serde_json::to_string(&report).unwrap_or_default(),
         false => render(&report),

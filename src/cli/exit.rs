@@ -8,6 +8,8 @@ pub const DONE: u8 = 0;
 pub const NOT_FOUND: u8 = 1;
 /// A provider does not behave as the configuration assumes.
 pub const CONTRADICTED: u8 = 1;
+/// `list --stuck --exit-code` found a reason for `/health` to fail.
+pub const UNHEALTHY: u8 = 1;
 /// The database or the broker is unreachable, or the work is incomplete.
 pub const COULD_NOT_RUN: u8 = 2;
 /// Nothing was changed: the row is not in the state that the decision expects.
@@ -20,7 +22,7 @@ pub const SOFTWARE: u8 = 70;
 /// The summary in `nuncio --help`. Each command's help has the details.
 pub(super) const HELP: &str = "\
 Exit codes:
-  0   Success. `list` also exits with 0 if it shows problems.
+  0   Success. `list` also exits with 0 if it shows problems, unless it has --exit-code.
   1   Something was not found or needs attention, or run, publish, preview, outbox or sandbox failed.
   2   The command line cannot be parsed, or another command failed, as when the database is down.
   3   Some or all changes were not made, or there was nothing to change. The output says why.

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::ack;
 use super::export::{self, ExportArgs};
 use super::filter::{NotificationFilterArgs, warn_if_json};
-use crate::cli::exit::DONE;
+use crate::cli::exit::{DONE, UNHEALTHY};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::domain::health::acknowledgement::Acknowledgement;
@@ -27,6 +27,7 @@ use crate::ops::status::queues::ChannelQueues;
 use crate::ops::workers::{CrashLoop, crash_loops};
 use crate::ops::{OpsError, names};
 use crate::output::table::{align_right, indented, table};
+use crate::output::terminal::print_stderr;
 use crate::output::{format, json};
 
 /// List notifications, such as those that are stuck, without their content.
@@ -37,6 +38,10 @@ pub struct ListArgs {
     /// from their recipients, and evidence that has stopped.
     #[arg(long, conflicts_with_all = ["phase", "delivery"])]
     pub stuck: bool,
+    /// Exit with 1 where /health fails: a finding is critical (parked: above 64 on a channel), the ledger cannot be read,
+    /// or no running process has evaluated a channel for 3 minutes.
+    #[arg(long, requires = "stuck")]
+    pub exit_code: bool,
     /// Show at most this many.
     #[arg(long, value_name = "ROWS", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub limit: u32,
@@ -50,7 +55,7 @@ pub struct ListArgs {
     export: ExportArgs,
 }
 
-/// Prints the list and exits with [`DONE`], whatever it contains. `queues` measures the named channels' queues.
+/// Prints the list. Only `--exit-code` makes its content a failure. `queues` measures the named channels' queues.
 ///
 /// # Errors
 /// When the filter is invalid, or the ledger or the terminal fails.
@@ -64,6 +69,11 @@ pub async fn run(
     let (mut filter, keys) = args.which.select(ledger, names, true, terminal).await?;
     let mut warnings = Vec::from_iter(keys.warning);
     filter.stuck = args.stuck;
+    if args.exit_code && (!filter.includes_orphans() || args.export.target().is_some()) {
+        return Err(OpsError::Usage(
+            "--exit-code needs every finding: remove --cause and the options for an export".into(),
+        ));
+    }
     if let Some(target) = args.export.target() {
         return export::run(ledger, names, filter, &args.export, target, terminal).await;
     }
@@ -81,7 +91,35 @@ pub async fn run(
         }),
         false => render(&listing, args.stuck),
     })?;
+    if args.exit_code
+        && let Some(problem) = health_problem(&listing, names, filter.channel.as_ref())
+    {
+        print_stderr(&format_args!("nuncio: {problem}"));
+        return Ok(UNHEALTHY);
+    }
     Ok(DONE)
+}
+
+fn health_problem(
+    listing: &Listing,
+    names: &ConfiguredNames,
+    only: Option<&String>,
+) -> Option<String> {
+    let status = &listing.status;
+    let urgent = status
+        .evaluation(names, &listing.findings, &[])
+        .urgent_codes();
+    if !urgent.is_empty() {
+        return Some(format!("critical: {}", Vec::from_iter(urgent).join(", ")));
+    }
+    let mut channels = names
+        .channels
+        .iter()
+        .filter(|name| only.is_none_or(|only| only == *name));
+    let stale = channels.find(|name| !status.health.monitored_channels.contains(name))?;
+    Some(format!(
+        "no process has recently evaluated channel {stale}: is `nuncio run` running?"
+    ))
 }
 
 /// Renders the list as paragraphs: findings first, then the notifications.

@@ -11,6 +11,7 @@ pub mod explain;
 mod export;
 pub mod filter;
 pub mod find;
+mod findings;
 pub mod forget;
 mod help;
 mod init;
@@ -116,6 +117,8 @@ enum Command {
     Find(find::FindArgs),
     #[command(display_order = CommandGroup::Inspect as usize)]
     Stats(stats::StatsArgs),
+    #[command(display_order = CommandGroup::Inspect as usize)]
+    Findings(findings::FindingsArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
     Resolve(resolve::ResolveArgs),
     #[command(display_order = CommandGroup::Decide as usize)]
@@ -275,17 +278,28 @@ async fn command(cli: Cli) -> ExitCode {
             .await
         }
         Command::List(args) => {
-            with_ledger(outline(), async |ledger, outline, terminal| {
+            let code = with_ledger(outline(), async |ledger, outline, terminal| {
                 let queues = async |channels: &[&str]| {
                     ops::status::queues::fetch(&for_queues, channels).await
                 };
                 list::run(ledger, &outline.names, queues, &args, terminal).await
             })
-            .await
+            .await;
+            // As at `/health`, an evaluation that fails is unhealthy.
+            if args.exit_code && code == ExitCode::from(exit::COULD_NOT_RUN) {
+                return ExitCode::from(exit::UNHEALTHY);
+            }
+            code
         }
         Command::Explain(args) => on_ledger!(explain::run, &for_queues, &args),
         Command::Find(args) => on_ledger!(find::run, &args),
         Command::Stats(args) => on_ledger!(stats::run, &args),
+        Command::Findings(args) => {
+            with_ledger(outline(), async |ledger, _, terminal| {
+                findings::run(ledger, &args, terminal).await
+            })
+            .await
+        }
         Command::Forget(args) => on_ledger!(forget::run, &args),
         Command::Resolve(args) => on_ledger!(resolve::run, &for_queues, &args),
         Command::Decisions(args) => on_ledger!(decisions::run, &args),
@@ -474,7 +488,7 @@ mod tests {
 
     #[test]
     fn every_command_accepts_yes_unless_it_changes_nothing_or_is_a_server() {
-        let exempt = "run sandbox demo completions preview plan token list show explain find stats workers help";
+        let exempt = "run sandbox demo completions preview plan token list show explain find findings stats workers help";
         let mut program = program();
         program.build();
         let mut commands: Vec<_> = program.get_subcommands().collect();

@@ -5,6 +5,7 @@
 //!
 //! Commands that only use the ledger get an [`Outline`], which needs no secret but the database's URL.
 
+mod alerts;
 mod broker;
 mod channel;
 mod consent;
@@ -31,6 +32,7 @@ mod url_file;
 use std::path::Path;
 use std::sync::Arc;
 
+pub use alerts::AlertsConfig;
 pub use copies::{describe_copies, max_copies};
 pub use events::{EventsConfig, WebhookConfig};
 pub use names::{ConfiguredNames, GateSettings};
@@ -125,6 +127,7 @@ fn read(mut file: Section<'_, '_>) -> Option<Config> {
     let (suppression_key, stop_keywords) = process::suppression(&mut file);
     let retention = retention::retention(&mut file);
     names.keep = Some(retention.keep);
+    let alerts = alerts::alerts(&mut file);
     let log = process::log(&mut file);
     let receipts = process::receipts(&mut file);
     let events = events::events(&mut file).map(|events| EventsConfig {
@@ -182,6 +185,7 @@ fn read(mut file: Section<'_, '_>) -> Option<Config> {
         suppression_key,
         stop_keywords,
         retention,
+        alerts,
         log,
         receipts,
         intake,

@@ -58,6 +58,8 @@ pub struct ConfiguredNames {
     pub listable: Vec<String>,
     /// The providers whose log is reconciled continuously.
     pub reconciled: Vec<String>,
+    /// The providers that have a `receipts` key.
+    pub with_receipts: Vec<String>,
     /// `retention.keep`.
     pub keep: Option<Duration>,
     /// What the send gate enforces on each channel.
@@ -99,6 +101,9 @@ impl ConfiguredNames {
             }
             if let Some(Ok(rate)) = text("/rate").map(str::parse) {
                 names.rates.insert(name.to_owned(), rate);
+            }
+            if provider.pointer("/receipts").is_some() {
+                names.with_receipts.push(name.to_owned());
             }
             if provider.pointer("/reconcile_every").is_some() {
                 names.reconciled.push(name.to_owned());

@@ -26,6 +26,7 @@ pub(super) fn retention(file: &mut Section<'_, '_>) -> Retention {
         return Retention {
             keep: KEEP,
             quarantine: None,
+            prune_every: None,
         };
     };
     let keep = section.optional("keep", long_duration).unwrap_or(KEEP);
@@ -53,6 +54,11 @@ pub(super) fn retention(file: &mut Section<'_, '_>) -> Retention {
         );
     }
     let quarantine = section.optional("quarantine", long_duration);
+    let prune_every = section.optional("prune_every", long_duration);
     section.finish();
-    Retention { keep, quarantine }
+    Retention {
+        keep,
+        quarantine,
+        prune_every,
+    }
 }

@@ -8,6 +8,7 @@ use secrecy::SecretString;
 use url::Url;
 
 use super::UrlFile;
+use super::alerts::AlertsConfig;
 use super::console::ConsoleConfig;
 use super::events::EventsConfig;
 use super::intake::IntakeConfig;
@@ -37,6 +38,8 @@ pub struct Config {
     /// Outbox tables in application databases.
     pub outboxes: Vec<Outbox>,
     pub events: Option<EventsConfig>,
+    /// `[alerts]`.
+    pub alerts: Option<AlertsConfig>,
     pub resolver: ResolverConfig,
     /// How long a stopping process may take to finish in-flight requests. Longer than every request timeout.
     pub shutdown_grace: Duration,
@@ -146,6 +149,8 @@ pub struct Retention {
     pub keep: Duration,
     /// How long a quarantined message is kept after it last arrived. `None`: until an operator drops it.
     pub quarantine: Option<Duration>,
+    /// How often `nuncio run` prunes. `None`: only `nuncio prune` does.
+    pub prune_every: Option<Duration>,
 }
 
 /// `[log]`.

@@ -23,6 +23,8 @@ use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::stats::StatsQuery;
 use crate::ledger::status::channel_stats::{ChannelCounts, ChannelSample, MAX_COUNTED};
+use crate::ops::finding_history::FindingHistory;
+use crate::ops::list::concerns;
 use crate::ops::pause::affected_channels;
 use crate::ops::status::balance::Balance;
 use crate::ops::status::outages::{PauseJson, describe_provider};
@@ -39,7 +41,7 @@ const BY_PROVIDER: [Dimension; 2] = [Dimension::Channel, Dimension::Provider];
 
 #[derive(Deserialize)]
 pub(super) struct PeriodQuery {
-    period: Option<String>,
+    pub period: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -50,6 +52,7 @@ struct StartPage<'a> {
     urgent: usize,
     troubles: Vec<StatusProblem>,
     acknowledged: &'a [Acknowledgement],
+    history: FindingHistory,
     looked_at: Vec<&'static str>,
     has_broker: bool,
     balance: Vec<BalanceRow>,
@@ -76,6 +79,7 @@ struct ChannelPage<'a> {
     delivery: DeliveryView,
     groups: Vec<FigureRow>,
     backlog: Chart,
+    history: FindingHistory,
     /// Each reason with its count, within the last day.
     refused_at_intake: Vec<(String, u64)>,
 }
@@ -169,7 +173,21 @@ pub(super) async fn one(
         .ledger
         .intake_refusals(std::slice::from_ref(&name), None);
     let refusals = refusals.await?.pop();
+    let mut history = console.finding_history(period, channel.now).await?;
+    let filter = Filter {
+        channel: Some(name.clone()),
+        ..Filter::default()
+    };
+    history.findings.retain(|it| {
+        concerns(
+            &it.record.key.channel,
+            &it.record.key.provider,
+            &console.names,
+            &filter,
+        )
+    });
     let page = ChannelPage {
+        history,
         refused_at_intake: refusals.map(|one| one.reasons).unwrap_or_default(),
         channel: console.channel_view(channel, &status, &minutes, CHANNEL_RANGE),
         can_stop: controls.collect(),
@@ -211,6 +229,7 @@ impl Console {
             urgent,
             troubles: problems,
             acknowledged: &status.health.acknowledgements,
+            history: self.finding_history(period, delivery.coverage.now).await?,
             looked_at: checks(self.queues.broker.is_enabled()),
             has_broker: self.queues.broker.is_enabled(),
             balance,

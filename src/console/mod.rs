@@ -12,6 +12,7 @@ mod channels;
 mod decide;
 mod export;
 mod find;
+mod findings;
 mod forms;
 mod list;
 mod notification;
@@ -129,6 +130,7 @@ fn routes(console: Arc<Console>) -> Router {
     Router::new()
         .route("/", get(channels::start))
         .route("/channels/{name}", get(channels::one))
+        .route("/findings", get(findings::list))
         .route("/stats", get(stats::show))
         .route("/reconciliation", get(reconciliation::list))
         .route("/reconciliation/{provider}", get(reconciliation::show))

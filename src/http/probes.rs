@@ -1,6 +1,7 @@
-//! The listener for liveness (`/livez`), readiness (`/readyz`, `/readyz/LISTENER`) and Prometheus (`/metrics`).
+//! The listener for liveness (`/livez`), readiness (`/readyz`, `/readyz/LISTENER`), uptime monitors (`/health`) and
+//! Prometheus (`/metrics`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -10,8 +11,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use serde::Serialize;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::domain::health::uptime::STALE_AFTER;
+use crate::lock::Mutex;
 use crate::telemetry::metrics::Metrics;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -42,9 +46,44 @@ pub struct Health {
     pub listeners: BTreeMap<&'static str, AtomicBool>,
     /// Cancelled at a stop signal. Those listeners close after the shutdown delay.
     pub stop: CancellationToken,
+    /// The last evaluation of findings, and when it ended. It does not affect readiness.
+    pub evaluation: Mutex<Option<(Instant, DeliveryHealth)>>,
+}
+
+/// The body of `/health`. It names no channel or provider, because the route may be public.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "status", rename_all = "snake_case")]
+pub enum DeliveryHealth {
+    Ok,
+    /// The findings with these codes need action now.
+    Critical {
+        findings: BTreeSet<String>,
+    },
+    /// The ledger could not be read, or the findings not be recorded.
+    Failed,
+    /// There is no recent evaluation.
+    Stale,
+}
+
+impl DeliveryHealth {
+    #[must_use]
+    pub const fn is_known(&self) -> bool {
+        matches!(self, Self::Ok | Self::Critical { .. })
+    }
 }
 
 impl Health {
+    pub fn set_delivery(&self, result: DeliveryHealth) {
+        *self.evaluation.lock() = Some((Instant::now(), result));
+    }
+
+    /// The result of the last evaluation.
+    pub fn delivery(&self) -> DeliveryHealth {
+        let last = self.evaluation.lock().clone();
+        last.filter(|(at, _)| at.elapsed() < STALE_AFTER)
+            .map_or(DeliveryHealth::Stale, |(_, result)| result)
+    }
+
     /// Records that a listener has started to serve.
     pub fn set_serving(&self, listener: &str) {
         if let Some(is_serving) = self.listeners.get(listener) {
@@ -80,10 +119,17 @@ pub fn routes(health: Arc<Health>, metrics: Arc<Metrics>) -> Router {
     };
     Router::new()
         .route("/livez", get(|| async { "alive\n" }))
+        .route("/health", get(delivery_health))
         .route("/metrics", get(scrape).with_state(metrics))
         .route("/readyz", get(readiness))
         .route("/readyz/{listener}", get(listener_readiness))
         .with_state(health)
+}
+
+async fn delivery_health(State(health): State<Arc<Health>>) -> Response {
+    let body = health.delivery();
+    let headers = [(header::CACHE_CONTROL, "no-store")];
+    (status(body == DeliveryHealth::Ok), headers, Json(body)).into_response()
 }
 
 async fn readiness(State(health): State<Arc<Health>>) -> Response {
@@ -137,5 +183,21 @@ fn status(is_ready: bool) -> StatusCode {
     match is_ready {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn health_is_stale_before_the_first_evaluation_and_when_they_stop() {
+        let health = Arc::new(Health::default());
+        let status = async || delivery_health(State(health.clone())).await.status();
+        assert_eq!(status().await, 503);
+        health.set_delivery(DeliveryHealth::Ok);
+        assert_eq!(status().await, 200);
+        tokio::time::advance(STALE_AFTER).await;
+        assert_eq!(status().await, 503);
     }
 }

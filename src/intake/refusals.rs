@@ -38,9 +38,13 @@ pub struct RefusalLog(Mutex<BTreeMap<Refusal, (i64, String)>>);
 impl RefusalLog {
     /// `detail` must not quote the message.
     pub(crate) fn record(&self, refusal: Refusal, detail: &str) {
+        self.record_many(refusal, 1, detail);
+    }
+
+    pub(crate) fn record_many(&self, refusal: Refusal, count: i64, detail: &str) {
         let mut pending = self.0.lock();
         let first = || (0, sanitize(detail, MAX_DETAIL_CHARS));
-        pending.entry(refusal).or_insert_with(first).0 += 1;
+        pending.entry(refusal).or_insert_with(first).0 += count;
     }
 
     /// Flushes periodically, and once more after `stop`.

@@ -117,7 +117,7 @@ pub(crate) async fn read(
 }
 
 /// Whether a finding concerns the filter's channel and provider, directly or because the channel uses the provider.
-fn concerns(
+pub(crate) fn concerns(
     channel: &Option<String>,
     provider: &Option<String>,
     names: &ConfiguredNames,

@@ -5,6 +5,7 @@
 //! `crate::output::format`, which removes control characters.
 
 pub(crate) mod ack;
+pub(crate) mod alerts;
 pub mod applications;
 pub(crate) mod bulk;
 pub(crate) mod cancel;
@@ -14,6 +15,7 @@ pub mod explain;
 pub(crate) mod export;
 pub mod filter;
 pub(crate) mod find;
+pub(crate) mod finding_history;
 pub(crate) mod forget;
 pub(crate) mod json;
 pub(crate) mod keys;

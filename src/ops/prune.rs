@@ -18,6 +18,9 @@ const UNKNOWN_RECEIPTS: Duration = Duration::from_secs(7 * 86_400);
 /// of the earlier ones.
 const SCAN: u32 = 10_000;
 
+/// Notifications per statement of `nuncio run`, whose claims share the pool.
+const SCHEDULED_BATCH: u32 = 500;
+
 /// The options of one pass.
 #[derive(Clone, Debug)]
 pub struct PruneRequest {
@@ -83,19 +86,17 @@ pub async fn run(
     while ledger.prune_gap_rows(SCAN).await? {}
     ledger.prune_copies(retention.keep, request.batch).await?;
     while ledger.prune_reschedules(retention.keep, SCAN).await? {}
-    report.streams = drain(SCAN, async || {
-        ledger.prune_streams(retention.keep, SCAN).await
-    })
-    .await?;
+    report.streams = drain(SCAN, || ledger.prune_streams(retention.keep, SCAN)).await?;
     if let Some(age) = quarantine_age {
-        report.quarantined = drain(request.batch, async || {
-            ledger.prune_quarantined(age, request.batch).await
+        report.quarantined = drain(request.batch, || {
+            ledger.prune_quarantined(age, request.batch)
         })
         .await?;
     }
     while ledger.prune_error_details(retention.keep, SCAN).await? {}
     ledger.prune_stats().await?;
     ledger.prune_reconciliations(retention.keep).await?;
+    while ledger.prune_findings(retention.keep, SCAN).await? {}
     ledger.prune_quotas().await?;
     while ledger.prune_inbound_texts(SCAN).await? {}
     ledger.prune_unused_providers().await?;
@@ -104,19 +105,49 @@ pub async fn run(
     ledger.prune_templates(retention.keep).await?;
     while ledger.prune_decisions(retention.keep, SCAN).await? {}
     ledger.prune_bulk_actions(retention.keep).await?;
-    report.receipts = drain(request.batch, async || {
-        ledger
-            .prune_unmatched_receipts(UNKNOWN_RECEIPTS, request.batch)
-            .await
+    report.receipts = drain(request.batch, || {
+        ledger.prune_unmatched_receipts(UNKNOWN_RECEIPTS, request.batch)
     })
     .await?;
     Ok(report)
 }
 
+/// Runs the pass of `retention.prune_every`, if it is due and no other process has claimed it.
+///
+/// It covers the whole ledger, so it keeps what any process's file keeps. For the same reason it leaves the quarantine,
+/// and the events of destinations that this file lacks.
+///
+/// # Errors
+/// See [`run`].
+pub async fn run_if_due(
+    ledger: &Ledger,
+    keep: Duration,
+    every: Duration,
+) -> Result<Option<PruneReport>, LedgerError> {
+    // Records the gap of a restore that has just happened.
+    ledger.beat().await?;
+    if !ledger.claim_prune(every).await? {
+        return Ok(None);
+    }
+    let retention = Retention {
+        keep: keep.max(ledger.longest_keep().await?),
+        quarantine: None,
+        prune_every: None,
+    };
+    let request = PruneRequest {
+        quarantine_older_than: None,
+        dry_run: false,
+        batch: SCHEDULED_BATCH,
+    };
+    let report = run(ledger, retention, &request).await?;
+    ledger.finish_prune().await?;
+    Ok(Some(report))
+}
+
 /// Repeats a deletion until it deletes less than `limit`. Returns the total.
-async fn drain(
+async fn drain<F: Future<Output = Result<u64, LedgerError>>>(
     limit: u32,
-    delete: impl AsyncFn() -> Result<u64, LedgerError>,
+    delete: impl Fn() -> F,
 ) -> Result<u64, LedgerError> {
     let mut total = 0;
     loop {

@@ -17,6 +17,7 @@ use crate::domain::message::notification::Kind;
 use crate::domain::recipient;
 use crate::intake::copies::max_smtp_recipients;
 use crate::intake::refusals::Refusal;
+use crate::ledger::status::intake_refusals::ABANDONED_RECIPIENTS;
 
 /// Failed logins per session. A client may try both mechanisms with one password.
 const MAX_FAILED_LOGINS: u32 = 3;
@@ -46,6 +47,8 @@ pub(super) struct Session<'a> {
     declared_size: usize,
     /// Lasts as long as the transaction.
     refused: Option<RefusedRecipients>,
+    /// The recipients that the latest transaction refused with 452, which a client should repeat in its next one.
+    deferred: Option<(Refusal, i64)>,
     failed_logins: u32,
     errors: u32,
 }
@@ -65,6 +68,7 @@ impl<'a> Session<'a> {
             transaction: None,
             declared_size: 0,
             refused: None,
+            deferred: None,
             failed_logins: 0,
             errors: 0,
         }
@@ -101,15 +105,19 @@ impl<'a> Session<'a> {
         let Some((reason, detail)) = reply.refusal() else {
             return;
         };
-        let refusal = Refusal {
+        let refusal = self.refusal(reply.code, reason, is_about_email && reply.code >= 500);
+        self.server.api.refusals.record(refusal, detail);
+    }
+
+    fn refusal(&self, code: u16, reason: &'static str, loses_message: bool) -> Refusal {
+        Refusal {
             protocol: "smtp",
-            code: reply.code,
+            code,
             reason,
             caller: self.caller.as_ref().map(|caller| caller.name.clone()),
             channel: self.channel.as_ref().map(|channel| channel.name.clone()),
-            loses_message: is_about_email && reply.code >= 500,
-        };
-        self.server.api.refusals.record(refusal, detail);
+            loses_message,
+        }
     }
 
     fn execute(&mut self, line: &[u8]) -> Result<Step, Reply> {
@@ -292,6 +300,7 @@ impl<'a> Session<'a> {
             return Err(data::too_large(&channel));
         }
         self.declared_size = from.size;
+        self.deferred = None;
         self.transaction = Some(Transaction {
             mail_from: as_written(&from.address, line).unwrap_or_default(),
             recipients: Vec::new(),
@@ -310,6 +319,8 @@ impl<'a> Session<'a> {
             .map_err(|problem| Reply::new(501, "5.1.3", format!("the recipient {problem}")))?;
         let max = max_smtp_recipients(self.declared_size);
         if transaction.recipients.len() >= max {
+            let refusal = self.refusal(452, ABANDONED_RECIPIENTS, true);
+            self.deferred.get_or_insert((refusal, 0)).1 += 1;
             return Err(Reply::too_many_recipients(max));
         }
         if !transaction.recipients.contains(&address) {
@@ -330,6 +341,15 @@ impl<'a> Session<'a> {
             return Err(Reply::new(451, "4.7.1", text));
         }
         Ok(Step::Data(channel, transaction))
+    }
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        if let Some((refusal, count)) = self.deferred.take() {
+            let detail = "the connection ended without another transaction for the recipients over the limit";
+            self.server.api.refusals.record_many(refusal, count, detail);
+        }
     }
 }
 

@@ -46,6 +46,16 @@ pub(super) async fn finish(
         .outcomes
         .get_or_create(&result(&channel.name, label(&outcome)))
         .inc();
+    if index > 0
+        && claim.in_doubt
+        && claim.resend.is_counted
+        && matches!(outcome, Outcome::Accepted { .. })
+    {
+        lane.metrics
+            .spare_resends
+            .get_or_create(&result(&channel.name, "in_doubt"))
+            .inc();
+    }
     tracing::debug!(
         id = %claim.id, channel = %channel.name, provider = %provider.name, attempt = claim.attempt,
         outcome = label(&outcome), "attempt finished"

@@ -38,6 +38,15 @@ key = \"env:NUNCIO_SUPPRESSION_KEY\"
 key_optional = true             # start without it, until the ledger has been sealed with it
 ";
 
+const RETENTION_AND_ALERTS: &str = "\
+[retention]
+prune_every = \"24h\"             # delete notifications that ended more than 90 days ago
+
+# Post problems to Slack or Mattermost: docs/guides/alerts.md
+# [alerts]
+# url = \"env:NUNCIO_ALERTS_URL\"
+";
+
 const WITHOUT_BROKER: &str = "\
 # No RabbitMQ: applications use the HTTP API, or an outbox (docs/guides/outbox.md).
 [broker]
@@ -129,7 +138,11 @@ fn write(path: &Path, text: &str, replace: bool) -> io::Result<()> {
 }
 
 fn render(args: &InitArgs) -> String {
-    let mut parts = vec![HEADER.to_owned(), SUPPRESSION.to_owned()];
+    let mut parts = vec![
+        HEADER.to_owned(),
+        SUPPRESSION.to_owned(),
+        RETENTION_AND_ALERTS.to_owned(),
+    ];
     if args.no_broker {
         parts.extend([WITHOUT_BROKER, INTAKE].map(str::to_owned));
     }

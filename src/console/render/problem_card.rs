@@ -159,7 +159,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         FindingCode::Overdue if cause != IN_QUEUE => ("View", filtered(&[("phase", "due")])),
         FindingCode::ProviderAvoided => ("View", filtered(&[("phase", "any")])),
         FindingCode::Retrying => ("View", filtered(&[("phase", "retrying")])),
-        FindingCode::ProviderUnavailable | FindingCode::Paused => {
+        FindingCode::ProviderUnavailable | FindingCode::Paused | FindingCode::LedgerGap => {
             ("View queued", filtered(&[("phase", "queued")]))
         }
         FindingCode::NotConfigured if finding.provider.is_some() => ("View", filtered(&[])),

@@ -15,10 +15,10 @@ macro_rules! templates {
 /// Names and sources.
 pub const SOURCES: &[(&str, &str)] = templates! {
     "pages": [
-        "audit", "channel", "decision", "found", "frame", "list", "login", "notification", "person", "plan",
+        "audit", "channel", "decision", "findings", "found", "frame", "list", "login", "notification", "person", "plan",
         "quarantine", "quarantined", "reconciliation", "reconciliations", "refusal", "start", "stats", "suppression", "workers",
     ],
-    "parts": ["address", "balance", "bulk", "chart", "delivery", "figures", "filter", "pager", "phase", "providers", "tabs", "verdict"],
+    "parts": ["address", "balance", "bulk", "chart", "delivery", "figures", "filter", "history", "pager", "phase", "providers", "tabs", "verdict"],
 };
 
 static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {

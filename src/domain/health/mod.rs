@@ -1,10 +1,14 @@
 //! Delivery health rules. `nuncio list --stuck`, the console and the metrics all report the findings of these rules,
-//! so they cannot disagree. `docs/operations/health.md` lists the thresholds.
+//! so they cannot disagree. `docs/reference/findings.md` lists the thresholds.
 
 pub mod acknowledgement;
+pub mod alert;
 pub mod backlog;
 pub mod balance;
 pub mod failure_run;
+pub mod history;
+#[cfg(test)]
+mod history_tests;
 pub mod outbox;
 pub mod rates;
 #[cfg(test)]
@@ -13,6 +17,7 @@ pub mod receipts;
 pub mod route;
 pub mod runs;
 pub mod silence;
+pub mod uptime;
 #[cfg(test)]
 mod weeks_tests;
 
@@ -73,7 +78,7 @@ codes! {
         Complaints = "complaints",
         /// Receipts fail authentication, and no valid ones arrive.
         ReceiptsRejected = "receipts_rejected",
-        /// A provider that used to post receipts no longer does.
+        /// A provider posts no receipts, although it used to or is configured to.
         ReceiptsStopped = "receipts_stopped",
         /// A provider's log and the ledger differ in another way.
         LogDiscrepancies = "log_discrepancies",
@@ -101,6 +106,8 @@ codes! {
         ResolverStalled = "resolver_stalled",
         /// Many notifications are in doubt, or some have been for long.
         InDoubt = "in_doubt",
+        /// Waiting notifications are in doubt because of a restore, failover or move.
+        LedgerGap = "ledger_gap",
         /// A provider's log cannot be searched.
         LookupsFailing = "lookups_failing",
         /// A provider without recent messages rejects its credentials.

@@ -151,7 +151,7 @@ fn missing_receipts_are_reported_only_for_routes_that_had_them() {
 
 #[test]
 fn the_manual_states_every_rule() {
-    let manual = crate::manual::page("docs/operations/health.md");
+    let manual = crate::manual::page("docs/reference/findings.md");
     for rule in RULES {
         assert!(rule.window <= MAX_WINDOW);
         let row = format!(

@@ -16,6 +16,8 @@ const REJECTED_GRACE: TimeDelta = TimeDelta::minutes(1);
 pub struct ReceiptHistory {
     /// On some days of the last month, most of its messages had a receipt.
     pub has_worked: bool,
+    /// The provider has a `receipts` key, so they are expected even if none ever came.
+    pub is_configured: bool,
     /// The latest run of requests that failed authentication. Anyone can cause these, so alone they prove nothing.
     pub rejected: u64,
     pub last_rejected_at: Option<DateTime<Utc>>,
@@ -46,7 +48,10 @@ impl ReceiptHistory {
             return Some((FindingCode::ReceiptsRejected, missing));
         }
         let reported: u64 = last_day.iter().map(|one| one.reported).sum();
-        if !self.has_worked || reported >= MIN_RECEIPTS || !with_receipts(cohorts, now).is_empty() {
+        if !(self.has_worked || self.is_configured)
+            || reported >= MIN_RECEIPTS
+            || !with_receipts(cohorts, now).is_empty()
+        {
             return None;
         }
         let code = FindingCode::ReceiptsStopped;
@@ -93,6 +98,7 @@ mod tests {
     fn rejected(count: u64, minutes_ago: i64) -> ReceiptHistory {
         ReceiptHistory {
             has_worked: false,
+            is_configured: false,
             rejected: count,
             last_rejected_at: Some(ago(minutes_ago)),
         }
@@ -107,6 +113,22 @@ mod tests {
             expected
         );
         assert_eq!(judge(rejected(995, 0), &[(2, 995, 0), (0, 1, 1)]), None);
+    }
+
+    #[test]
+    fn configured_receipts_that_never_came_are_reported() {
+        let configured = ReceiptHistory {
+            is_configured: true,
+            ..ReceiptHistory::default()
+        };
+        for (cohort, expected) in [
+            ((15, 20, 0), Some((ReceiptsStopped, 20))),
+            ((15, 19, 0), None),
+            ((5, 900, 0), None),
+            ((15, 20, 19), None),
+        ] {
+            assert_eq!(judge(configured, &[cohort]), expected, "{cohort:?}");
+        }
     }
 
     #[test]

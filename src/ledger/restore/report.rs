@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::gaps::ByChannel;
 use super::heartbeat::{heartbeats, record_gap, reset_heartbeat};
 use crate::domain::evidence::gap::{Gap, GapSignal, RestoreCheck, detect};
+use crate::ledger::status::channel_stats::MAX_COUNTED;
 use crate::ledger::{Ledger, LedgerError, age, to_usize};
 
 /// What the stored heartbeats show, without a previous heartbeat to compare with.
@@ -83,6 +84,30 @@ impl Ledger {
             .into_iter()
             .map(|row| (row.channel, to_usize(row.rows)));
         Ok(counts.collect())
+    }
+
+    /// Counts, by channel, the queued rows that a gap will hand to the resolver when they are due. There can be millions,
+    /// so it reads only each channel's next [`MAX_COUNTED`], and as many of those that gaps have marked.
+    pub async fn count_held_by_gaps(&self, channels: &[String]) -> Result<ByChannel, LedgerError> {
+        let query = sqlx::query!(
+            r#"select e.channel as "channel!", count(*) as "rows!"
+             from (
+                (select notification_id as id from gap_row order by 1 limit $2)
+                union
+                select id from unnest($1::text[]) name cross join lateral (
+                    select id, doubt_generation from entry where channel = name and due_at > now() order by due_at limit $2) next
+                where doubt_generation = gap_generation()) sample
+             cross join lateral (
+                select channel, phase, doubt_generation, possible_duplicates from entry where id = sample.id offset 0) e
+             where e.channel = any($1) and e.phase = 'queued' and e.doubt_generation = gap_generation()
+                and e.possible_duplicates = 0
+                and exists (select from gap_row) and exists (select from gap where released is distinct from 'all')
+             group by 1"#,
+            channels,
+            MAX_COUNTED,
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(rows.map(|row| (row.channel, to_usize(row.rows))).collect())
     }
 
     /// Which of these notifications may have been sent in a gap, whatever their cause of doubt.

@@ -3,5 +3,6 @@
 mod content_expiry;
 pub mod erase;
 pub mod prune;
+mod schedule;
 mod scrub;
 pub(crate) mod tombstone;

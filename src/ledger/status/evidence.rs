@@ -47,6 +47,7 @@ impl Ledger {
                 has_worked: row.has_worked,
                 rejected: row.rejected.unwrap_or_default().unsigned_abs(),
                 last_rejected_at: row.last_rejected_at,
+                ..ReceiptHistory::default()
             },
             log_failing_for: row.failing_for.map(age),
             credentials_rejected_since: row.credentials_rejected_since,

@@ -20,6 +20,8 @@ pub struct FailedRequests {
     pub messages: i64,
     /// Those that wait for a retry.
     pub retrying: i64,
+    /// All of them have ended, are parked, or have been attempted since without such a failure.
+    pub is_over: bool,
 }
 
 impl Ledger {
@@ -44,7 +46,8 @@ impl Ledger {
              select name as "channel!", min(first_at) as "first_at!", max(last_at) as "last_at!",
                 (array_agg(reason order by last_at desc))[1] as "reason!",
                 (array_agg(e.key order by last_at desc))[1] as "key!", count(*) as "messages!",
-                count(*) filter (where e.phase = 'queued' and e.due_at > now()) as "retrying!"
+                count(*) filter (where e.phase = 'queued' and e.due_at > now()) as "retrying!",
+                not bool_or(e.phase = 'sending' or e.phase = 'queued' and e.attempt = f.attempt) as "is_over!"
              from active cross join lateral (
                 with failed as not materialized (select * from failed_request where channel = name and first_at >= since)
                 (table failed order by first_at limit $3) union (table failed order by first_at desc limit $3)) f

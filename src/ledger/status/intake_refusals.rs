@@ -7,6 +7,9 @@ use chrono::{DateTime, Utc};
 
 use crate::ledger::{Ledger, LedgerError};
 
+/// The reason for recipients that got a 452 in the last transaction of an SMTP connection.
+pub const ABANDONED_RECIPIENTS: &str = "abandoned_recipients";
+
 /// Refused messages by channel and reason.
 pub type RefusalCounts = BTreeMap<(Arc<str>, &'static str), i64>;
 

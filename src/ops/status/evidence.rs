@@ -33,6 +33,10 @@ pub(super) fn missing_receipts(
                 number(status.receipts.rejected)
             ),
         ),
+        false if !status.receipts.has_worked => (
+            format!("No receipts arrive from {provider}"),
+            "They are configured: check the URL in the provider's settings, and the proxy in front of nuncio.".to_owned(),
+        ),
         false => (
             format!("Receipts from {provider} have stopped"),
             "They arrived on earlier days.".to_owned(),

@@ -111,6 +111,7 @@ const fn runbook(code: FindingCode) -> &'static str {
         | FindingCode::CommitsNotDurable
         | FindingCode::SequencesBehind
         | FindingCode::EventsNotRecorded => "runbook.md#task-the-database-is-misconfigured",
+        FindingCode::LedgerGap => "runbook.md#task-move-the-ledger",
         FindingCode::SecondLedger => "runbook.md#task-there-are-two-ledgers",
         FindingCode::Undelivered => "runbook.md#task-messages-are-not-being-delivered",
         FindingCode::OutboxUnreadable | FindingCode::OutboxDelayed => {
@@ -432,7 +433,7 @@ fn stale_stats(counted_until: Option<DateTime<Utc>>, now: DateTime<Utc>) -> Heal
 fn overdue_prune() -> HealthFinding {
     let text = [
         "Old notifications are not being deleted",
-        "Some have outlasted `retention.keep` by more than a week. Run `nuncio prune` daily. It keeps those whose events still wait.",
+        "Some have outlasted `retention.keep` by more than a week. Set `retention.prune_every`, or run `nuncio prune` daily. Both keep those whose events still wait.",
         "nuncio prune --dry-run",
     ];
     let text = text.map(str::to_owned);

@@ -6,7 +6,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
 use super::outages::Outages;
-use super::stalls::FAILING_AFTER;
+use super::stalls::TRIPPED_FAILING_FOR;
 use crate::config::ConfiguredNames;
 use crate::domain::evidence::reconciliation::Reconciliation;
 use crate::domain::gate::quota::Quota;
@@ -22,6 +22,7 @@ use crate::domain::health::runs::ReconciliationHistory;
 use crate::domain::health::silence::{SendHistory, Silence};
 use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::control::log_controls::MissingControl;
+use crate::ledger::restore::gaps::ByChannel;
 use crate::ledger::status::broker_incidents::BrokerIncident;
 use crate::ledger::status::evidence::EvidenceStatus;
 use crate::ledger::status::expiry::ChannelExpiry;
@@ -63,6 +64,9 @@ pub(crate) struct HealthData {
     /// Only the channels that have any.
     pub intake_refusals: Vec<ChannelRefusals>,
     pub is_prune_overdue: bool,
+    pub held_by_gaps: ByChannel,
+    /// The channels that some running process evaluates.
+    pub monitored_channels: Vec<String>,
     /// Of the channels that may be silent.
     pub send_histories: Vec<(String, SendHistory)>,
     /// Those that still have an effect, newest first.
@@ -95,7 +99,7 @@ impl HealthData {
             day_start,
             learned_rates: ledger.learned_rates(&names.providers).await?,
             failed_requests: ledger
-                .failed_requests(&names.channels, recent.now - FAILING_AFTER)
+                .failed_requests(&names.channels, recent.now - TRIPPED_FAILING_FOR)
                 .await?,
             dense_ranges: ledger.dense_ranges(&names.sms_channels).await?,
             broker_incidents: ledger.broker_incidents(&names.channels).await?,
@@ -103,9 +107,15 @@ impl HealthData {
             missing_controls: ledger.missing_controls(&names.providers).await?,
             intake_refusals: ledger.intake_refusals(&names.channels, None).await?,
             is_prune_overdue: match names.keep {
-                Some(keep) => ledger.has_prunable(keep + PRUNE_GRACE).await?,
+                Some(keep) => {
+                    ledger
+                        .has_prunable(keep.max(ledger.longest_keep().await?) + PRUNE_GRACE)
+                        .await?
+                }
                 None => false,
             },
+            held_by_gaps: ledger.count_held_by_gaps(&names.channels).await?,
+            monitored_channels: ledger.monitored_channels().await?,
             now: Some(recent.now),
             routes: ledger.route_profiles().await?,
             cohorts: recent.cohorts,
@@ -120,6 +130,9 @@ impl HealthData {
             },
             ..Self::default()
         };
+        for status in &mut data.evidence {
+            status.receipts.is_configured = names.with_receipts.contains(&status.provider);
+        }
         let has_effect = |ack: &Acknowledgement| {
             let channel = ack.channel.as_deref().filter(|_| ack.code == Silent);
             let silence = channel.and_then(|channel| data.silence(channel));

@@ -3,7 +3,7 @@
 use super::findings::HealthFinding;
 use crate::domain::health::balance::has_too_many_refusals;
 use crate::domain::health::{FindingCode, Level};
-use crate::ledger::status::intake_refusals::ChannelRefusals;
+use crate::ledger::status::intake_refusals::{ABANDONED_RECIPIENTS, ChannelRefusals};
 use crate::output::format::number;
 
 pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
@@ -14,10 +14,19 @@ pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
     }
     let reasons = refusals.reasons.iter();
     let reasons = Vec::from_iter(reasons.map(|(reason, n)| format!("{} {reason}", number(*n))));
+    let caveat = if refusals
+        .reasons
+        .iter()
+        .any(|(reason, _)| reason == ABANDONED_RECIPIENTS)
+    {
+        " Abandoned recipients exceeded the limit of one SMTP transaction; the client may have retried them on another connection."
+    } else {
+        ""
+    };
     let text = [
         format!("{} refused at intake on {channel}", number(count)),
         format!(
-            "Of {} recent messages, these were refused over HTTP or SMTP and not stored: {}. Search the log of the intake processes for \"refused at intake\".",
+            "Of {} recent messages, these were refused over HTTP or SMTP and not stored: {}.{caveat} Search the log of the intake processes for \"refused at intake\".",
             number(total),
             reasons.join(", ")
         ),

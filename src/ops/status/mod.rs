@@ -10,6 +10,7 @@ mod balance_tests;
 mod broker;
 mod capacity;
 pub(crate) mod database;
+mod evaluation;
 mod evidence;
 pub(crate) mod findings;
 pub(crate) mod health;

@@ -23,7 +23,11 @@ const UNCLAIMED_AFTER: TimeDelta = TimeDelta::seconds(30);
 const MANY_IN_DOUBT: i64 = 20;
 
 /// Retries are at most five minutes apart by default, so a request that still fails has failed in each half of this.
-pub(super) const FAILING_AFTER: TimeDelta = TimeDelta::minutes(10);
+const FAILING_AFTER: TimeDelta = TimeDelta::minutes(10);
+
+/// How long a failure counts while circuit breakers stop the channel, and so prevent further ones. It is limited because
+/// a quiet channel may have no message with which to prove a recovery.
+pub(super) const TRIPPED_FAILING_FOR: TimeDelta = TimeDelta::hours(1);
 
 /// A pause that holds messages for this long may have been forgotten.
 const LONG_PAUSE: TimeDelta = TimeDelta::hours(1);
@@ -38,11 +42,17 @@ impl StatusSnapshot {
                     None => all.extend(self.overdue(names, counts)),
                 }
                 all.extend(retrying(counts));
-                all.extend(self.failing(counts));
             }
+            all.extend(self.failing(names, counts));
             all.extend(self.long_pause(names, counts));
             all.extend(self.in_doubt(counts));
         }
+        all.extend(
+            self.health
+                .held_by_gaps
+                .iter()
+                .map(|(channel, count)| held_by_gap(channel, *count)),
+        );
         all.extend(self.missing_templates.iter().map(unrenderable));
         all.extend(orphans::summarize(&self.orphans).iter().map(not_configured));
         all
@@ -77,16 +87,24 @@ impl StatusSnapshot {
         applies.then(|| finding.on_channel(channel, counts.waiting.unsigned_abs() + in_queue))
     }
 
-    /// Reports an outage on a channel with too little traffic to trip the circuit breaker soon.
-    fn failing(&self, counts: &ChannelCounts) -> Option<HealthFinding> {
+    /// Reports an outage, whether or not it has tripped the circuit breakers.
+    fn failing(&self, names: &ConfiguredNames, counts: &ChannelCounts) -> Option<HealthFinding> {
         let channel = &counts.channel;
+        let stop = self.outages.stop_of(names, channel);
+        if stop.as_ref().is_some_and(|stop| stop.pause.is_some())
+            || self.health.exhausted_budget(channel).is_some()
+        {
+            return None;
+        }
         let failed = self
             .health
             .failed_requests
             .iter()
             .find(|one| one.channel == *channel)?;
-        let is_lasting = counts.now - failed.first_at >= FAILING_AFTER
-            && failed.last_at - failed.first_at >= FAILING_AFTER / 2;
+        let keeps_failing = failed.last_at - failed.first_at >= FAILING_AFTER / 2
+            && (!failed.is_over || counts.now - failed.last_at < FAILING_AFTER);
+        let is_lasting =
+            counts.now - failed.first_at >= FAILING_AFTER && (keeps_failing || stop.is_some());
         let details = text![
             "No provider has accepted one since they began to fail at ",
             RichText::since(failed.first_at, counts.now),
@@ -190,6 +208,22 @@ fn parked(group: &StuckGroup) -> Option<HealthFinding> {
         cause: Some(group.cause.clone()),
         ..finding.on_channel(&group.channel, group.parked.unsigned_abs())
     })
+}
+
+fn held_by_gap(channel: &str, count: usize) -> HealthFinding {
+    let more = if count as i64 >= MAX_COUNTED {
+        " or more"
+    } else {
+        ""
+    };
+    let text = [
+        format!("{}{more} held by a gap in the ledger on {channel}", number(count)),
+        "The database was restored, moved or failed over while they waited, so they may have been sent. When they are due, \
+         they are parked or count as possible duplicates. If no write was lost, release them with `nuncio restored --nothing-lost`."
+            .to_owned(),
+        "nuncio restored --dry-run".to_owned(),
+    ];
+    HealthFinding::new(FindingCode::LedgerGap, Warning, text).on_channel(channel, count as u64)
 }
 
 fn retrying(counts: &ChannelCounts) -> Option<HealthFinding> {

@@ -1,5 +1,7 @@
 //! The thresholds of failing channels and long pauses.
 
+use std::time::Duration;
+
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
@@ -7,6 +9,8 @@ use super::queues::ChannelQueues;
 use crate::broker::queue_depth::QueueDepth;
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode::{self, ChannelFailing, LongPause};
+use crate::domain::send::breaker::TripCause;
+use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
 use crate::ledger::status::channel_stats::ChannelCounts;
 use crate::ledger::status::failed_requests::FailedRequests;
@@ -61,6 +65,45 @@ fn a_channel_is_failing_after_ten_minutes_unless_the_failures_were_brief_or_it_i
             ..FailedRequests::default()
         });
         assert_eq!(has(&status, ChannelFailing), expected, "{first} {last}");
+    }
+}
+
+#[test]
+fn a_tripped_breaker_neither_delays_nor_ends_the_finding() {
+    for (first, last, cause, expected) in [
+        (9, 9, Some(TripCause::Failing), false),
+        (10, 10, Some(TripCause::Failing), true),
+        (50, 30, Some(TripCause::Account), true),
+        (50, 30, None, false),
+        (50, 30, Some(TripCause::Throttled), false),
+        (50, 9, Some(TripCause::Throttled), true),
+    ] {
+        let mut status = status(None);
+        status
+            .outages
+            .unavailable
+            .extend(cause.map(|cause| UnavailableProvider {
+                provider: "sms".into(),
+                cause,
+                detail: String::new(),
+                since: ago(last),
+                times: 1,
+                pause_left: Duration::ZERO,
+                probe_left: Duration::ZERO,
+                now: ago(0),
+            }));
+        status.health.failed_requests.push(FailedRequests {
+            channel: "sms".into(),
+            first_at: ago(first),
+            last_at: ago(last),
+            is_over: true,
+            ..FailedRequests::default()
+        });
+        assert_eq!(
+            has(&status, ChannelFailing),
+            expected,
+            "{first} {last} {cause:?}"
+        );
     }
 }
 

@@ -118,6 +118,8 @@ metrics! {
         "Rejected requests to the receipt listener, by reason";
     pub possible_duplicates: Family<ByChannel, Counter> => "possible_duplicates",
         "Notifications sent again while in doubt";
+    pub spare_resends: Family<ByResult, Counter> => "spare_resends",
+        "Possible duplicates that went to a spare: accepted by it while in doubt (in_doubt), or resent after a failed or late delivery (undelivered)";
     pub unread_answers: Family<ByProvider, Counter> => "unread_answers",
         "Responses that match no rule in the configuration; their messages are not sent again";
     pub consumer_attached: Family<ByChannel, Gauge> => "consumer_attached",

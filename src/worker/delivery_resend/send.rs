@@ -211,6 +211,10 @@ impl ResendLane {
         }
         if !lease.is_counted {
             lane.metrics
+                .spare_resends
+                .get_or_create(&result(name, "undelivered"))
+                .inc();
+            lane.metrics
                 .possible_duplicates
                 .get_or_create(&channel(name))
                 .inc();

@@ -26,6 +26,7 @@ fn a_notification_with_a_pending_event_is_not_pruned() {
         let retention = Retention {
             keep: Duration::from_secs(90 * 86_400),
             quarantine: None,
+            prune_every: None,
         };
         let args = PruneRequest {
             quarantine_older_than: None,

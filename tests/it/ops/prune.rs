@@ -49,6 +49,7 @@ pub async fn run(h: &Harness, line: &[&str]) -> PruneReport {
         Retention {
             keep,
             quarantine: None,
+            prune_every: None,
         },
         &args,
     );

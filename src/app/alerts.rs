@@ -1,0 +1,147 @@
+//! Logs and posts the changes of findings. These tasks share only the pool with sending, and hold no connection while
+//! they wait for the webhook.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use chrono::Utc;
+use futures_util::FutureExt;
+use uuid::Uuid;
+
+use super::RunningProcess;
+use crate::config::AlertsConfig;
+use crate::domain::health::Level;
+use crate::domain::health::alert::{
+    DATABASE_UNREACHABLE, HEALTH_UNKNOWN, MAX_ALERT_AGE, retry_delay,
+};
+use crate::domain::health::history::{
+    Evaluation, FindingChange, FindingKey, FindingRecord, Observation,
+};
+use crate::ledger::LedgerError;
+use crate::ops::alerts::{POST_TIMEOUT, post_change};
+
+/// How soon a change is posted.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Slack accepts one message a second.
+const POST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Covers a post and the statements around it. After that, another process may post the alert again.
+const LEASE: Duration = POST_TIMEOUT.saturating_mul(6);
+
+/// The findings about this process's own access to the ledger, which therefore cannot be stored there.
+#[derive(Default)]
+struct LocalFindings {
+    open: Vec<FindingRecord>,
+    unposted: VecDeque<FindingChange>,
+    failures: u32,
+}
+
+impl RunningProcess {
+    /// Starts before the ledger is ready, because it may never be.
+    pub(super) fn start_ledger_watch(&self) {
+        self.spawn_periodic((self.clone(), LocalFindings::default()), |(this, local)| {
+            this.watch_ledger(local).boxed()
+        });
+    }
+
+    pub(super) fn start_alerts(&self) {
+        let Some(alerts) = self.config.alerts.clone() else {
+            return;
+        };
+        self.spawn_periodic((self.clone(), alerts), |(this, alerts)| {
+            Box::pin(async move {
+                this.post_recorded(alerts).await.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot read or update pending alerts");
+                    POLL_INTERVAL
+                })
+            })
+        });
+    }
+
+    async fn post_recorded(&self, alerts: &AlertsConfig) -> Result<Duration, LedgerError> {
+        let Some(claimed) = self.ledger.claim_alert(alerts.level, LEASE).await? else {
+            return Ok(POLL_INTERVAL);
+        };
+        let retry_in = self
+            .post_alert(alerts, &claimed.change, claimed.attempts)
+            .await;
+        self.ledger.finish_alert(&claimed.change, retry_in).await?;
+        Ok(POST_INTERVAL)
+    }
+
+    async fn watch_ledger(&self, local: &mut LocalFindings) -> Duration {
+        let code = if self.health.ledger.load(Ordering::Relaxed) {
+            (!self.health.delivery().is_known()).then_some(HEALTH_UNKNOWN)
+        } else {
+            Some(DATABASE_UNREACHABLE)
+        };
+        let (mut evaluation, now) = (Evaluation::default(), Utc::now());
+        if let Some(code) = code {
+            let key = FindingKey {
+                code: code.to_owned(),
+                ..FindingKey::default()
+            };
+            evaluation.add(
+                key,
+                Observation {
+                    level: Level::Critical,
+                    count: 0,
+                    total: 0,
+                    since: None,
+                    sources: BTreeSet::new(),
+                },
+            );
+        }
+        // Only an uninterrupted failure begins one, since every start has a short one.
+        local.open.retain(|record| {
+            record.ended_at.is_none() && (record.tracking.is_confirmed || code.is_some())
+        });
+        let changes = evaluation.apply(&mut local.open, now, Uuid::new_v4);
+        local
+            .unposted
+            .extend(changes.into_iter().inspect(log_change));
+        local
+            .unposted
+            .retain(|change| change.at > now - MAX_ALERT_AGE);
+        if let (Some(alerts), Some(change)) = (&self.config.alerts, local.unposted.front()) {
+            if let Some(retry_in) = self.post_alert(alerts, change, local.failures + 1).await {
+                local.failures += 1;
+                return retry_in;
+            }
+            local.unposted.pop_front();
+        }
+        local.failures = 0;
+        POST_INTERVAL
+    }
+
+    /// Returns the pause before the next attempt, if this one fails.
+    async fn post_alert(
+        &self,
+        alerts: &AlertsConfig,
+        change: &FindingChange,
+        attempt: u32,
+    ) -> Option<Duration> {
+        let error = post_change(&self.client, alerts, change).await.err()?;
+        tracing::warn!(%error, code = change.finding.key.code, attempt, "cannot post an alert; it is retried until it is an hour old");
+        Some(retry_delay(attempt))
+    }
+}
+
+/// Ends are warnings too, so that no filter shows a beginning without its end.
+pub(super) fn log_change(FindingChange { event, finding, .. }: &FindingChange) {
+    let key = &finding.key;
+    tracing::warn!(
+        code = key.code,
+        severity = finding.level.as_str(),
+        channel = key.channel,
+        provider = key.provider,
+        country = key.country,
+        outbox = key.outbox,
+        count = finding.count,
+        total = finding.total,
+        "finding {event}: {}",
+        key.title()
+    );
+}

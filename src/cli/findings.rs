@@ -1,0 +1,95 @@
+//! `nuncio findings`.
+
+use clap::Args;
+
+use crate::cli::exit::DONE;
+use crate::cli::terminal::Terminal;
+use crate::ledger::Ledger;
+use crate::ledger::query::filter::Moment;
+use crate::ops::finding_history::{self, FindingHistory, PastFinding};
+use crate::ops::{OpsError, time};
+use crate::output::format::number;
+
+/// Show when findings began, changed level and ended.
+///
+/// Open findings come first. The commands at the end list the notifications of that time which were resent, undelivered,
+/// lost or parked. For the details of current findings, use `nuncio list --stuck`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct FindingsArgs {
+    /// Only findings that were open at or after this time: a duration (7d) or a time in UTC (04:12).
+    #[arg(long, value_name = "WHEN", default_value = "24h", value_parser = time::parse_past)]
+    since: Moment,
+    /// Only findings that began before this time.
+    #[arg(long, value_name = "WHEN", value_parser = time::parse_past)]
+    until: Option<Moment>,
+    /// Show at most this many.
+    #[arg(long, value_name = "ROWS", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=5000))]
+    limit: u32,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn run(
+    ledger: &Ledger,
+    args: &FindingsArgs,
+    terminal: &mut Terminal<'_>,
+) -> Result<u8, OpsError> {
+    time::check_order(Some(args.since), args.until)?;
+    let now = ledger.now().await?;
+    let until = args.until.map_or(now, |until| until.at(now));
+    let history = finding_history::read(ledger, args.since.at(now), until, args.limit).await?;
+    if args.json {
+        terminal.print_json(&history)?;
+    } else {
+        terminal.print(&render(&history))?;
+    }
+    Ok(DONE)
+}
+
+fn render(history: &FindingHistory) -> String {
+    if history.findings.is_empty() {
+        return "No findings were recorded in this period. Only `nuncio run` records them.\n"
+            .into();
+    }
+    let mut text: String = history.findings.iter().map(render_finding).collect();
+    text.extend(
+        history
+            .more
+            .then_some("There are earlier findings; --limit shows more.\n"),
+    );
+    text += "Notifications of that time:\n";
+    let records = Vec::from_iter(history.findings.iter().map(|it| &it.record));
+    for list in finding_history::affected(&records) {
+        text += &format!("  {}\n", list.command);
+    }
+    text
+}
+
+fn render_finding(finding: &PastFinding) -> String {
+    let (record, title, duration) = (&finding.record, &finding.title, &finding.duration);
+    let (level, code) = (
+        record.highest_level.as_str().to_uppercase(),
+        &record.key.code,
+    );
+    let began = record.began_at.format("%F %R");
+    let mut lines = vec![format!("{level}: {title} ({code})"), record.key.scope("")];
+    lines.push(match record.ended_at {
+        Some(at) => format!("from {began} to {} UTC ({duration})", at.format("%F %R")),
+        None => format!("open since {began} UTC ({duration})"),
+    });
+    let changes = finding
+        .changes
+        .iter()
+        .filter(|it| !matches!(it.event, "began" | "ended"));
+    lines.extend(changes.map(|it| format!("{} at {}", it.event, it.at.format("%F %R"))));
+    lines.extend((record.count > 0).then(|| {
+        format!(
+            "highest count: {} of {}",
+            number(record.count),
+            number(record.total)
+        )
+    }));
+    lines.retain(|line| !line.is_empty());
+    lines.join("\n  ") + "\n\n"
+}

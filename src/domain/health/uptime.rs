@@ -1,0 +1,77 @@
+//! When `/health` and `nuncio list --stuck --exit-code` fail.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::history::Evaluation;
+use super::{FindingCode, Level};
+
+/// Evaluations are at most a minute apart, so an older one means that they hang or have stopped.
+pub const STALE_AFTER: Duration = Duration::from_secs(180);
+
+/// The threshold of the alert `NuncioManyParked`, per channel. Fewer can wait for days, and would mask the next outage.
+const MAX_PARKED: u64 = 64;
+
+impl Evaluation {
+    /// The codes of the findings that need action now.
+    #[must_use]
+    pub fn urgent_codes(&self) -> BTreeSet<String> {
+        let mut parked = BTreeMap::<_, u64>::new();
+        let urgent = self.findings.iter().filter(|(key, seen)| {
+            if key.code != FindingCode::Parked.as_str() {
+                return seen.level == Level::Critical;
+            }
+            let count = parked.entry(key.channel.clone()).or_default();
+            *count += seen.count;
+            *count > MAX_PARKED
+        });
+        urgent.map(|(key, _)| key.code.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history::{FindingKey, Observation};
+    use super::Level::{Critical, Warning};
+    use super::*;
+
+    #[test]
+    fn critical_findings_are_urgent_and_parked_only_above_64_on_a_channel() {
+        for (code, level, channel, provider, count, is_urgent) in [
+            ("undelivered", Warning, "sms", "a", 900, false),
+            ("undelivered", Critical, "sms", "a", 1, true),
+            ("parked", Critical, "sms", "a", 4, false),
+            ("parked", Critical, "sms", "a", 5, true),
+            ("parked", Critical, "sms", "b", 5, true),
+            ("parked", Critical, "mail", "a", 5, false),
+        ] {
+            let mut evaluation = Evaluation::default();
+            for (code, level, channel, provider, count) in [
+                ("parked", Critical, "sms", "a", 60),
+                (code, level, channel, provider, count),
+            ] {
+                let key = FindingKey {
+                    code: code.into(),
+                    channel: Some(channel.into()),
+                    provider: Some(provider.into()),
+                    ..FindingKey::default()
+                };
+                evaluation.add(
+                    key,
+                    Observation {
+                        level,
+                        count,
+                        total: count,
+                        since: None,
+                        sources: [].into(),
+                    },
+                );
+            }
+            assert_eq!(
+                Vec::from_iter(evaluation.urgent_codes()),
+                Vec::from_iter(is_urgent.then_some(code)),
+                "{channel} {provider} {count}"
+            );
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Reduces findings to what may be stored, and names the sources that they and the snapshot have.
+
+use super::StatusSnapshot;
+use super::findings::HealthFinding;
+use crate::config::ConfiguredNames;
+use crate::domain::health::FindingCode as Code;
+use crate::domain::health::history::{Evaluation, FindingKey, Observation, Source};
+use crate::domain::health::runs::STATS_STALE_AFTER;
+
+/// The findings that a process misses, or rates lower, if it does not measure the queues.
+const FROM_QUEUES: [Code; 7] = [
+    Code::BrokerUnreachable,
+    Code::BrokerBlocked,
+    Code::TopologyBroken,
+    Code::NoWorker,
+    Code::Overdue,
+    Code::BacklogExpiring,
+    Code::LongPause,
+];
+
+/// The findings that fade when statistics are no longer collected.
+const FROM_STATISTICS: [Code; 10] = [
+    Code::Undelivered,
+    Code::Deferred,
+    Code::Refusals,
+    Code::Bounces,
+    Code::Complaints,
+    Code::ReceiptsRejected,
+    Code::ReceiptsStopped,
+    Code::Dropped,
+    Code::Unsent,
+    Code::Silent,
+];
+
+impl StatusSnapshot {
+    /// The sources that this snapshot has read.
+    pub(crate) fn sources<'a>(
+        &self,
+        names: &'a ConfiguredNames,
+        has_broker: bool,
+    ) -> Vec<Source<'a>> {
+        let mut all = Vec::new();
+        for channel in &names.channels {
+            all.push(Source::Channel(channel));
+            let is_measured = self.queues.get(channel).is_some_and(|it| it.dead.is_some());
+            all.extend((is_measured || !has_broker).then_some(Source::DeadLetters(channel)));
+        }
+        all.extend(names.providers.iter().map(|name| Source::Provider(name)));
+        all.extend(names.outboxes.iter().map(|name| Source::Outbox(name)));
+        all.extend((!self.queues.queues.is_empty() || !has_broker).then_some(Source::Queues));
+        all.extend((!names.events.is_empty()).then_some(Source::Events));
+        let is_current =
+            self.health.counted_until >= self.health.now.map(|now| now - STATS_STALE_AFTER);
+        all.extend(is_current.then_some(Source::Statistics));
+        all
+    }
+
+    /// Omits `not_configured` for a channel that another process has.
+    pub(crate) fn evaluation(
+        &self,
+        names: &ConfiguredNames,
+        findings: &[HealthFinding],
+        sources: &[Source<'_>],
+    ) -> Evaluation {
+        let mut evaluation = Evaluation {
+            sources: sources.iter().map(Source::to_string).collect(),
+            ..Evaluation::default()
+        };
+        let is_foreign = |channel| {
+            !names.channels.contains(channel) && self.health.monitored_channels.contains(channel)
+        };
+        for finding in findings {
+            if finding.code == Code::NotConfigured
+                && finding.channel.as_ref().is_some_and(is_foreign)
+            {
+                continue;
+            }
+            let key = FindingKey {
+                code: finding.code.to_string(),
+                channel: finding.channel.clone(),
+                provider: finding.provider.clone(),
+                country: finding.country.clone(),
+                outbox: finding.outbox.clone(),
+            };
+            let seen = Observation {
+                level: finding.level,
+                count: finding.count,
+                total: finding.total,
+                since: finding.since,
+                sources: sources_of(finding, names)
+                    .iter()
+                    .map(Source::to_string)
+                    .collect(),
+            };
+            evaluation.add(key, seen);
+        }
+        evaluation
+    }
+}
+
+/// A name that is not configured is no source: if this process sees the finding without it, every process does.
+fn sources_of<'a>(finding: &'a HealthFinding, names: &'a ConfiguredNames) -> Vec<Source<'a>> {
+    let code = finding.code;
+    let channels =
+        names
+            .channels
+            .iter()
+            .filter(|name| match (&finding.channel, &finding.provider) {
+                (Some(channel), _) => channel == *name,
+                (None, Some(provider)) => names.providers_of(name).contains(provider),
+                (None, None) => FROM_QUEUES.contains(&code),
+            });
+    let mut all = Vec::from_iter(channels.map(|name| Source::Channel(name)));
+    let provider = finding
+        .provider
+        .as_ref()
+        .filter(|name| names.providers.contains(name));
+    all.extend(provider.map(|name| Source::Provider(name)));
+    all.extend(finding.outbox.as_deref().map(Source::Outbox));
+    all.extend(
+        finding
+            .channel
+            .as_deref()
+            .filter(|_| code == Code::DeadLetters)
+            .map(Source::DeadLetters),
+    );
+    all.extend(FROM_QUEUES.contains(&code).then_some(Source::Queues));
+    all.extend(
+        FROM_STATISTICS
+            .contains(&code)
+            .then_some(Source::Statistics),
+    );
+    all.extend((code == Code::EventsNotRecorded).then_some(Source::Events));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::DateTime;
+
+    use super::*;
+    use crate::domain::health::Level::Critical;
+
+    /// A file with one channel, whose provider is `gateway`.
+    fn file(channel: &str) -> ConfiguredNames {
+        ConfiguredNames {
+            channels: vec![channel.into()],
+            providers: vec!["gateway".into()],
+            channel_providers: [(channel.into(), vec!["gateway".into()])].into(),
+            ..ConfiguredNames::default()
+        }
+    }
+
+    fn finding(code: Code, channel: Option<&str>) -> HealthFinding {
+        HealthFinding {
+            channel: channel.map(str::to_owned),
+            provider: channel.is_none().then(|| "gateway".into()),
+            ..HealthFinding::new(code, Critical, Default::default())
+        }
+    }
+
+    #[test]
+    fn a_finding_is_visible_only_with_its_channels_and_sources() {
+        for (code, channel, other_file, has_unread_broker, has_statistics, expected) in [
+            (Code::Undelivered, Some("sms"), "sms", true, true, true),
+            (Code::Undelivered, Some("sms"), "mail", false, true, false),
+            (Code::Undelivered, Some("sms"), "sms", false, false, false),
+            (Code::Bounces, None, "sms", false, true, true),
+            (Code::Bounces, None, "mail", false, true, false),
+            (Code::DeadLetters, Some("sms"), "sms", true, true, false),
+            (Code::Overdue, Some("sms"), "sms", true, true, false),
+            (Code::Overdue, Some("sms"), "sms", false, false, true),
+            (Code::Parked, Some("removed"), "mail", true, false, true),
+        ] {
+            let (mut status, other) = (StatusSnapshot::default(), file(other_file));
+            status.health.now = Some(DateTime::UNIX_EPOCH);
+            status.health.counted_until = status.health.now.filter(|_| has_statistics);
+            let read = status.sources(&other, has_unread_broker);
+            let evaluation = status.evaluation(&file("sms"), &[finding(code, channel)], &read);
+            let is_visible = evaluation
+                .findings
+                .values()
+                .any(|seen| seen.sources.is_subset(&evaluation.sources));
+            assert_eq!(is_visible, expected, "{code} {read:?}");
+        }
+    }
+
+    #[test]
+    fn a_channel_of_another_process_counts_as_configured() {
+        let mut status = StatusSnapshot::default();
+        status.health.monitored_channels = vec!["sms".into(), "mail".into()];
+        for (channel, expected) in [("mail", 0), ("removed", 1), ("sms", 1)] {
+            let findings = [finding(Code::NotConfigured, Some(channel))];
+            assert_eq!(
+                status
+                    .evaluation(&file("sms"), &findings, &[])
+                    .findings
+                    .len(),
+                expected,
+                "{channel}"
+            );
+        }
+    }
+}
