@@ -47,7 +47,7 @@ pub struct Health {
     /// Cancelled at a stop signal. Those listeners close after the shutdown delay.
     pub stop: CancellationToken,
     /// The last evaluation of findings, and when it ended. It does not affect readiness.
-    pub evaluation: Mutex<Option<(Instant, DeliveryHealth)>>,
+    pub(crate) evaluation: Mutex<Option<(Instant, DeliveryHealth)>>,
 }
 
 /// The body of `/health`. It names no channel or provider, because the route may be public.

@@ -124,8 +124,6 @@ pub async fn run_if_due(
     keep: Duration,
     every: Duration,
 ) -> Result<Option<PruneReport>, LedgerError> {
-    // Records the gap of a restore that has just happened.
-    ledger.beat().await?;
     if !ledger.claim_prune(every).await? {
         return Ok(None);
     }

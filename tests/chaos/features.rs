@@ -8,6 +8,7 @@
 mod application;
 mod case;
 mod fault;
+mod housekeeping;
 mod journal;
 mod judge;
 mod judge_tests;

@@ -18,6 +18,8 @@ impl Ledger {
              update prune_schedule set started_at = now()
              where started_at <= now() - least(make_interval(secs => $1), interval '1 hour')
                 and (select max(finished_at) from prune_schedule) <= now() - make_interval(secs => $1)
+                -- Otherwise there is a gap that no process has recorded yet.
+                and (select bool_and(identity = ledger_identity() and xmin::text = written_by) from heartbeat)
                 and not exists (select from gap
                     where not done or noticed_at > now() - interval '1 day' and released is distinct from 'all')
                 and not exists (select from process

@@ -19,6 +19,7 @@ use super::case::{
     RECEIPTS_LOGIN, REGRESSIONS, covering_array,
 };
 use super::fault::Fault;
+use super::housekeeping;
 use super::judge::Judge;
 use super::operator::Operator;
 use super::outcome::{LedgerDump, Outcome};
@@ -110,6 +111,10 @@ impl Round {
         );
         config.end += &smtp_client::intake_sections();
         let [mut previous, mut redeployed, mut funded] = [(); 3].map(|()| config.clone());
+        for current in [&mut config, &mut redeployed, &mut funded] {
+            current.end += housekeeping::SECTION;
+        }
+        housekeeping::prepare(&world).await;
         let mut first_providers = Vec::new();
         for workload in &workloads {
             let [first, second] = [0, 1].map(|index| Provider::new(index, workload, &listeners));
@@ -188,6 +193,11 @@ impl Round {
             tally.count("violations", 1);
             tally.count("violations: wrong balance", 1);
             eprintln!("VIOLATION wrong balance: {} {evidence}", self.name());
+        }
+        for evidence in housekeeping::violations(stage.world).await {
+            tally.count("violations", 1);
+            tally.count("violations: housekeeping", 1);
+            eprintln!("VIOLATION housekeeping: {} {evidence}", self.name());
         }
         for workload in stage.workloads {
             let (case, all) = (&workload.case, &ledger.outcomes(workload));

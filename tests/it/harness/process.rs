@@ -39,7 +39,7 @@ pub struct Worker {
 
 /// The parsed response of `/metrics`.
 #[derive(Clone, Debug)]
-pub struct ScrapedMetrics(BTreeMap<String, f64>);
+pub struct ScrapedMetrics(pub BTreeMap<String, f64>);
 
 impl ScrapedMetrics {
     /// The value of one metric with all its labels, if it is there.

@@ -8,6 +8,7 @@
 )]
 
 mod ack;
+pub mod alerts;
 pub mod audit;
 mod balance;
 mod bounces;

@@ -238,3 +238,72 @@ async fn rows_that_outlast_the_retention_by_a_week_have_a_finding_until_they_are
     backdate(&h, World::reference("sms", "parked"), 130).await;
     assert!(is_reported().await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_prunes_by_itself_and_keeps_what_the_file_of_a_stopped_process_keeps() {
+    let world = World::new().await;
+    let h = super::health::harness(&world);
+    let config = |channel, line| {
+        let mut config = world.config().channel(Channel::new(
+            channel,
+            nuncio::domain::policy::Policy::AtMostOnce,
+            Supports::Nothing,
+        ));
+        config.end = format!("[console]\nlisten = \"127.0.0.1:0\"\n[retention]\n{line}\n");
+        config
+    };
+    for (key, days) in [("kept", 100), ("pruned", 300)] {
+        backdate(&h, h.sent(key).await, days).await;
+    }
+    let (other, _) = super::alerts::evaluate(&world, &config("sms", "keep = \"200d\"")).await;
+    other.stop().await;
+    let mut worker = world.start(&config("mail", "prune_every = \"1s\"")).await;
+    worker.wait_for_log("pruned the ledger").await;
+    assert_eq!(remaining_keys(&h).await, ["kept"]);
+}
+
+#[test]
+fn a_scheduled_pass_is_claimed_once_and_waits_after_a_restore_or_beside_an_older_process() {
+    on_a_fresh_ledger(async |h| {
+        h.ledger.beat().await.unwrap();
+        let claim = async || {
+            h.ledger
+                .claim_prune(std::time::Duration::from_secs(86_400))
+                .await
+                .unwrap()
+        };
+        assert!(!claim().await && !claim().await, "the first pass waits");
+        for (change, expected) in [
+            ("", true),
+            (
+                "insert into gap (since, until, sends_end, sign, done) values (now(), now(), now(), 'manual', true)",
+                false,
+            ),
+            ("update gap set released = 'all'", true),
+            (
+                "update gap set released = null, noticed_at = now() - interval '1 day'",
+                true,
+            ),
+            (
+                "insert into process (id, host, pid, version, roles, started_at, schema_version) values ('a', 'a', 1, '', '', now(), 84)",
+                false,
+            ),
+            ("update process set stopped_at = now()", true),
+            ("update prune_schedule set finished_at = now()", false),
+            // As in a restored dump.
+            ("update heartbeat set written_by = '1'", false),
+        ] {
+            let due = "update prune_schedule set started_at = now() - interval '1 hour', finished_at = 'epoch'";
+            sqlx::raw_sql(AssertSqlSafe(format!("{due}; {change}")))
+                .execute(&h.pool)
+                .await
+                .unwrap();
+            let (first, second) = tokio::join!(claim(), claim());
+            assert_eq!(
+                u8::from(first) + u8::from(second),
+                u8::from(expected),
+                "{change}"
+            );
+        }
+    });
+}

@@ -3,6 +3,7 @@
 mod image;
 mod installations;
 mod metric_names;
+mod outages;
 mod prometheus;
 mod served_metrics;
 

@@ -72,6 +72,8 @@ task_tests! {
     why_is_it_still_in_doubt,
     the_resolver_is_stalled,
     the_ledger_was_restored,
+    move_the_ledger,
+    after_an_outage,
     pause_a_channel,
     remove_messages_from_a_queue,
     stop_a_campaign,

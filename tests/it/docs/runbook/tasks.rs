@@ -108,6 +108,13 @@ pub async fn prepare(task: &str, system: &mut System) {
             let id = ledger.accept(notification("old-sms", "order/13")).await;
             ledger.park(id, 1, Doubt::Timeout).await;
         }
+        "move the ledger" => {
+            incidents::schedule(ledger, "sms", (1..=50).map(|n| format!("reminder/{n}"))).await;
+            ledger.ledger.beat().await.expect("the query succeeds");
+            let database = &system.world.database;
+            database.restore(&database.dump().await).await;
+        }
+        "after an outage" => crate::ops::alerts::record_outage(ledger).await,
         "the ledger was restored" => take_backup(system).await,
         "no request can be built for messages" => {
             for order in 42..54 {

@@ -146,3 +146,45 @@ async fn counts_share_a_row_per_hour_and_last_a_day() {
     let repeated = sqlx::query_scalar("select count(*) - count(distinct hour) from intake_refusal");
     assert_eq!(repeated.fetch_one(pool).await.ok(), Some(0_i64));
 }
+
+#[tokio::test]
+async fn recipients_over_the_limit_count_as_refused_unless_another_transaction_follows() {
+    let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
+    let config = config(&world, &relay, LOCAL);
+    let mut worker = world.start_with_roles(&config, "intake").await;
+    for (key, recipients) in [("continued", 110), ("abandoned", 105)] {
+        let mut client = connect(&mut worker).await;
+        expect(&mut client, &[(&format!("MAIL FROM:<{FROM}>"), "250 ")]).await;
+        for n in 0..recipients {
+            let code = if n < 100 { "250 " } else { "452 " };
+            expect(
+                &mut client,
+                &[(&format!("RCPT TO:<user{n}@example.org>"), code)],
+            )
+            .await;
+        }
+        expect(
+            &mut client,
+            &[("DATA", "354 "), (&(email(key, "Hi") + "."), "250 ")],
+        )
+        .await;
+        if key == "continued" {
+            assert_eq!(
+                client
+                    .send(FROM, &[ANN], &email("rest", "Hi"))
+                    .await
+                    .unwrap()
+                    .code,
+                250
+            );
+        }
+        expect(&mut client, &[("RSET", "250 "), ("QUIT", "221 ")]).await;
+    }
+    worker.stop().await;
+    assert_eq!(counts(&world).await, ["mail abandoned_recipients 5"]);
+    let list = world.nuncio(&config, &["list", "--stuck"]).await;
+    assert!(
+        list.stdout.contains("the client may have retried"),
+        "{list:?}"
+    );
+}

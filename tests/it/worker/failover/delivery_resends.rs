@@ -145,6 +145,13 @@ async fn an_undelivered_message_goes_through_the_spare_once_and_gets_the_higher_
         3.0
     );
     assert_eq!(
+        shop.worker
+            .metrics()
+            .await
+            .sum("nuncio_spare_resends_total", "undelivered"),
+        3.0
+    );
+    assert_eq!(
         (sent(&shop.world.sandbox).await, sent(&shop.spare).await),
         (3, 3)
     );

@@ -1,0 +1,380 @@
+//! The history of findings, their alerts, `/health` and `list --stuck --exit-code`.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::{Json, Router, routing::post};
+use nuncio::domain::health::Level::{self, Critical, Warning};
+use nuncio::domain::health::history::{Evaluation, FindingEvent, FindingKey, Observation};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::outcome::Doubt;
+use serde_json::{Value, json};
+
+use super::harness::{Harness, on_a_fresh_ledger};
+use super::health::{Sent, collect, findings, harness};
+use crate::harness::{
+    Channel, Config, Flow, HttpClient, Proxy, Supports, Worker, World, wait_until,
+};
+
+const URL_SECRET: &str = "B0secretB0";
+const EXIT_CODE: [&str; 3] = ["list", "--stuck", "--exit-code"];
+
+/// A webhook that responds to its first request with 500.
+struct Chat {
+    url: String,
+    posts: Arc<Mutex<Vec<Value>>>,
+}
+
+impl Chat {
+    async fn serve() -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/{URL_SECRET}", listener.local_addr().unwrap());
+        let posts = Arc::<Mutex<Vec<Value>>>::default();
+        let received = posts.clone();
+        let receive = move |Json(body)| async move {
+            let mut posts = received.lock().unwrap();
+            posts.push(body);
+            if posts.len() == 1 {
+                StatusCode::INTERNAL_SERVER_ERROR
+            } else {
+                StatusCode::OK
+            }
+        };
+        let router = Router::new().route(&format!("/{URL_SECRET}"), post(receive));
+        tokio::spawn(axum::serve(listener, router).into_future());
+        Self { url, posts }
+    }
+
+    async fn wait_for(&self, count: usize) -> Vec<Value> {
+        wait_until("the webhook gets its requests", async || {
+            Some(self.posts.lock().unwrap().clone()).filter(|posts| posts.len() >= count)
+        })
+        .await
+    }
+
+    fn config(&self, world: &World, channel: &str) -> Config {
+        let mut config =
+            world
+                .config()
+                .channel(Channel::new(channel, AtMostOnce, Supports::Nothing));
+        config.end = format!(
+            "[console]\nlisten = \"127.0.0.1:0\"\n[alerts]\nurl = \"{}\"\nlevel = \"critical\"\n",
+            self.url
+        );
+        config
+    }
+}
+
+/// Starts a process that sends nothing, and returns the response of `/health` after its first evaluation.
+pub async fn evaluate(world: &World, config: &Config) -> (Worker, Value) {
+    let mut process = world.start_with_roles(config, "console").await;
+    let health = wait_for_health(&mut process, |status| status != "stale").await;
+    (process, health)
+}
+
+async fn wait_for_health(process: &mut Worker, is_expected: fn(&Value) -> bool) -> Value {
+    let (http, url) = (
+        HttpClient::new(),
+        format!("http://{}/health", process.address().await),
+    );
+    wait_until("/health has the expected status", async || {
+        let response = http.get(&url).await;
+        let body = response.json();
+        assert_eq!(
+            response.status,
+            if body["status"] == "ok" { 200 } else { 503 }
+        );
+        is_expected(&body["status"]).then_some(body)
+    })
+    .await
+}
+
+/// Moves the records into the past, under the lock that their writers take.
+async fn age(h: &Harness, minutes: i32) {
+    let mut transaction = h.pool.begin().await.unwrap();
+    sqlx::query("select pg_advisory_xact_lock(4850197)")
+        .execute(&mut *transaction)
+        .await
+        .unwrap();
+    let update = "update finding set began_at = began_at - t, checked_at = checked_at - t, milder_since = milder_since - t,
+        absent_since = absent_since - t, ended_at = ended_at - t from make_interval(mins => $1) t";
+    sqlx::query(update)
+        .bind(minutes)
+        .execute(&mut *transaction)
+        .await
+        .unwrap();
+    transaction.commit().await.unwrap();
+}
+
+fn outage(level: Option<Level>) -> Evaluation {
+    let mut evaluation = Evaluation::default();
+    if let Some(level) = level {
+        let key = FindingKey {
+            code: "provider_unavailable".into(),
+            provider: Some("gateway".into()),
+            ..FindingKey::default()
+        };
+        evaluation.add(
+            key,
+            Observation {
+                level,
+                count: 14,
+                total: 14,
+                since: None,
+                sources: [].into(),
+            },
+        );
+    }
+    evaluation
+}
+
+/// Records an outage that began as a warning, became critical and ended.
+pub async fn record_outage(h: &Harness) {
+    for level in [Some(Warning), Some(Warning), Some(Critical), None, None] {
+        age(h, 10).await;
+        h.ledger.record_findings(&outage(level)).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_finding_is_logged_posted_and_remembered_once_for_all_processes() {
+    let (world, chat) = tokio::join!(World::new(), Chat::serve());
+    let (h, config) = (harness(&world), chat.config(&world, "sms"));
+    Sent {
+        provider: "sms",
+        ..Sent::new(30, Some("undelivered"))
+    }
+    .ago(20)
+    .insert(&h)
+    .await;
+    collect(&h).await;
+    let (mut first, health) = evaluate(&world, &config).await;
+    assert_eq!(
+        health,
+        json!({ "status": "critical", "findings": ["undelivered"] })
+    );
+    assert_eq!(first.readiness().await.status, 200);
+    let exit = world.nuncio(&config, &EXIT_CODE).await;
+    assert!(
+        exit.code == Some(1) && exit.stderr.contains("undelivered"),
+        "{exit:?}"
+    );
+
+    age(&h, 1).await;
+    let _second = evaluate(&world, &config).await;
+    let posts = chat.wait_for(2).await;
+    assert_eq!(posts[0], posts[1], "the failed post is repeated");
+    let finding = &posts[1]["finding"];
+    assert_eq!(
+        json!(["code", "level", "channel", "count", "ended_at"].map(|field| &finding[field])),
+        json!(["undelivered", "critical", "sms", 30, null])
+    );
+    assert!(posts[1].get("channel").is_none() && !posts[1].to_string().contains("+336"));
+
+    let (_other, health) = evaluate(&world, &chat.config(&world, "mail")).await;
+    assert_eq!(health["status"], "ok");
+    let missed =
+        sqlx::query_scalar("select count(absent_since) from finding where code = 'undelivered'");
+    assert_eq!(missed.fetch_one(&h.pool).await.ok(), Some(0_i64));
+
+    let ack = "ack undelivered --channel sms --provider sms --reason fixed --by ann";
+    let exit = world.nuncio(&config, &Vec::from_iter(ack.split(' '))).await;
+    assert_eq!(exit.code, Some(0), "{exit:?}");
+    let mut later = Vec::new();
+    wait_until("the finding ends", async || {
+        age(&h, 5).await;
+        later.push(evaluate(&world, &config).await);
+        (world.count_log_lines("finding ended: Messages are undelivered") > 0).then_some(())
+    })
+    .await;
+    let end = &chat.wait_for(3).await[2];
+    assert_eq!(
+        (&end["event"], &end["finding"]["id"]),
+        (&json!("ended"), &finding["id"])
+    );
+    assert_eq!(
+        [": Messages are undelivered", URL_SECRET].map(|text| world.count_log_lines(text)),
+        [2, 0]
+    );
+
+    let history: Value =
+        serde_json::from_str(&world.nuncio(&config, &["findings", "--json"]).await.stdout).unwrap();
+    let console = crate::console::address(&mut first).await;
+    let get = async |path: &str| {
+        HttpClient::new()
+            .get(&format!("http://{console}{path}"))
+            .await
+    };
+    for list in history["findings"][0]["notifications"].as_array().unwrap() {
+        let command = list["command"].as_str().unwrap().split(' ').skip(1);
+        let listed = world.nuncio(&config, &Vec::from_iter(command)).await;
+        let expected = if list["name"] == "undelivered" {
+            "30 notifications."
+        } else {
+            "No notifications."
+        };
+        assert!(listed.stdout.contains(expected), "{list} {listed:?}");
+        assert_eq!(
+            get(list["href"].as_str().unwrap()).await.status,
+            200,
+            "{list}"
+        );
+    }
+    for path in ["/", "/channels/sms", "/findings"] {
+        let page = get(path).await.text;
+        assert!(
+            page.contains("Messages are undelivered") && page.contains("findings?period=24h"),
+            "{page}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_fails_without_a_process_or_a_ledger_and_not_for_one_parked_message() {
+    let (world, chat) = tokio::join!(World::new(), Chat::serve());
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = chat.config(&world, "sms").database_via(proxy.address);
+    let h = harness(&world);
+    h.set(h.parked("offer", Doubt::Timeout).await, "provider = 'sms'")
+        .await;
+    assert_eq!(world.nuncio(&config, &EXIT_CODE).await.code, Some(1));
+    let (mut process, health) = evaluate(&world, &config).await;
+    assert_eq!(health["status"], "ok");
+    let exit = world.nuncio(&config, &EXIT_CODE).await;
+    assert!(
+        exit.code == Some(0) && exit.stdout.contains("1 parked"),
+        "{exit:?}"
+    );
+
+    proxy.set_flow(Flow::Refuse);
+    proxy.cut();
+    let _never_connected = world.spawn(&config, &[]);
+    assert_eq!(world.nuncio(&config, &EXIT_CODE).await.code, Some(1));
+    wait_for_health(&mut process, |status| status == "failed").await;
+    wait_until("each process alerts", async || {
+        let mut posts = chat.wait_for(2).await;
+        posts.retain(|post| post["finding"]["code"] == "database_unreachable");
+        posts.dedup();
+        (posts.len() > 1).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_posts_a_test_only_on_request_and_never_shows_the_url() {
+    let (world, chat) = tokio::join!(World::new(), Chat::serve());
+    let mut config = chat.config(&world, "sms");
+    for (flag, expected) in [
+        ("--json", "it needs --send-alert"),
+        ("--send-alert", "alerts.url responded with status 500"),
+        ("--send-alert", "ok       the webhook for alerts"),
+    ] {
+        let exit = world.nuncio(&config, &["check", flag]).await;
+        assert!(
+            exit.stdout.contains(expected) && !exit.stdout.contains(URL_SECRET),
+            "{exit:?}"
+        );
+    }
+    config.end = config.end.replace("http:", "ftp:");
+    let exit = world.nuncio(&config, &["check", "--offline"]).await;
+    assert!(
+        exit.stderr.contains("alerts.url: expected a URL") && !exit.stderr.contains(URL_SECRET),
+        "{exit:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn simultaneous_evaluations_open_one_record() {
+    let world = World::new().await;
+    let mut blocker = world.database.pool.begin().await.unwrap();
+    sqlx::query("lock table finding in share mode")
+        .execute(&mut *blocker)
+        .await
+        .unwrap();
+    let record = async || {
+        harness(&world)
+            .ledger
+            .record_findings(&outage(Some(Critical)))
+            .await
+            .unwrap()
+    };
+    tokio::join!(record(), record(), async {
+        world.database.wait_for_blocked_sessions(2).await;
+        blocker.commit().await.unwrap();
+    });
+    let records =
+        sqlx::query_scalar("select count(*) from finding").fetch_one(&world.database.pool);
+    assert_eq!(records.await.ok(), Some(1_i64));
+}
+
+#[test]
+fn alerts_are_leased_in_order_from_their_least_level_and_for_an_hour() {
+    on_a_fresh_ledger(async |h| {
+        record_outage(&h).await;
+        let claim = async |least| {
+            h.ledger
+                .claim_alert(least, Duration::from_secs(600))
+                .await
+                .unwrap()
+        };
+        for (event, attempts, retry_in) in [
+            (FindingEvent::Escalated, 1, Some(Duration::ZERO)),
+            (FindingEvent::Escalated, 2, None),
+            (FindingEvent::Ended, 1, None),
+        ] {
+            let alert = claim(Critical).await.unwrap();
+            assert_eq!((alert.change.event, alert.attempts), (event, attempts));
+            assert!(claim(Critical).await.is_none());
+            h.ledger
+                .finish_alert(&alert.change, retry_in)
+                .await
+                .unwrap();
+        }
+        assert_eq!(
+            claim(Warning).await.unwrap().change.event,
+            FindingEvent::Began
+        );
+        let old = "update finding_change set alert_due_at = now(), at = at - interval '1 hour'";
+        sqlx::query(old).execute(&h.pool).await.unwrap();
+        assert!(claim(Warning).await.is_none());
+    });
+}
+
+#[test]
+fn prune_deletes_old_findings_with_their_changes() {
+    on_a_fresh_ledger(async |h| {
+        record_outage(&h).await;
+        age(&h, 90 * 24 * 60).await;
+        record_outage(&h).await;
+        super::prune::run(&h, &[]).await;
+        let left = sqlx::query_as(
+            "select (select count(*) from finding), (select count(*) from finding_change)",
+        );
+        assert_eq!(left.fetch_one(&h.pool).await.ok(), Some((1_i64, 3_i64)));
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn receipts_that_never_came_are_a_finding_only_where_they_are_configured() {
+    let world = World::new().await;
+    let h = harness(&world);
+    Sent {
+        provider: "sms",
+        ..Sent::new(30, None)
+    }
+    .ago(20)
+    .insert(&h)
+    .await;
+    collect(&h).await;
+    let without = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    for (config, expected) in [
+        (without.clone().receipts(), "warning receipts_stopped - 30"),
+        (without, ""),
+    ] {
+        let list = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
+        assert_eq!(findings(&list.stdout).join(", "), expected);
+    }
+}
