@@ -81,6 +81,7 @@ impl HealthData {
     pub(super) async fn read(
         ledger: &Ledger,
         names: &ConfiguredNames,
+        outages: &Outages,
     ) -> Result<Self, LedgerError> {
         let acknowledgements = ledger.acknowledgements().await?;
         let recent = ledger
@@ -99,7 +100,11 @@ impl HealthData {
             day_start,
             learned_rates: ledger.learned_rates(&names.providers).await?,
             failed_requests: ledger
-                .failed_requests(&names.channels, recent.now - TRIPPED_FAILING_FOR)
+                .failed_requests(
+                    &names.channels,
+                    &outages.stopped_channels(names),
+                    recent.now - TRIPPED_FAILING_FOR,
+                )
                 .await?,
             dense_ranges: ledger.dense_ranges(&names.sms_channels).await?,
             broker_incidents: ledger.broker_incidents(&names.channels).await?,

@@ -170,7 +170,7 @@ impl StatusSnapshot {
                 if self.expiries.is_empty() {
                     self.expiries = read_expiries(ledger, names, &self.outages).await?;
                 }
-                self.health = HealthData::read(ledger, names).await?;
+                self.health = HealthData::read(ledger, names, &self.outages).await?;
             }
         }
         Ok(())

@@ -8,6 +8,7 @@ use axum::{Json, Router, routing::post};
 use nuncio::domain::health::Level::{self, Critical, Warning};
 use nuncio::domain::health::history::{Evaluation, FindingEvent, FindingKey, Observation};
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::breaker::TripCause;
 use nuncio::domain::send::outcome::Doubt;
 use serde_json::{Value, json};
 
@@ -148,6 +149,9 @@ async fn a_finding_is_logged_posted_and_remembered_once_for_all_processes() {
     .ago(20)
     .insert(&h)
     .await;
+    let receipts = "insert into history (notification_id, attempt, actor, event, detail)
+        select id, attempt, 'receipts', 'receipt', 'undelivered' from entry";
+    sqlx::query(receipts).execute(&h.pool).await.unwrap();
     collect(&h).await;
     let (mut first, health) = evaluate(&world, &config).await;
     assert_eq!(
@@ -377,4 +381,37 @@ async fn receipts_that_never_came_are_a_finding_only_where_they_are_configured()
         let list = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
         assert_eq!(findings(&list.stdout).join(", "), expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_that_tripped_the_breaker_in_the_minute_of_an_acceptance_is_critical() {
+    let world = World::new().await;
+    let (h, config) = (
+        harness(&world),
+        world
+            .config()
+            .channel(Channel::new("sms", AtMostOnce, Supports::Nothing)),
+    );
+    Sent::new(1, None).ago(12).insert(&h).await;
+    collect(&h).await;
+    let failure = "insert into failed_request (notification_id, channel, attempt, reason, first_at)
+        select $1, 'sms', 1, 'timeout', settled_at from entry where phase = 'sent'";
+    sqlx::query(failure)
+        .bind(h.doubtful("order/42").await)
+        .execute(&h.pool)
+        .await
+        .unwrap();
+    let is_failing = async || {
+        world
+            .nuncio(&config, &["list", "--stuck", "--json"])
+            .await
+            .stdout
+            .contains("channel_failing")
+    };
+    assert!(!is_failing().await);
+    h.ledger
+        .mark_unavailable("sms", TripCause::Account, "HTTP 401", Duration::ZERO, 1)
+        .await
+        .unwrap();
+    assert!(is_failing().await);
 }
