@@ -190,14 +190,14 @@ fn status(is_ready: bool) -> StatusCode {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn health_is_stale_before_the_first_evaluation_and_when_they_stop() {
         let health = Arc::new(Health::default());
         let status = async || delivery_health(State(health.clone())).await.status();
         assert_eq!(status().await, 503);
         health.set_delivery(DeliveryHealth::Ok);
         assert_eq!(status().await, 200);
-        tokio::time::advance(STALE_AFTER).await;
+        *health.evaluation.lock() = Some((Instant::now() - STALE_AFTER, DeliveryHealth::Ok));
         assert_eq!(status().await, 503);
     }
 }
