@@ -125,7 +125,10 @@ impl RunningProcess {
             tracing::warn!(%error, "cannot evaluate delivery health");
             DeliveryHealth::Failed
         }));
-        // A statement that timed out must not suspend the alerts for long.
+        // A statement that timed out must not suspend the alerts for long, or look like a lasting failure.
+        if !self.health.delivery().is_known() {
+            return SCRAPE_INTERVAL;
+        }
         (began.elapsed() * COUNT_SHARE).clamp(SCRAPE_INTERVAL, 4 * SCRAPE_INTERVAL)
     }
 

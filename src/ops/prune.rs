@@ -10,6 +10,7 @@ use crate::config::{MAX_PRODUCER_CLOCK_SKEW, Retention};
 use crate::domain::phase::Phase;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::plural;
+use crate::section::values::format_duration;
 
 /// Receipts without a notification are kept for a week, so that an operator can investigate them.
 const UNKNOWN_RECEIPTS: Duration = Duration::from_secs(7 * 86_400);
@@ -127,8 +128,15 @@ pub async fn run_if_due(
     if !ledger.claim_prune(every).await? {
         return Ok(None);
     }
+    let longest = ledger.longest_keep(None).await?;
+    if longest > keep {
+        tracing::warn!(
+            keep = %format_duration(longest),
+            "pruning with the longer retention.keep of another or an earlier file; `nuncio prune` applies this file's"
+        );
+    }
     let retention = Retention {
-        keep: keep.max(ledger.longest_keep().await?),
+        keep: keep.max(longest),
         quarantine: None,
         prune_every: None,
     };

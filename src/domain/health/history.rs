@@ -10,7 +10,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::Level;
+use super::{FindingCode, Level};
 use crate::domain::send::outcome::codes;
 
 /// A finding is reported once it is seen again this much later. A restart or a reconnect takes less.
@@ -30,6 +30,8 @@ pub enum Source<'a> {
     Outbox(&'a str),
     /// The dead-letter queue of this channel.
     DeadLetters(&'a str),
+    /// This channel while nothing holds it. Otherwise its backlog is not judged.
+    Sending(&'a str),
     Queues,
     Statistics,
     /// The configuration of events.
@@ -44,6 +46,7 @@ impl fmt::Display for Source<'_> {
             Self::Provider(name) => write!(f, "provider {name}"),
             Self::Outbox(name) => write!(f, "outbox {name}"),
             Self::DeadLetters(name) => write!(f, "dead letters {name}"),
+            Self::Sending(name) => write!(f, "sending {name}"),
             Self::Queues => f.write_str("queues"),
             Self::Statistics => f.write_str("statistics"),
             Self::Events => f.write_str("events"),
@@ -59,6 +62,20 @@ pub struct FindingKey {
     pub provider: Option<String>,
     pub country: Option<String>,
     pub outbox: Option<String>,
+}
+
+impl FindingKey {
+    /// Whether `other` may be the same trouble under another key, as when it spreads from one country to all.
+    fn is_continued_by(&self, other: &Self) -> bool {
+        let overlaps =
+            |a: &Option<String>, b: &Option<String>| a.is_none() || b.is_none() || a == b;
+        let has_lost_worker = self.code == FindingCode::Overdue.as_str()
+            && other.code == FindingCode::NoWorker.as_str();
+        (self.code == other.code || has_lost_worker)
+            && (&self.provider, &self.outbox) == (&other.provider, &other.outbox)
+            && overlaps(&self.channel, &other.channel)
+            && overlaps(&self.country, &other.country)
+    }
 }
 
 /// A finding in one evaluation.
@@ -205,6 +222,15 @@ impl FindingRecord {
         }
         match seen {
             Some(seen) => self.observe(seen, is_visible, now),
+            None if self.tracking.is_confirmed
+                && evaluation
+                    .findings
+                    .keys()
+                    .any(|key| self.key.is_continued_by(key)) =>
+            {
+                self.tracking.absent_since = None;
+                None
+            }
             None if is_visible => self.miss(now),
             None => None,
         }
@@ -220,7 +246,8 @@ impl FindingRecord {
         state.absent_since = None;
         (self.count, self.total) = (self.count, self.total).max((seen.count, seen.total));
         let event = if !state.is_confirmed {
-            (now - self.began_at >= CONFIRM_AFTER).then_some(FindingEvent::Began)?
+            let knows_level = is_visible || seen.level <= self.level;
+            (knows_level && now - self.began_at >= CONFIRM_AFTER).then_some(FindingEvent::Began)?
         } else if seen.level < self.level {
             FindingEvent::Escalated
         } else {

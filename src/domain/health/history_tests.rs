@@ -50,6 +50,7 @@ fn play(steps: &str) -> Vec<FindingChange> {
 fn findings_change_only_when_evaluations_that_can_see_them_agree() {
     for (steps, expected) in [
         ("C0 C29", ""),
+        ("C0 w30 C45", "began 45"),
         ("C0 C30 C45", "began 30"),
         ("C0 N15 N45 C60 N75 N900", ""),
         ("C0 N15 C30 N45 C300 N315 N614", "began 30"),
@@ -86,6 +87,28 @@ fn a_record_has_the_times_at_which_the_finding_appeared_and_disappeared() {
         (5, 400)
     );
     assert_eq!((finding.level, finding.highest_level), (Warning, Critical));
+}
+
+#[test]
+fn a_finding_does_not_end_because_it_has_spread() {
+    for (channel, country, is_open) in [
+        (Some("sms"), Some("FR"), true),
+        (None, None, true),
+        (Some("mail"), None, false),
+    ] {
+        let change = play("C0 C30").remove(0);
+        let mut records = vec![change.finding];
+        records[0].key.channel = channel.map(str::to_owned);
+        records[0].key.country = country.map(str::to_owned);
+        for minutes in [1, 10] {
+            evaluation('C').apply(
+                &mut records,
+                change.at + TimeDelta::minutes(minutes),
+                Uuid::nil,
+            );
+        }
+        assert_eq!(records[0].ended_at.is_none(), is_open, "{channel:?}");
+    }
 }
 
 #[test]

@@ -13,18 +13,31 @@ pub const STALE_AFTER: Duration = Duration::from_secs(180);
 const MAX_PARKED: u64 = 64;
 
 impl Evaluation {
+    /// Makes `parked` a warning on channels that have few, so that it escalates if they become many.
+    pub fn demote_few_parked(&mut self) {
+        let parked = Vec::from_iter(
+            self.findings
+                .iter_mut()
+                .filter(|(key, _)| key.code == FindingCode::Parked.as_str()),
+        );
+        let mut counts = BTreeMap::<Option<String>, u64>::new();
+        for (key, seen) in &parked {
+            *counts.entry(key.channel.clone()).or_default() += seen.count;
+        }
+        for (key, seen) in parked {
+            if counts[&key.channel] <= MAX_PARKED {
+                seen.level = Level::Warning;
+            }
+        }
+    }
+
     /// The codes of the findings that need action now.
     #[must_use]
     pub fn urgent_codes(&self) -> BTreeSet<String> {
-        let mut parked = BTreeMap::<_, u64>::new();
-        let urgent = self.findings.iter().filter(|(key, seen)| {
-            if key.code != FindingCode::Parked.as_str() {
-                return seen.level == Level::Critical;
-            }
-            let count = parked.entry(key.channel.clone()).or_default();
-            *count += seen.count;
-            *count > MAX_PARKED
-        });
+        let urgent = self
+            .findings
+            .iter()
+            .filter(|(_, seen)| seen.level == Level::Critical);
         urgent.map(|(key, _)| key.code.clone()).collect()
     }
 }
@@ -67,6 +80,7 @@ mod tests {
                     },
                 );
             }
+            evaluation.demote_few_parked();
             assert_eq!(
                 Vec::from_iter(evaluation.urgent_codes()),
                 Vec::from_iter(is_urgent.then_some(code)),

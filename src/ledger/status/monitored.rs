@@ -41,12 +41,14 @@ impl Ledger {
     }
 
     /// The longest `retention.keep` of any channel, even if its processes are down. A value stops counting once its
-    /// channel has run for a day with only other values.
-    pub async fn longest_keep(&self) -> Result<Duration, LedgerError> {
+    /// channel has run for a day with only other values. `within` omits the channels that have not run for that long.
+    pub async fn longest_keep(&self, within: Option<Duration>) -> Result<Duration, LedgerError> {
         let query = sqlx::query_scalar!(
             "select extract(epoch from max(keep))::float8
              from (select keep, evaluated_at, max(evaluated_at) over (partition by channel) as latest from monitored_channel) m
-             where evaluated_at > latest - interval '1 day'"
+             where evaluated_at > latest - interval '1 day'
+                and (evaluated_at < now() - make_interval(secs => $1)) is not true",
+            within.map(seconds),
         );
         Ok(self.fetch_one(query).await?.map(age).unwrap_or_default())
     }

@@ -8,7 +8,8 @@ use crate::domain::health::history::{Evaluation, FindingKey, Observation, Source
 use crate::domain::health::runs::STATS_STALE_AFTER;
 
 /// The findings that a process misses, or rates lower, if it does not measure the queues.
-const FROM_QUEUES: [Code; 7] = [
+const FROM_QUEUES: [Code; 8] = [
+    Code::ProviderUnavailable,
     Code::BrokerUnreachable,
     Code::BrokerBlocked,
     Code::TopologyBroken,
@@ -19,7 +20,8 @@ const FROM_QUEUES: [Code; 7] = [
 ];
 
 /// The findings that fade when statistics are no longer collected.
-const FROM_STATISTICS: [Code; 10] = [
+const FROM_STATISTICS: [Code; 11] = [
+    Code::Pumping,
     Code::Undelivered,
     Code::Deferred,
     Code::Refusals,
@@ -32,6 +34,14 @@ const FROM_STATISTICS: [Code; 10] = [
     Code::Silent,
 ];
 
+/// The findings that a pause, an outage or an exhausted budget can hide.
+const WHILE_SENDING: [Code; 4] = [
+    Code::NoWorker,
+    Code::Overdue,
+    Code::Retrying,
+    Code::ChannelFailing,
+];
+
 impl StatusSnapshot {
     /// The sources that this snapshot has read.
     pub(crate) fn sources<'a>(
@@ -42,6 +52,7 @@ impl StatusSnapshot {
         let mut all = Vec::new();
         for channel in &names.channels {
             all.push(Source::Channel(channel));
+            all.extend((!self.is_held(names, channel)).then_some(Source::Sending(channel)));
             let is_measured = self.queues.get(channel).is_some_and(|it| it.dead.is_some());
             all.extend((is_measured || !has_broker).then_some(Source::DeadLetters(channel)));
         }
@@ -94,6 +105,7 @@ impl StatusSnapshot {
             };
             evaluation.add(key, seen);
         }
+        evaluation.demote_few_parked();
         evaluation
     }
 }
@@ -124,6 +136,13 @@ fn sources_of<'a>(finding: &'a HealthFinding, names: &'a ConfiguredNames) -> Vec
             .filter(|_| code == Code::DeadLetters)
             .map(Source::DeadLetters),
     );
+    all.extend(
+        finding
+            .channel
+            .as_deref()
+            .filter(|_| WHILE_SENDING.contains(&code))
+            .map(Source::Sending),
+    );
     all.extend(FROM_QUEUES.contains(&code).then_some(Source::Queues));
     all.extend(
         FROM_STATISTICS
@@ -140,6 +159,7 @@ mod tests {
 
     use super::*;
     use crate::domain::health::Level::Critical;
+    use crate::ledger::control::pauses::{Pause, PauseTarget};
 
     /// A file with one channel, whose provider is `gateway`.
     fn file(channel: &str) -> ConfiguredNames {
@@ -183,6 +203,32 @@ mod tests {
                 .any(|seen| seen.sources.is_subset(&evaluation.sources));
             assert_eq!(is_visible, expected, "{code} {read:?}");
         }
+    }
+
+    #[test]
+    fn a_backlog_is_not_visible_while_its_channel_is_held() {
+        let (mut status, names, now) =
+            (StatusSnapshot::default(), file("sms"), DateTime::UNIX_EPOCH);
+        status.outages.pauses.push(Pause {
+            part: PauseTarget::Channel,
+            name: "sms".into(),
+            since: now,
+            until: None,
+            by: String::new(),
+            reason: String::new(),
+            now,
+        });
+        let evaluation = status.evaluation(
+            &names,
+            &[finding(Code::Overdue, Some("sms"))],
+            &status.sources(&names, false),
+        );
+        assert!(
+            evaluation
+                .findings
+                .values()
+                .any(|seen| !seen.sources.is_subset(&evaluation.sources))
+        );
     }
 
     #[test]

@@ -114,7 +114,9 @@ impl HealthData {
             is_prune_overdue: match names.keep {
                 Some(keep) => {
                     ledger
-                        .has_prunable(keep.max(ledger.longest_keep().await?) + PRUNE_GRACE)
+                        .has_prunable(
+                            keep.max(ledger.longest_keep(Some(PRUNE_GRACE)).await?) + PRUNE_GRACE,
+                        )
                         .await?
                 }
                 None => false,
