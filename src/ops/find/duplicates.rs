@@ -21,27 +21,26 @@ pub(crate) fn describe_duplicates(found: &[FoundNotification]) -> Vec<RichText> 
         by_text.entry(one.same_text.as_ref()).or_default().push(one);
     }
     let unread = count_sent(&by_text.remove(&None).unwrap_or_default());
-    for mut equal in by_text.into_values() {
+    let mut distant = Vec::new();
+    for mut equal in by_text.into_values().rev() {
         equal.sort_by_key(|one| one.time());
         let runs = equal.chunk_by(|a, b| b.time() - a.time() <= REPEAT_WITHIN);
         let runs = Vec::from_iter(runs.filter(|run| count_sent(run) > 0));
         for run in runs.iter().filter(|run| count_sent(run) > 1) {
             let (sent, published) = (count_sent(run), run.len());
-            let span = format::span(run[published - 1].time() - run[0].time());
             lines.push(text![
                 "The producer repeated ",
                 mention(run[0]),
-                format!(
-                    ". It was sent under {sent} keys: it was published {published} times in {span}."
-                ),
+                format!(". It was sent under {sent} keys: it was published {published} times."),
             ]);
         }
         if let [.., previous, last] = runs[..] {
             let span = format::span(last[0].time() - previous[0].time());
             let rest = format!(" was also sent {span} earlier, which may be intended.");
-            lines.push(text!["The text of ", mention(last[0]), rest]);
+            distant.push(text!["The text of ", mention(last[0]), rest]);
         }
     }
+    lines.append(&mut distant);
     if unread > 0 {
         let count = plural(unread, "notification");
         lines.push(text![

@@ -5,7 +5,8 @@ use serde::Serialize;
 
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::phase::Phase;
-use crate::domain::send::outcome::describe_doubt;
+use crate::domain::send::failure::ATTEMPTS_EXHAUSTED;
+use crate::domain::send::outcome::{NotSent, describe_doubt};
 use crate::ledger::query::row::Row;
 use crate::ops::explain::requests::RequestList;
 use crate::ops::list::describe_cause;
@@ -25,6 +26,7 @@ pub(crate) struct OutcomeSummary {
 
 impl OutcomeSummary {
     pub(super) fn of(row: &Row, requests: &RequestList) -> Self {
+        let code = row.reason.as_deref().unwrap_or_default();
         let doubt = row.cause().map_or("", describe_doubt);
         let cause = requests
             .failure_cause(row)
@@ -42,14 +44,20 @@ impl OutcomeSummary {
             (_, Phase::Sending) => ("Being sent", "plain", ""),
             (_, Phase::Queued) if !row.expired() => ("Not sent yet", "plain", ""),
             (_, Phase::Queued | Phase::Expired) => ("Not sent", "bad", "it expired"),
-            (_, Phase::Failed) => ("Not sent", "bad", "sending failed"),
+            (_, Phase::Failed) => (
+                "Not sent",
+                "bad",
+                describe_reason(code).unwrap_or("sending failed"),
+            ),
             (_, Phase::Suppressed) => ("Not sent", "watch", ""),
             (_, Phase::Superseded) => ("Not sent", "plain", "a newer message replaced it"),
             (_, Phase::Cancelled) => ("Not sent", "plain", "it was cancelled"),
         };
         let mut parts = vec![reason.to_owned()];
         if row.in_doubt_since().is_none() {
-            parts.push(describe_cause(row));
+            let cause = describe_cause(row);
+            parts.push(describe_reason(&cause).unwrap_or(&cause).to_owned());
+            parts.dedup();
         }
         let code = row
             .error_code
@@ -64,6 +72,23 @@ impl OutcomeSummary {
             reason: parts.join("; "),
         }
     }
+}
+
+/// A stored reason, which is all that remains once `keep_content` has erased the provider's or the gate's message.
+fn describe_reason(code: &str) -> Option<&'static str> {
+    Some(match (code, NotSent::from_name(code)) {
+        ("refused", _) => "the provider refused it",
+        ("opted_out", _) => "the recipient opted out at the provider",
+        (ATTEMPTS_EXHAUSTED, _) => "every attempt failed",
+        (_, Some(NotSent::OverRecipientLimit)) => {
+            "the recipient had reached the limit `per_recipient`"
+        }
+        (_, Some(NotSent::OutsideRegions)) => "the number is outside the allowed regions",
+        (_, Some(NotSent::RangeBlocked)) => "the number is in a blocked range",
+        (_, Some(NotSent::NotInOnlyTo)) => "the recipient is not in `only_to`",
+        (_, Some(NotSent::SameText)) => "it repeated an earlier text",
+        (_, _) => return None,
+    })
 }
 
 /// What it is waiting for, or how late it arrived.

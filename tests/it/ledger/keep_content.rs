@@ -248,7 +248,10 @@ async fn a_parked_row_is_closed_and_erased_once_it_has_expired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn find_compares_erased_texts_or_says_that_it_cannot() {
     let world = World::new().await;
-    let config = config(&world, "0s");
+    let limited = Channel::new("staging", AtMostOnce, Supports::Replay)
+        .setting("keep_content = \"0s\"")
+        .setting("only_to = [\"+442079460019\"]");
+    let config = config(&world, "0s").channel(limited);
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     let to = "+442079460018";
@@ -257,18 +260,23 @@ async fn find_compares_erased_texts_or_says_that_it_cannot() {
         ("login", "b", 1),
         ("login", "c", 2),
         ("other", "d", 1),
+        ("staging", "e", 1),
     ] {
         let message =
             json!({ "key": key, "to": to, "text": format!("Your secret code is {code}") });
         publisher.json(channel, &message).await;
         world
-            .wait_for_row("sent", channel, key, |row| row.phase == Sent)
+            .wait_for_row("final", channel, key, |row| row.phase.is_final())
             .await;
     }
     wait_for_readable(&world, &["d"]).await;
     worker.stop().await;
     let found = world.nuncio(&config, &["find", to]).await.stdout;
     assert!(found.contains("sent under 3 keys"), "{found}");
+    assert!(
+        found.contains("Not sent: the recipient is not in `only_to`"),
+        "{found}"
+    );
 
     let under_another_key = r#"set local session_replication_role = replica;
         update entry set content = replace(encode(content, 'escape'), '"key":"', '"key":"0')::bytea"#;

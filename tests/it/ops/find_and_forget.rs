@@ -77,7 +77,7 @@ fn find_reports_duplicate_texts_given_only_a_phone_number() {
         let (code, text) = find(&h, &["+49", "171 / 23", "45-67", "--since", "7d"]).await;
         assert_eq!(code, 0);
         insta::assert_snapshot!(lines_with(&text, TO), @"+49171234567: 4 notifications.");
-        insta::assert_snapshot!(lines_with(&text, "3 keys"), @"The producer repeated the message of TIME on sms. It was sent under 3 keys: it was published 3 times in SPAN.");
+        insta::assert_snapshot!(lines_with(&text, "3 keys"), @"The producer repeated the message of TIME on sms. It was sent under 3 keys: it was published 3 times.");
         assert!(
             !text.contains("stranger") && !text.contains(SECRET),
             "{text}"
