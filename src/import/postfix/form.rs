@@ -107,7 +107,10 @@ pub(super) fn inspect(file: &mut Lines<'_>, clock: &mut Clock) -> io::Result<Fil
         sample.push(line);
     }
     let texts = significant_lines(sample.iter().map(|line| line.text.trim_start_matches('\0')));
-    let is_whole = bytes < SAMPLE_BYTES && !sample.iter().any(|line| line.is_overlong);
+    let is_whole = bytes < SAMPLE_BYTES
+        && !sample
+            .iter()
+            .any(|line| line.is_overlong || line.text.starts_with('\0'));
     // rsyslog's templates for forwarding write no line ends.
     if matches!(texts[..], [only] if only.starts_with('<') && only.matches("]: ").count() > 1) {
         return Err(io::Error::other(UNKNOWN_FORM));

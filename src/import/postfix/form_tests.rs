@@ -295,7 +295,7 @@ fn an_email_that_is_removed_while_deferred_was_deleted_and_its_message_id_may_be
 }
 
 #[test]
-fn leading_nuls_are_discarded_and_an_overlong_line_is_damaged() {
+fn nuls_at_the_start_are_discarded_but_later_ones_and_overlong_lines_are_damage() {
     for (seed, wrapper) in [WRAPPERS[0], WRAPPERS[8]].into_iter().enumerate() {
         let rng = &mut Rng::with_seed(seed as u64);
         let line = wrap(
@@ -306,6 +306,7 @@ fn leading_nuls_are_discarded_and_an_overlong_line_is_damaged() {
         let [nuls, long] = ["\0", "x"].map(|it| it.repeat((1 << 20) + rng.usize(1..1 << 17)));
         for (log, damaged) in [
             (format!("{nuls}{line}"), vec![]),
+            (format!("starting\n{nuls}{line}"), vec![2]),
             (format!("{long}\r\n{line}"), vec![1]),
             (format!("{line}\n{line}{long}"), vec![2]),
         ] {

@@ -180,7 +180,13 @@ impl PostfixLog<'_> {
                     self.number += 1;
                     self.summary.count_unreadable(self.number);
                 }
-                Some(line) => self.read_line(form, &line.text),
+                Some(line) => {
+                    self.read_line(form, &line.text);
+                    // A rotation leaves NULs only at the start of a file. Later ones replace lines that a crash lost.
+                    if line.number > 1 && line.text.starts_with('\0') {
+                        self.summary.count_unreadable(self.number);
+                    }
+                }
                 None => {
                     self.files.pop_front();
                     self.sources.end_file();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chrono::TimeDelta;
+use chrono::{DateTime, TimeDelta, Utc};
 
 use super::FoundNotification;
 use crate::domain::phase::Phase;
@@ -23,20 +23,24 @@ pub(crate) fn describe_duplicates(found: &[FoundNotification]) -> Vec<RichText> 
     let unread = count_sent(&by_text.remove(&None).unwrap_or_default());
     let mut distant = Vec::new();
     for mut equal in by_text.into_values().rev() {
-        equal.sort_by_key(|one| one.time());
-        let runs = equal.chunk_by(|a, b| b.time() - a.time() <= REPEAT_WITHIN);
+        equal.sort_by_key(|one| intended_time(one));
+        let runs = equal.chunk_by(|a, b| intended_time(b) - intended_time(a) <= REPEAT_WITHIN);
         let runs = Vec::from_iter(runs.filter(|run| count_sent(run) > 0));
         for run in runs.iter().filter(|run| count_sent(run) > 1) {
             let (sent, published) = (count_sent(run), run.len());
+            let is_in_doubt = run
+                .iter()
+                .any(|one| one.row.phase != Phase::Sent && count_sent(&[*one]) > 0);
+            let was = if is_in_doubt { "may have been" } else { "was" };
             lines.push(text![
                 "The producer repeated ",
                 mention(run[0]),
-                format!(". It was sent under {sent} keys: it was published {published} times."),
+                format!(". It {was} sent under {sent} keys: it was published {published} times."),
             ]);
         }
         if let [.., previous, last] = runs[..] {
-            let span = format::span(last[0].time() - previous[0].time());
-            let rest = format!(" was also sent {span} earlier, which may be intended.");
+            let span = format::span(intended_time(last[0]) - intended_time(previous[0]));
+            let rest = format!(" was also due {span} earlier, which may be intended.");
             distant.push(text!["The text of ", mention(last[0]), rest]);
         }
     }
@@ -51,6 +55,8 @@ pub(crate) fn describe_duplicates(found: &[FoundNotification]) -> Vec<RichText> 
     } else if lines.is_empty() {
         let finding = if found.iter().any(|one| one.row.content_erased) {
             "No duplicate was found, but erased texts match only if their senders do too."
+        } else if found.iter().any(|one| one.row.not_delivered()) {
+            "No text was sent twice, not counting failed deliveries."
         } else {
             "No text was sent twice."
         };
@@ -62,12 +68,20 @@ pub(crate) fn describe_duplicates(found: &[FoundNotification]) -> Vec<RichText> 
     lines
 }
 
-/// How many may have reached a provider.
+/// When the producer wanted it sent. Pauses and resends move the time of the request.
+fn intended_time(one: &FoundNotification) -> DateTime<Utc> {
+    one.row.accepted_at.max(one.row.send_at.unwrap_or_default())
+}
+
+/// How many may have reached the recipient.
 fn count_sent(found: &[&FoundNotification]) -> usize {
-    let rows = found.iter().map(|one| &one.row);
+    let rows = found
+        .iter()
+        .map(|one| &one.row)
+        .filter(|row| !row.not_delivered());
     rows.filter(|row| {
         let is_unsent = row.phase == Phase::Queued || row.phase.certainly_not_sent();
-        !is_unsent || row.doubt_since.is_some() || row.delivery.is_some() || row.was_resent
+        !is_unsent || row.doubt_since.is_some() || row.delivery.is_some()
     })
     .count()
 }
@@ -92,8 +106,11 @@ fn describe_resend(one: &FoundNotification) -> Option<RichText> {
     };
     let verb = if row.phase == Phase::Queued {
         "is resending"
-    } else {
+    } else if row.sends > 1 || row.was_resent || !one.resend_lines().is_empty() {
         "resent"
+    } else {
+        // It is counted when it is queued, and its request may never follow.
+        "had queued a resend of"
     };
     Some(text!["nuncio ", verb, " ", mention(one), " ", reason, "."])
 }

@@ -225,7 +225,7 @@ impl RecipientReport {
         } else {
             &channels
         };
-        format!("{status}. Channels that still send: {channels}.")
+        format!("{status}. Channels that still send: {channels} (in this configuration).")
     }
 }
 

@@ -72,7 +72,7 @@ async fn support_changes_opt_outs_and_sees_content_only_with_the_role_and_an_aud
         let page = post("ann", &format!("/suppression/{change}"), &fields)
             .await
             .text;
-        let expected = format!("Channels that still send: {}.", sending.join(", "));
+        let expected = format!("Channels that still send: {} (", sending.join(", "));
         assert!(
             page.contains(&expected) && page.contains(">marketing</span>"),
             "{page}"

@@ -156,11 +156,11 @@ fn find_blames_the_producer_only_for_equal_texts_that_are_close_in_time() {
         h.sent("second").await;
         for (assignment, expected) in [
             (
-                "first_request_at = now() - interval '20 min'",
+                "accepted_at = now() - interval '20 min'",
                 "The producer repeated",
             ),
             (
-                "first_request_at = now() - interval '5 days'",
+                "accepted_at = now() - interval '5 days'",
                 "earlier, which may be intended",
             ),
             (
