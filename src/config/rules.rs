@@ -126,7 +126,12 @@ impl RuleReader<'_> {
             files: BTreeMap::new(),
         };
         let name = section.context.describe(&section.location("language"));
-        rule.language = section.optional("language", |value| self.inline(name, string(value)?));
+        rule.language = section.optional("language", |value| match string(value)? {
+            text if text.contains('.') && !text.contains('{') => {
+                Err(format!("is a template: write \"{{{{ {text} }}}}\""))
+            }
+            text => self.inline(name, text),
+        });
         self.variables.push("language");
         let files = section.optional("template", |value| self.files(&line(value)?));
         rule.files = files.unwrap_or_default();
@@ -231,6 +236,9 @@ impl RuleReader<'_> {
                 continue;
             };
             let source = read(&file)?;
+            if source.trim().is_empty() {
+                return Err(format!("{file} is empty"));
+            }
             // A layout may define further variables.
             let has_layout = source.contains("extends");
             self.templates.add(&file, source, &read)?;

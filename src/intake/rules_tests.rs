@@ -140,6 +140,9 @@ fn only_an_explicit_rule_drops_an_event() {
         (before, json!("0001-01-01T00:00:00Z"), "render_failed"),
         ("data is defined", json!("{damaged"), "render_failed"),
         ("false and data.a", json!("{damaged"), "no_rule"),
+        ("event.x < '100'", json!(1249.5), "no_rule"),
+        ("event.x < 100", json!(null), "no_rule"),
+        ("event.x < event.time", json!(TIME), "render_failed"),
         ("event.y", json!(1), "no_rule"),
         ("event.y is undefined", json!(1), "skipped"),
         ("not event.x", json!(null), "skipped"),
@@ -170,6 +173,12 @@ fn only_an_explicit_rule_drops_an_event() {
             "{when} {x}"
         );
     }
+}
+
+#[test]
+fn an_unmatched_event_names_the_condition_with_a_missing_field() {
+    let channel = channel("sms", &format!("{RULE}when = 'event.typ > 1'\nskip = true"));
+    insta::assert_snapshot!(apply(&channel, &event(1.into())).unwrap_err().detail, @"no rule matches, so correct or add one: nuncio.toml:8 (channels.c.rules[1].when): `event.typ > 1` reads a missing field");
 }
 
 #[test]
@@ -217,6 +226,19 @@ fn filters_format_dates_and_amounts() {
         ("| default('none given')", json!(null), "none given"),
         ("| urlencode", json!("a/b&c"), "a%2Fb%26c"),
         ("| map('upper') | join(', ')", json!(["a", "b"]), "A, B"),
+        ("* 2", json!("15"), "30"),
+        (
+            ".a + event.x.b[0] | trim",
+            json!({"a": "15", "b": ["4.5 "]}),
+            "19.5",
+        ),
+        (
+            "~ 'é<' ~ (event.x * -(1 + 1)) if 1 < event.x < 10 else ''",
+            json!("3"),
+            "3é<-6",
+        ),
+        ("> 100", json!("5.00"), "false"),
+        ("", json!(42.0), "42"),
         ("", json!(u64::MAX), "18446744073709551615"),
         ("", json!("{{ 7 * 7 }}"), "{{ 7 * 7 }}"),
     ] {
@@ -232,6 +254,8 @@ fn a_value_without_an_exact_text_fails_and_is_never_quoted() {
     let filters = [
         "",
         "| upper",
+        "~ 'a'",
+        "< 1",
         "| string",
         "| trim",
         "| e",
@@ -423,7 +447,7 @@ fn mistakes_are_configuration_errors() {
         (
             when("event.time < '2027-01-01T00:00:00Z'"),
             &[],
-            "use `is before",
+            "with `is before",
         ),
         (
             when("event.time is before('2027-01-01 00:00')"),
@@ -432,7 +456,7 @@ fn mistakes_are_configuration_errors() {
         ),
         (email("text = 't'").repeat(2), &[], "would never apply"),
         (
-            when("true").replace("event.id", "event.a + event.b"),
+            when("true").replace("event.id", "event.a ~ event.b"),
             &[],
             "its own placeholder",
         ),
@@ -441,21 +465,27 @@ fn mistakes_are_configuration_errors() {
             &[("t.txt", "{{ evnt.a }}")],
             "t.txt: there is no variable",
         ),
+        (template(), &[("t.txt", "\n")], "t.txt is empty"),
+        (
+            template() + "language = 'event.locale'",
+            &[("t.txt", "a")],
+            "is a template",
+        ),
         (email("skip = true"), &[], "has no effect"),
         (
             when("true") + "[intake.smtp]\nchannel = 'c'",
             &[],
             "takes only events",
         ),
-        (template(), &[("t.de.txt", "")], "for the default language"),
+        (template(), &[("t.de.txt", "a")], "for the default language"),
         (
             template(),
-            &[("t.txt", ""), ("t.de.html", "")],
+            &[("t.txt", "a"), ("t.de.html", "a")],
             "the language de has files for html",
         ),
         (
             template(),
-            &[("t.txt", ""), ("t.htm", "")],
+            &[("t.txt", "a"), ("t.htm", "a")],
             "t.htm would not be used",
         ),
         (template(), &[("t.txt", "\n{{ a")], "t.txt:2: bad template"),
@@ -469,7 +499,7 @@ fn mistakes_are_configuration_errors() {
             &[("t.txt", "{{ a | date('%H', 'Berlin') }}")],
             "not an IANA time zone",
         ),
-        (template(), &[("t.txt", "{{ a ~ b }}")], "would print null"),
+        (template(), &[("t.txt", "{{ a.lower() }}")], "no methods"),
         (
             template(),
             &[("t.txt", "{% include event.x %}")],
@@ -482,7 +512,7 @@ fn mistakes_are_configuration_errors() {
         ),
         (
             template(),
-            &[("t.html", "{% include 'a.txt' %}"), ("a.txt", "")],
+            &[("t.html", "{% include 'a.txt' %}"), ("a.txt", "a")],
             "escaped only in .html",
         ),
     ] {

@@ -85,6 +85,12 @@ pub fn run(
         if let Some(rules) = &channel.rules
             && let Ok(rendered) = rules.render(&text, Some(&input.origin))
         {
+            notes.extend(
+                rendered
+                    .missed
+                    .iter()
+                    .map(|when| format!("{when} reads a missing field, and did not match")),
+            );
             rule = Some(rendered.rule.to_owned());
             fields = serde_json::from_slice(&rendered.json)?;
         }
@@ -93,7 +99,7 @@ pub fn run(
             .content
             .with_whole_bodies()
             .and_then(|it| it.html.clone());
-        notes = self::notes(channel, &notification);
+        notes.extend(self::notes(channel, &notification));
         let rendered = match named {
             Some(named) => {
                 let request = named.request(&Message::new(channel, &notification, 1));

@@ -116,7 +116,17 @@ impl<'de> Visitor<'de> for ValueVisitor {
         f.write_str("JSON")
     }
 
-    visit_scalars!(visit_bool: bool, visit_i64: i64, visit_u64: u64, visit_f64: f64, visit_str: &str);
+    visit_scalars!(visit_bool: bool, visit_i64: i64, visit_u64: u64, visit_str: &str);
+
+    /// `42.0` is the same number as `42`, and must give the same key.
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
+        let is_integer = number.fract() == 0.0 && number.abs() < super::filters::MAX_EXACT_FLOAT;
+        Ok(if is_integer {
+            (number as i64).into()
+        } else {
+            number.into()
+        })
+    }
 
     fn visit_unit<E: Error>(self) -> Result<Value, E> {
         Ok(().into())

@@ -15,7 +15,9 @@ use crate::time_zone::TimeZone;
 pub(super) const INVALID: ErrorKind = ErrorKind::BadSerialization;
 
 /// From here on, a float no longer holds every integer, and two ids could print alike.
-const MAX_EXACT_FLOAT: f64 = (1_u64 << 53) as f64;
+pub(super) const MAX_EXACT_FLOAT: f64 = (1_u64 << 53) as f64;
+
+pub(super) const NEEDS_NUMBERS: &str = "uses an operator that needs numbers: join strings with `~`, and compare times with `is before(…)` or `is after(…)`";
 
 const VALUE_TESTS: &str = "none true false boolean number integer int float string sequence iterable mapping odd even \
     divisibleby sameas eq equalto ne lt lessthan le gt greaterthan ge in";
@@ -34,7 +36,7 @@ pub(super) fn add_all(environment: &mut Environment<'static>) {
         trim = filters::trim, replace = filters::replace, split = filters::split, lines = filters::lines,
         string = filters::string, format = filters::format, escape = filters::escape, e = filters::escape,
         safe = filters::safe, int = int, float = float, urlencode = urlencode, from_json = from_json,
-        time = time, date = date, amount = amount
+        time = time, date = date, amount = amount, _number = number, _text = filters::string
     }
     environment.add_filter("join", join);
     environment.add_filter("default", default);
@@ -53,6 +55,7 @@ pub(super) fn add_all(environment: &mut Environment<'static>) {
     environment.add_test("after", |a: &Value, b: &Value| is_before(b, a));
     environment.remove_filter("pprint");
     environment.remove_filter("indent");
+    environment.add_global("null", ());
     environment.remove_global("debug");
 }
 
@@ -122,6 +125,14 @@ fn float(value: &Value) -> Result<f64, Error> {
         .ok_or_else(|| invalid("is not a number"))
 }
 
+/// An operand. Producers often publish prices as strings.
+fn number(value: &Value) -> Result<Value, Error> {
+    let integer = value.to_string().parse::<i128>().map(Value::from);
+    integer
+        .or_else(|_| float(value).map(Value::from))
+        .map_err(|_| invalid(NEEDS_NUMBERS))
+}
+
 fn urlencode(value: &Value) -> String {
     const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
     utf8_percent_encode(&value.to_string(), ENCODED).to_string()
@@ -182,7 +193,9 @@ fn date(value: &Value, format: &str, in_zone: Option<&str>) -> Result<String, Er
             &wall_clock::timestamp(instant(value, None)?).to_zoned_datetime(rules),
         )
     };
-    text.map_err(|_| invalid("needs a date format such as '%d.%m.%Y %H:%M'"))
+    text.ok()
+        .filter(|_| format.contains('%'))
+        .ok_or_else(|| invalid("needs a date format such as '%d.%m.%Y %H:%M'"))
 }
 
 fn amount(

@@ -4,6 +4,7 @@
 
 mod event;
 mod filters;
+mod operands;
 pub(crate) mod templates;
 
 use std::collections::BTreeMap;
@@ -64,7 +65,8 @@ pub(crate) enum FieldTemplate {
 pub enum RuleError {
     /// The body is not one unambiguous JSON object.
     Malformed(String),
-    NoRule,
+    /// With the first condition that read a missing field, or else the first rule.
+    NoRule(String),
     /// The rule at this location drops it.
     Skipped(String),
     Failed {
@@ -78,6 +80,8 @@ pub struct RenderedMessage<'r> {
     pub json: Vec<u8>,
     /// The location of its rule.
     pub rule: &'r str,
+    /// The earlier conditions that read a missing field, which may be a typo.
+    pub missed: Vec<&'r str>,
 }
 
 impl Rules {
@@ -87,7 +91,8 @@ impl Rules {
         body: &[u8],
         origin: Option<&EventOrigin>,
     ) -> Result<RenderedMessage<'_>, RuleError> {
-        let (rule, mut variables) = self.select(body, origin)?;
+        let mut missed = Vec::new();
+        let (rule, mut variables) = self.select(body, origin, &mut missed)?;
         let files = self.files_for(rule, &mut variables)?;
         let variables = Value::from_object(variables);
         let mut message = Map::new();
@@ -100,6 +105,7 @@ impl Rules {
         Ok(RenderedMessage {
             json: to_bytes(&message),
             rule: &rule.location,
+            missed,
         })
     }
 
@@ -109,7 +115,7 @@ impl Rules {
         let mut message = Map::new();
         // An event that made rendering panic must still reach the quarantine.
         let _ = catch_unwind(AssertUnwindSafe(|| {
-            let Ok((rule, mut variables)) = self.select(body, origin) else {
+            let Ok((rule, mut variables)) = self.select(body, origin, &mut Vec::new()) else {
                 return;
             };
             // Without a language, only the fields that use it are missing.
@@ -126,20 +132,24 @@ impl Rules {
         to_bytes(&message)
     }
 
-    fn select(
-        &self,
+    fn select<'r>(
+        &'r self,
         body: &[u8],
         origin: Option<&EventOrigin>,
-    ) -> Result<(&Rule, Variables), RuleError> {
+        missed: &mut Vec<&'r str>,
+    ) -> Result<(&'r Rule, Variables), RuleError> {
         let event = Variables::read(body, origin).map_err(RuleError::Malformed)?;
         for rule in &self.rules {
-            match rule.matches(event.clone())? {
+            match rule.matches(event.clone(), missed)? {
                 Some(_) if rule.skips => return Err(RuleError::Skipped(rule.location.clone())),
                 Some(variables) => return Ok((rule, variables)),
                 None => {}
             }
         }
-        Err(RuleError::NoRule)
+        Err(RuleError::NoRule(match missed.first() {
+            Some(when) => format!("{when} reads a missing field"),
+            None => format!("they begin at {}", self.rules[0].location),
+        }))
     }
 
     /// Chooses the files of the closest language, and sets that variable.
@@ -183,7 +193,11 @@ impl Rules {
 
 impl Rule {
     /// The variables, with `data`, if the rule matches.
-    fn matches(&self, mut variables: Variables) -> Result<Option<Variables>, RuleError> {
+    fn matches<'r>(
+        &'r self,
+        mut variables: Variables,
+        missed: &mut Vec<&'r str>,
+    ) -> Result<Option<Variables>, RuleError> {
         let data = self
             .data
             .as_ref()
@@ -198,7 +212,10 @@ impl Rule {
                 Ok(value) if value.is_true() => {}
                 Err(error) if !error.is_missing && data.is_err() => {}
                 Err(error) if !error.is_missing => return Err(error.in_field("when")),
-                Ok(_) | Err(_) => return Ok(None),
+                other => {
+                    missed.extend(other.is_err().then_some(&*when.description));
+                    return Ok(None);
+                }
             }
         }
         data.map(|_| Some(variables))

@@ -12,7 +12,7 @@ use minijinja::{
 use super::RuleError;
 use super::event::Variables;
 use super::filters::{self, INVALID, invalid};
-use crate::domain::message::time::parse_time;
+use super::operands::{self, NUMBER};
 use crate::section::values::unknown_name;
 
 /// The work of one template: an instruction, or 64 bytes of text, costs one unit.
@@ -56,7 +56,7 @@ pub(super) struct TemplateError {
 pub(crate) struct Expression {
     compiled: minijinja::Expression<'static, 'static>,
     /// The location and the source.
-    description: String,
+    pub(super) description: String,
 }
 
 impl Templates {
@@ -70,7 +70,7 @@ impl Templates {
     /// Compiles a template and the files that it includes, so that rendering reads none.
     pub fn add(&mut self, name: &str, source: String, read: ReadFile<'_>) -> Result<(), String> {
         self.0
-            .add_template_owned(name.to_owned(), source)
+            .add_template_owned(name.to_owned(), operands::add_checks(&source))
             .map_err(|error| syntax_error(name, &error))?;
         for included in self.check_instructions(name)? {
             if self.0.get_template(&included).is_err() {
@@ -149,7 +149,7 @@ impl Templates {
         let (before, after) = template.source().split_at_checked(error.range()?.start)?;
         let start = before.rfind("{{").max(before.rfind("{%"))? + 2;
         let end = after.find("}}").into_iter().chain(after.find("%}")).min()?;
-        let tag = [&before[start..], &after[..end]].concat();
+        let tag = operands::remove_checks(&[&before[start..], &after[..end]].concat());
         Some(format!("`{}`", tag.trim_matches(['-', ' ', '\n'])))
     }
 }
@@ -159,11 +159,13 @@ impl Expression {
         if source.trim_start().starts_with("{{") {
             return Err("is an expression: omit the {{ and }}".into());
         }
+        let tag = format!("{{{{ {source} }}}}");
+        let checked = operands::add_checks(&tag);
         let compiled = BASE
-            .compile_expression_owned(source.to_owned())
+            .compile_expression_owned(checked[2..checked.len() - 2].to_owned())
             .map_err(|error| syntax_error(name, &error))?;
         let mut printed = Templates::new(0);
-        printed.add(name, format!("{{{{ {source} }}}}"), &|_| Ok(String::new()))?;
+        printed.add(name, tag, &|_| Ok(String::new()))?;
         printed.check_variables(name, known)?;
         Ok(Self {
             description: format!("{name}: `{source}`"),
@@ -173,6 +175,11 @@ impl Expression {
 
     pub(super) fn evaluate(&self, variables: &Variables) -> Result<Value, TemplateError> {
         let value = self.compiled.eval(Value::from_object(variables.clone()));
+        let value = value.and_then(|it| {
+            Some(it)
+                .filter(|it| !it.is_undefined())
+                .ok_or(ErrorKind::UndefinedError.into())
+        });
         value.map_err(|error| TemplateError::new(&self.description, &error))
     }
 }
@@ -208,9 +215,7 @@ fn check_instruction(
     instruction: &Instruction<'_>,
     literal: Option<&str>,
 ) -> Result<Option<String>, String> {
-    use Instruction::{
-        ApplyFilter, Gt, Gte, Include, LoadBlocks, Lt, Lte, PerformTest, StringConcat,
-    };
+    use Instruction::{ApplyFilter, CallMethod, Include, LoadBlocks, PerformTest, StringConcat};
     let exists = |kind, name: &str| {
         BASE.empty_state()
             .perform_test(kind, &[name.into()])
@@ -233,15 +238,22 @@ fn check_instruction(
         {
             &format!("{time:?} is not a time with an offset, such as 2027-01-31T09:00:00Z")
         }
-        (Lt | Lte | Gt | Gte, Some(time)) if parse_time(time).is_some() => {
-            "`<` and `>` would compare times as text: use `is before(…)` or `is after(…)`"
+        (ApplyFilter(NUMBER, ..), Some(text)) if text.parse::<f64>().is_err() => {
+            filters::NEEDS_NUMBERS
         }
-        (Instruction::Add | StringConcat | ApplyFilter("join" | "format", ..), _)
-            if is_key(template) =>
-        {
+        (
+            CallMethod(
+                "startswith" | "endswith" | "lower" | "upper" | "strip" | "split" | "get" | "items"
+                | "strftime",
+                _,
+            ),
+            _,
+        ) => {
+            "values have no methods: use a filter or a test, such as `| lower` or `is startingwith(…)`"
+        }
+        (StringConcat | ApplyFilter("join" | "format", ..), _) if is_key(template) => {
             "give each part its own placeholder, so that an empty one is noticed"
         }
-        (StringConcat, _) => "`~` would print null as \"None\": use `+`, or two placeholders",
         (Include(_) | LoadBlocks, Some(file)) if is_html(file) == is_html(template) => {
             return Ok(Some(beside(template, file)));
         }

@@ -214,7 +214,7 @@ pub async fn run(
         let message = not_found(
             key,
             &channel.map_or(configured.collect(), |name| vec![name]),
-        ) + "It may not have been consumed yet: `nuncio explain` shows where it can be.\n";
+        ) + "It may be in quarantine, or not have been consumed yet: `nuncio explain` shows where it can be.\n";
         return terminal.not_found(args.shared.json, &message);
     };
     let request = ResolveRequest {

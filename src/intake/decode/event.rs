@@ -46,9 +46,9 @@ fn rejection(error: RuleError, text: &[u8]) -> Rejection {
         RuleError::Malformed(why) => json::parse::<IgnoredAny>(text)
             .err()
             .unwrap_or_else(|| Rejection::new("wrong_shape", why)),
-        RuleError::NoRule => Rejection::new(
+        RuleError::NoRule(hint) => Rejection::new(
             "no_rule",
-            "no rule's `when` matches, perhaps for a missing field: add a rule, with `skip = true` if the event needs no message",
+            format!("no rule matches, so correct or add one: {hint}"),
         ),
         RuleError::Skipped(rule) => Rejection::new(SKIPPED, rule),
         RuleError::Failed { field, detail } => Rejection {

@@ -1,5 +1,6 @@
 //! Searches the quarantine for a key that has no notification.
 
+use crate::domain::message::identity::notification_id;
 use crate::ledger::{Ledger, LedgerError, to_usize};
 
 /// Only the newest messages are searched. The others are counted.
@@ -19,7 +20,13 @@ pub struct QuarantineMatches {
 
 impl Ledger {
     /// Searches held messages for a key, newest first.
-    pub async fn search_quarantine(&self, key: &str) -> Result<QuarantineMatches, LedgerError> {
+    pub async fn search_quarantine(
+        &self,
+        key: &str,
+        channels: &[&str],
+    ) -> Result<QuarantineMatches, LedgerError> {
+        // A key that a rule made is not in the body.
+        let ids = Vec::from_iter(channels.iter().map(|channel| notification_id(channel, key)));
         self.run(async |connection| {
             let held = sqlx::query_scalar!(
                 r#"select count(*) as "held!" from quarantine where state = 'held'"#
@@ -28,14 +35,17 @@ impl Ledger {
             .await?;
             let found = sqlx::query!(
                 "select id, reason from (
-                    select id, reason, message_id, body, body_size from quarantine
+                    select id, queue, digest, reason, message_id, body, body_size from quarantine
                     where state = 'held' order by id desc limit $2) newest
                  where message_id = $1
+                    or (queue, digest, reason) in (
+                        select queue, digest, reason from quarantined_key where notification_id = any($4))
                     or (body_size <= $3 and position(convert_to($1, 'UTF8') in body) > 0)
                  order by id desc limit 5",
                 key,
                 MAX_SEARCHED,
                 MAX_SEARCHED_BYTES,
+                &ids,
             )
             .fetch_all(connection)
             .await?;

@@ -35,7 +35,7 @@ impl Elsewhere {
         channels: &[&str],
     ) -> Result<Self, LedgerError> {
         Ok(Self {
-            quarantine: ledger.search_quarantine(key).await?,
+            quarantine: ledger.search_quarantine(key, channels).await?,
             queues: queues::fetch(config, channels).await.into(),
         })
     }

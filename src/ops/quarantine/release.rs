@@ -202,6 +202,10 @@ async fn release_one(
     }
     let current = ledger.quarantined_by_id(&[row.id]).await.map_err(fatal)?;
     let why = match current.first().filter(|row| row.state == "held") {
+        Some(row) if ["no_rule", "render_failed"].contains(&&*row.reason) => format!(
+            "it was rejected again (workers read rules only at start): {}",
+            format::text(&row.detail, "")
+        ),
         Some(row) => format!("it was rejected again: {}", format::text(&row.detail, "")),
         None => {
             "it was published again, but another operator released or dropped it in the meantime"

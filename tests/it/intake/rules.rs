@@ -219,6 +219,8 @@ async fn an_event_keeps_its_origin_through_redrive_inspection_and_release() {
         3,
         "only the same origin makes the same message"
     );
+    let explained = world.nuncio(&broken, &["explain", "b/x"]).await.stdout;
+    assert!(explained.contains("quarantine show 1"), "{explained}");
     let shown = run(&world, &broken, "quarantine show 1 --body --by anna").await;
     assert_eq!(
         json!([shown["routing_key"], shown["attributes"]]),
