@@ -1577,6 +1577,47 @@ CREATE TABLE public.failing_route (
 
 COMMENT ON TABLE public.failing_route IS 'Where receipts show that a provider does not deliver, so that a channel prefers another.';
 
+CREATE TABLE public.finding (
+    id uuid NOT NULL,
+    code text NOT NULL,
+    channel text,
+    provider text,
+    country text,
+    outbox text,
+    sources text[] NOT NULL,
+    is_critical boolean NOT NULL,
+    was_critical boolean NOT NULL,
+    count bigint NOT NULL,
+    total bigint NOT NULL,
+    counted_since timestamp with time zone,
+    began_at timestamp with time zone NOT NULL,
+    is_confirmed boolean NOT NULL,
+    checked_at timestamp with time zone NOT NULL,
+    milder_since timestamp with time zone,
+    absent_since timestamp with time zone,
+    ended_at timestamp with time zone
+);
+
+ALTER TABLE ONLY public.finding REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.finding IS 'When each finding began and ended. It has no keys, recipients or content.';
+
+CREATE TABLE public.finding_change (
+    finding_id uuid NOT NULL,
+    event text NOT NULL,
+    at timestamp with time zone NOT NULL,
+    is_critical boolean NOT NULL,
+    was_critical boolean NOT NULL,
+    count bigint NOT NULL,
+    total bigint NOT NULL,
+    alert_due_at timestamp with time zone DEFAULT now(),
+    alert_attempts integer DEFAULT 0 NOT NULL
+);
+
+ALTER TABLE ONLY public.finding_change REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.finding_change IS 'Each beginning, change of level and end of a finding, and the state of its alert.';
+
 CREATE TABLE public.forgotten (
     before timestamp with time zone NOT NULL,
     one_row boolean DEFAULT true NOT NULL,
@@ -1710,6 +1751,17 @@ CREATE TABLE public.missing_control (
 );
 
 COMMENT ON TABLE public.missing_control IS 'Providers whose log does not show a notification that they accepted.';
+
+CREATE TABLE public.monitored_channel (
+    channel text NOT NULL,
+    keep interval NOT NULL,
+    evaluated_at timestamp with time zone DEFAULT now() NOT NULL
+)
+WITH (fillfactor='20');
+
+ALTER TABLE ONLY public.monitored_channel REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.monitored_channel IS 'When a process with this channel and retention.keep last evaluated its health.';
 
 CREATE VIEW public.notification AS
  SELECT e.id,
@@ -2092,6 +2144,15 @@ CREATE TABLE public.provider_request (
 
 COMMENT ON TABLE public.provider_request IS 'Requests of notifications that were resent, or whose delivery failed. notification_requests(id) has all.';
 
+CREATE TABLE public.prune_schedule (
+    started_at timestamp with time zone DEFAULT now() NOT NULL,
+    finished_at timestamp with time zone DEFAULT now() NOT NULL
+);
+
+ALTER TABLE ONLY public.prune_schedule REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.prune_schedule IS 'The last pass of retention.prune_every, or when that was first set.';
+
 CREATE TABLE public.quarantine (
     id bigint NOT NULL,
     queue text NOT NULL,
@@ -2162,6 +2223,19 @@ CREATE TABLE public.quarantine_kept (
 );
 
 COMMENT ON TABLE public.quarantine_kept IS 'An upper bound on the bytes in quarantine, per queue and reason.';
+
+CREATE TABLE public.quarantined_event (
+    queue text NOT NULL,
+    digest bytea NOT NULL,
+    reason text NOT NULL,
+    routing_key text NOT NULL,
+    attributes text NOT NULL,
+    recipients text NOT NULL
+);
+
+ALTER TABLE ONLY public.quarantined_event REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.quarantined_event IS 'What rules see of a held event besides its body, and whom it was for.';
 
 CREATE TABLE public.quarantined_key (
     notification_id uuid NOT NULL,
@@ -2994,6 +3068,14 @@ CREATE INDEX event_waiting ON public.event USING btree (destination, id);
 
 CREATE INDEX failed_request_of_channel ON public.failed_request USING btree (channel, first_at);
 
+CREATE INDEX finding_change_finding ON public.finding_change USING btree (finding_id, at);
+
+CREATE INDEX finding_change_unposted ON public.finding_change USING btree (at) WHERE (alert_due_at IS NOT NULL);
+
+CREATE INDEX finding_ended ON public.finding USING btree (ended_at);
+
+CREATE INDEX finding_id ON public.finding USING btree (id);
+
 CREATE INDEX history_of_notification ON public.history USING btree (notification_id, id);
 
 CREATE INDEX history_of_quarantined ON public.quarantine_history USING btree (quarantine_id, id);
@@ -3023,6 +3105,8 @@ CREATE INDEX provider_request_due ON public.provider_request USING btree (channe
 CREATE INDEX provider_request_id ON public.provider_request USING btree (provider_id) WHERE (provider_id IS NOT NULL);
 
 CREATE INDEX provider_request_recorded ON public.provider_request USING btree (recorded_at);
+
+CREATE INDEX quarantined_event_of_message ON public.quarantined_event USING btree (digest);
 
 CREATE INDEX quarantined_key_of_message ON public.quarantined_key USING btree (digest);
 
