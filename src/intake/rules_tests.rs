@@ -309,6 +309,7 @@ fn a_value_without_an_exact_text_fails_and_is_never_quoted() {
 
 #[test]
 fn work_and_output_are_bounded() {
+    let squared = "{{ event.x | replace('a', event.x) }}";
     let loops =
         "{% for a in range(event.x) %}{% for b in range(event.x) %}{% endfor %}{% endfor %}";
     assert!(
@@ -318,15 +319,11 @@ fn work_and_output_are_bounded() {
             .ends_with("limit on work and output")
     );
     assert_eq!(
-        text("{{ 'a' * event.x }}", json!(90_000_000))
-            .unwrap_err()
-            .reason,
+        text(squared, "a".repeat(9000).into()).unwrap_err().reason,
         "render_failed"
     );
     assert_eq!(
-        text("{{ 'a' * event.x }}", json!(1_000_000))
-            .unwrap_err()
-            .reason,
+        text(squared, "a".repeat(1000).into()).unwrap_err().reason,
         "too_large"
     );
 }

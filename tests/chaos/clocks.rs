@@ -4,6 +4,10 @@ use std::path::{Path, PathBuf};
 
 /// The files that may read the wall clock, each with its reason.
 const ALLOWED: &[(&str, &str)] = &[
+    (
+        "src/app/alerts.rs",
+        "the times of an alert that the ledger cannot record",
+    ),
     ("src/app/counters.rs", "a metric: when the process started"),
     (
         "src/check/account/message.rs",

@@ -55,8 +55,12 @@ async fn responses_list_the_copies_and_a_cancel_reports_those_it_cannot_stop() {
     assert_eq!(results[2].get("copies"), None);
 
     for (field, value, cause) in [
-        ("bcc", "joe@example.org", "with other recipients"),
-        ("text", "Another", "with different content"),
+        ("bcc", "joe@example.org", "for other recipients"),
+        (
+            "text",
+            "Another",
+            "with other content, and the original was on its way",
+        ),
     ] {
         let mut repeat = later("a");
         repeat[field] = value.into();
