@@ -1,7 +1,7 @@
 //! Turns the evaluations of all processes into findings that begin, change level and end.
 //!
 //! Any evaluation can begin a finding or raise its level. Only one that has read its [sources](Source) can lower or end
-//! it, and only if no other has contradicted that for [`CLEAR_AFTER`].
+//! it, and only if no other has contradicted that for `CLEAR_AFTER`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
