@@ -50,6 +50,8 @@ pub struct QuarantineLine {
 pub struct HeldMessages {
     pub queue: String,
     pub count: i64,
+    /// Those of the last hour, without invalid recipients, which every list has.
+    pub recent: i64,
     /// When the latest arrived.
     pub last_at: DateTime<Utc>,
     /// The most frequent reason.
@@ -67,6 +69,7 @@ impl Ledger {
         let query = sqlx::query_as!(
             HeldMessages,
             r#"select queue, count(*) as "count!", max(last_at) as "last_at!",
+                count(*) filter (where last_at > now() - interval '1 hour' and reason <> 'bad_recipient') as "recent!",
                 mode() within group (order by reason) as "reason!", now() as "now!"
              from quarantine where state = 'held' and ($1::text is null or queue = $1)
              group by queue order by 2 desc, queue"#,

@@ -1,5 +1,7 @@
 //! Findings about parts of the system that do not work: providers, pauses, processes, the broker, intake and events.
 
+use chrono::TimeDelta;
+
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
 use super::outages::{describe_pause, describe_provider};
@@ -15,6 +17,9 @@ use crate::ledger::status::waiting::capped;
 use crate::ops::workers::crash_loops;
 use crate::output::format::{self, number};
 use crate::output::rich_text::{RichText, text};
+
+/// As in the alert `NuncioMostQuarantined`. Fewer may be somebody's experiment on an idle channel.
+const MAX_RECENTLY_QUARANTINED: u64 = 20;
 
 impl StatusSnapshot {
     pub(super) fn interruptions(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
@@ -34,6 +39,7 @@ impl StatusSnapshot {
         all.extend(quarantined(
             &self.quarantined,
             self.quarantined_on.as_deref(),
+            self.mostly_quarantined(names),
         ));
         all.extend((self.events.iter().filter(|one| one.is_late())).map(late_events));
         all
@@ -75,6 +81,21 @@ impl StatusSnapshot {
             total: count,
             ..HealthFinding::with_times(code, level, headline, details, command)
         }
+    }
+
+    /// A channel that has quarantined more messages than it sent within the last hour, as after a broken template.
+    fn mostly_quarantined<'n>(&self, names: &'n ConfiguredNames) -> Option<&'n str> {
+        let since = self.health.now? - TimeDelta::hours(1);
+        self.quarantined.iter().find_map(|held| {
+            let (channel, _) = names
+                .queues
+                .iter()
+                .find(|(_, queue)| **queue == held.queue)?;
+            let cohorts = self.health.cohorts.iter();
+            let recent = cohorts.filter(|one| one.channel == *channel && one.start >= since);
+            let sent: u64 = recent.map(|one| one.sent).sum();
+            (held.recent.unsigned_abs() > sent.max(MAX_RECENTLY_QUARANTINED)).then_some(&**channel)
+        })
     }
 
     /// Whether a channel is known to have no message waiting or in doubt.
@@ -152,7 +173,11 @@ impl StatusSnapshot {
     }
 }
 
-fn quarantined(held: &[HeldMessages], channel: Option<&str>) -> Option<HealthFinding> {
+fn quarantined(
+    held: &[HeldMessages],
+    channel: Option<&str>,
+    failing_channel: Option<&str>,
+) -> Option<HealthFinding> {
     let (most, last_at) = (held.first()?, held.iter().map(|one| one.last_at).max()?);
     let count: u64 = held.iter().map(|one| one.count.unsigned_abs()).sum();
     let headline = match count {
@@ -170,6 +195,9 @@ fn quarantined(held: &[HeldMessages], channel: Option<&str>) -> Option<HealthFin
         } else {
             ". They stay unsent until you release or drop them."
         },
+        failing_channel.map_or_else(String::new, |name| format!(
+            " Within the last hour, {name} quarantined more than it sent: check its producer and templates."
+        )),
     ];
     let filter = channel.map_or_else(String::new, |name| format!(" --channel {name}"));
     let command = format!("nuncio quarantine list{filter}");
@@ -179,7 +207,7 @@ fn quarantined(held: &[HeldMessages], channel: Option<&str>) -> Option<HealthFin
         total: count,
         ..HealthFinding::with_times(
             FindingCode::Quarantined,
-            Warning,
+            failing_channel.map_or(Warning, |_| Critical),
             headline,
             details,
             command,
@@ -213,9 +241,45 @@ mod tests {
     use chrono::DateTime;
 
     use super::*;
+    use crate::domain::health::rates::Cohort;
     use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord};
     use crate::domain::send::breaker::TripCause;
     use crate::ledger::control::routes::FailingProvider;
+
+    #[test]
+    fn the_quarantine_is_critical_while_it_receives_more_than_its_channel_sends() {
+        let now = DateTime::UNIX_EPOCH;
+        let names = ConfiguredNames {
+            queues: [("sms".into(), "nuncio.sms".into())].into(),
+            ..ConfiguredNames::default()
+        };
+        for (recent, (channel, sent, minutes_ago), expected) in [
+            (20, ("sms", 0, 1), Warning),
+            (21, ("sms", 20, 1), Critical),
+            (21, ("sms", 21, 59), Warning),
+            (21, ("sms", 500, 61), Critical),
+            (21, ("email", 500, 1), Critical),
+        ] {
+            let mut status = StatusSnapshot::default();
+            status.health.now = Some(now);
+            status.health.cohorts.push(Cohort {
+                start: now - TimeDelta::minutes(minutes_ago),
+                channel: channel.into(),
+                sent,
+                ..Cohort::default()
+            });
+            status.quarantined.push(HeldMessages {
+                queue: "nuncio.sms".into(),
+                count: 1000,
+                recent,
+                last_at: now,
+                reason: "not_json".into(),
+                now,
+            });
+            let levels = Vec::from_iter(status.interruptions(&names).iter().map(|it| it.level));
+            assert_eq!(levels, [expected], "{recent} {channel} {sent}");
+        }
+    }
 
     #[test]
     fn an_unavailable_provider_is_critical_only_while_messages_have_no_healthy_one() {
