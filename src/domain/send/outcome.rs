@@ -357,7 +357,8 @@ pub fn label(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// The provider's message, and a description of the outcome for the history.
+/// The provider's message, and a description of the outcome for the history. `Ledger::unpin_resends` reads the word
+/// "refused" back.
 #[must_use]
 pub fn describe(outcome: &Outcome) -> (&str, String) {
     let join = stored_text::with_provider_text;

@@ -100,6 +100,20 @@ impl Ledger {
         Ok(())
     }
 
+    /// Removes the pin of a resend in doubt if every refusal in its history is this one, as `describe` words it. Returns
+    /// whether it did.
+    pub async fn unpin_resends(&self, id: Uuid, refusal: &str) -> Result<bool, LedgerError> {
+        let query = sqlx::query!(
+            "delete from pinned_resend where notification_id = $1
+                and (select phase from entry where id = $1) = 'sending'
+                and (select bool_and(strpos(detail, $2) > 0) from history
+                    where notification_id = $1 and detail ~ '(^|: )refused($|[:,])')",
+            id,
+            refusal,
+        );
+        Ok(self.execute(query).await? > 0)
+    }
+
     /// Records a recipient whom the route did not reach, and avoids the route if that completes a run. Only a delivery
     /// ends the run, so once the route is used again, its first failure is enough, and lengthens the wait.
     /// Safe to retry after an error.

@@ -57,10 +57,8 @@ impl Breakers {
         mut outcome: Outcome,
     ) -> Outcome {
         let (channel, notification) = (gate.channel, gate.notification);
-        if provider.is_account_limit(&outcome)
-            && Box::pin(self.record_account_limit(gate, provider)).await
-        {
-            outcome = Outcome::not_sent(NotSent::AccountLimit, describe(&outcome).0.to_owned());
+        if provider.is_account_limit(&outcome) {
+            outcome = Box::pin(self.record_account_limit(gate, provider, outcome)).await;
         }
         // A replay may get a stored acceptance, which says nothing about the account as it is now.
         if matches!(outcome, Outcome::Accepted { already: false, .. }) && gate.path != Path::Replay

@@ -1,6 +1,6 @@
 //! A spare whose account may not send a message returns it to the provider that was skipped.
 
-use nuncio::domain::phase::Phase::{Failed, Queued, Sent};
+use nuncio::domain::phase::Phase::{Failed, Queued, Sending, Sent};
 use nuncio::domain::send::attribution::RUN_LENGTH;
 use nuncio::domain::send::avoidance::ProviderEvent;
 use serde_json::json;
@@ -125,4 +125,58 @@ async fn a_returned_message_waits_for_an_unavailable_provider_only_until_that_re
     publisher.send("offers", "probe").await;
     world.wait_until_terminal(2).await;
     assert_eq!(first.state().accepted.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pinned_resend_leaves_a_trial_account_only_if_its_limit_was_the_only_refusal() {
+    let fraud = "refused: HTTP 400: 30450 Blocked";
+    let replayed = format!("repeated the request to p1 under the same key: {fraud}");
+    let limit = format!("refused: HTTP 400: {TRIAL_ACCOUNT} Unverified");
+    for (refusals, expected) in [
+        (vec![&*limit], (Sent, "p0")),
+        (vec![&limit, fraud], (Sending, "p1")),
+        (vec![&limit, &replayed], (Sending, "p1")),
+        (vec![], (Sending, "p1")),
+    ] {
+        let world = World::new().await;
+        let first = failing_at_first(1).await;
+        let spare = Fake::serve(|_, _| {
+            Reply::json(
+                400,
+                json!({ "code": TRIAL_ACCOUNT, "message": "Unverified" }),
+            )
+        })
+        .await;
+        let config = at_least_once(config(&world, &[&first, &spare]));
+        let publisher = world.publisher(&config).await;
+        let _worker = world.start_with_roles(&config, "worker").await;
+        publisher.send("codes", "k").await;
+        world
+            .wait_for_row("is in doubt", "codes", "k", |row| row.doubt_cause.is_some())
+            .await;
+        // As a worker of 0.4.0 leaves it, once the resolver has decided on another resend.
+        let pin = "with pin as (insert into pinned_resend select id from entry), lines as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select id, attempt, 'worker', 'outcome', unnest($1::text[]) from entry)
+            update entry set phase = 'queued', due_at = now(), provider = 'p1', possible_duplicates = 1";
+        sqlx::query(pin)
+            .bind(&refusals)
+            .execute(&world.database.pool)
+            .await
+            .unwrap();
+
+        // A claimed row is `sending` too, so only the recorded request shows that it has gone to the resolver.
+        let ended = "select true from entry where phase = 'sent'
+            or exists (select from provider_request where provider = 'p1' and outcome = 'not_sent')";
+        wait_until("the resend ends", async || {
+            sqlx::query(ended)
+                .fetch_optional(&world.database.pool)
+                .await
+                .unwrap()
+        })
+        .await;
+        let row = world.wait_for_row("exists", "codes", "k", |_| true).await;
+        assert_eq!((row.phase, &*row.provider), expected, "{refusals:?}");
+        assert_eq!(row.possible_duplicates, 1);
+    }
 }
