@@ -50,7 +50,7 @@ pub struct QuarantineLine {
 pub struct HeldMessages {
     pub queue: String,
     pub count: i64,
-    /// Those of the last hour, without invalid recipients, which every list has.
+    /// Those of the last hour, without invalid recipients, which every list has, and what an operator took from the queue.
     pub recent: i64,
     /// When the latest arrived.
     pub last_at: DateTime<Utc>,
@@ -69,7 +69,8 @@ impl Ledger {
         let query = sqlx::query_as!(
             HeldMessages,
             r#"select queue, count(*) as "count!", max(last_at) as "last_at!",
-                count(*) filter (where last_at > now() - interval '1 hour' and reason <> 'bad_recipient') as "recent!",
+                count(*) filter (where last_at > now() - interval '1 hour'
+                    and reason not in ('bad_recipient', 'taken_out')) as "recent!",
                 mode() within group (order by reason) as "reason!", now() as "now!"
              from quarantine where state = 'held' and ($1::text is null or queue = $1)
              group by queue order by 2 desc, queue"#,

@@ -3,9 +3,9 @@
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
 use crate::config::ConfiguredNames;
-use crate::domain::health::FindingCode as Code;
 use crate::domain::health::history::{Evaluation, FindingKey, Observation, Source};
 use crate::domain::health::runs::STATS_STALE_AFTER;
+use crate::domain::health::{FindingCode as Code, Level};
 
 /// The findings that a process misses, or rates lower, if it does not measure the queues.
 const FROM_QUEUES: [Code; 8] = [
@@ -120,7 +120,10 @@ fn sources_of<'a>(finding: &'a HealthFinding, names: &'a ConfiguredNames) -> Vec
             .filter(|name| match (&finding.channel, &finding.provider) {
                 (Some(channel), _) => channel == *name,
                 (None, Some(provider)) => names.providers_of(name).contains(provider),
-                (None, None) => FROM_QUEUES.contains(&code),
+                (None, None) => {
+                    FROM_QUEUES.contains(&code)
+                        || (code, finding.level) == (Code::Quarantined, Level::Critical)
+                }
             });
     let mut all = Vec::from_iter(channels.map(|name| Source::Channel(name)));
     let provider = finding

@@ -8,6 +8,7 @@ use super::outages::{describe_pause, describe_provider};
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
 use crate::domain::health::Level::{Critical, Warning};
+use crate::domain::health::runs::STATS_STALE_AFTER;
 use crate::ledger::control::breakers::UnavailableProvider;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
 use crate::ledger::event::EventBacklog;
@@ -18,7 +19,7 @@ use crate::ops::workers::crash_loops;
 use crate::output::format::{self, number};
 use crate::output::rich_text::{RichText, text};
 
-/// As in the alert `NuncioMostQuarantined`. Fewer may be somebody's experiment on an idle channel.
+/// This many may be somebody's experiment on an idle channel.
 const MAX_RECENTLY_QUARANTINED: u64 = 20;
 
 impl StatusSnapshot {
@@ -83,18 +84,26 @@ impl StatusSnapshot {
         }
     }
 
-    /// A channel that has quarantined more messages than it sent within the last hour, as after a broken template.
+    /// A channel that has quarantined more within the last hour than it sent or has waiting, as after a broken template.
     fn mostly_quarantined<'n>(&self, names: &'n ConfiguredNames) -> Option<&'n str> {
-        let since = self.health.now? - TimeDelta::hours(1);
+        let now = self.health.now?;
+        if self.health.counted_until? < now - STATS_STALE_AFTER {
+            return None;
+        }
         self.quarantined.iter().find_map(|held| {
             let (channel, _) = names
                 .queues
                 .iter()
                 .find(|(_, queue)| **queue == held.queue)?;
             let cohorts = self.health.cohorts.iter();
-            let recent = cohorts.filter(|one| one.channel == *channel && one.start >= since);
-            let sent: u64 = recent.map(|one| one.sent).sum();
-            (held.recent.unsigned_abs() > sent.max(MAX_RECENTLY_QUARANTINED)).then_some(&**channel)
+            let recent = cohorts
+                .filter(|one| one.channel == *channel && one.start >= now - TimeDelta::hours(1));
+            let counts = self.channels.iter().find(|one| one.channel == *channel);
+            let waiting = counts.map_or(0, |one| {
+                one.waiting + one.later + one.in_line + one.in_flight
+            });
+            let valid = recent.map(|one| one.sent).sum::<u64>() + waiting.unsigned_abs();
+            (held.recent.unsigned_abs() > valid.max(MAX_RECENTLY_QUARANTINED)).then_some(&**channel)
         })
     }
 
@@ -253,15 +262,23 @@ mod tests {
             queues: [("sms".into(), "nuncio.sms".into())].into(),
             ..ConfiguredNames::default()
         };
-        for (recent, (channel, sent, minutes_ago), expected) in [
-            (20, ("sms", 0, 1), Warning),
-            (21, ("sms", 20, 1), Critical),
-            (21, ("sms", 21, 59), Warning),
-            (21, ("sms", 500, 61), Critical),
-            (21, ("email", 500, 1), Critical),
+        for (recent, (channel, sent, minutes_ago), later, stale_hours, expected) in [
+            (20, ("sms", 0, 1), 0, 0, Warning),
+            (21, ("sms", 20, 1), 0, 0, Critical),
+            (21, ("sms", 20, 1), 1, 0, Warning),
+            (21, ("sms", 20, 1), 0, 1, Warning),
+            (21, ("sms", 21, 59), 0, 0, Warning),
+            (21, ("sms", 500, 61), 0, 0, Critical),
+            (21, ("email", 500, 1), 500, 0, Critical),
         ] {
             let mut status = StatusSnapshot::default();
             status.health.now = Some(now);
+            status.health.counted_until = Some(now - TimeDelta::hours(stale_hours));
+            status.channels.push(ChannelCounts {
+                channel: channel.into(),
+                later,
+                ..ChannelCounts::default()
+            });
             status.health.cohorts.push(Cohort {
                 start: now - TimeDelta::minutes(minutes_ago),
                 channel: channel.into(),
