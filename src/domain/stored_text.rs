@@ -25,6 +25,9 @@ pub const ERASED_DETAIL: &str = "erased";
 /// The only record of a resend after "not found". Reconciliation searches the history for it.
 pub const RESENT_ON_ABSENCE: &str = "proved not sent, sent again";
 
+/// Written with a pin. `Ledger::unpin_resends` reads it as a refusal.
+pub const PINNED: &str = "refused, so no other provider may resend it";
+
 /// Starts an operator's history line that is no decision. SQL writes it, and `resend.latest_only` skips it.
 pub const CONTENT_SHOWN: &str = "content shown to ";
 

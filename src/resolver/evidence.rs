@@ -213,6 +213,7 @@ impl Resolver {
             provider: self.providers.get(&*row.provider),
             notification: &row.notification,
             path: Path::Replay,
+            is_bound_resend: false,
             attempt: row.attempt,
             sends: row.sends,
             lease_ends: lease.until,

@@ -65,6 +65,9 @@ pub(crate) struct Gate<'a> {
     pub provider: Option<&'a Provider>,
     pub notification: &'a Notification,
     pub path: Path,
+    /// It is a resend in doubt that may not leave this provider. A refusal must return it to the resolver, or it would be
+    /// retried here without end.
+    pub is_bound_resend: bool,
     /// The fence of the claim or takeover.
     pub attempt: u32,
     /// The number of the request among those of its notification. A replay has that of the original.

@@ -38,6 +38,7 @@ fn send<'l>(
             provider: Some(provider),
             notification: &job.notification,
             path: job.path,
+            is_bound_resend: job.claim.in_doubt && !job.claim.resend.may_move(),
             attempt: job.claim.attempt,
             sends: job.claim.sends,
             lease_ends: job.claimed_at + lane.channel.lease,

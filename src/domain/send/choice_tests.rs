@@ -204,16 +204,6 @@ fn an_account_limit_returns_the_message_under_a_new_key_with_its_doubt_and_count
             assert_eq!(change.doubt == DoubtAfter::Kept, resend.is_some());
         }
     }
-}
-
-#[test]
-fn an_account_limit_uses_an_attempt_of_a_resend_that_cannot_move_and_returns_it_to_the_resolver() {
-    for (first, resend) in [(UP, PINNED), (UP, Resend::default()), (REFUSED, FAILED)] {
-        let change = fail(&[first, UP], 1, Some(resend), NotSent::AccountLimit);
-        assert_eq!(
-            (change.to, change.next_provider, change.uncounted),
-            (crate::domain::phase::Phase::Sending, None, false),
-            "{resend:?}"
-        );
-    }
+    let pinned = fail(&[UP, UP], 1, Some(PINNED), NotSent::AccountLimit);
+    assert_eq!(pinned.next_provider, None);
 }

@@ -72,7 +72,9 @@ impl Resend {
                 || matches!(cause, NotSent::Unattributed | NotSent::AccountLimit))
     }
 
-    const fn may_move(self) -> bool {
+    /// Whether any other provider may get it.
+    #[must_use]
+    pub const fn may_move(self) -> bool {
         self.is_counted && !self.is_pinned
     }
 }

@@ -115,10 +115,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
             let spare = attempt
                 .another
                 .filter(|_| cause.is_provider_specific() && has_sends_left);
-            // A limit that it cannot leave behind is a refusal, or it would be retried there without end. It has a retry
-            // time only if the next claim may move.
-            let is_refused = *cause == NotSent::AccountLimit && retry_after.is_none();
-            if (cause.uses_attempt() || is_refused) && spare.is_none() {
+            if cause.uses_attempt() && spare.is_none() {
                 stays_in_doubt(*retry_after)
             } else if *cause == NotSent::ProviderLeft || final_phase(*cause).is_some() {
                 // It must not be sent again after all: the resolver decides.

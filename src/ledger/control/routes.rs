@@ -8,6 +8,7 @@ use uuid::Uuid;
 use crate::domain::send::attribution::RUN_LENGTH;
 use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, WAIT_GROWTH};
 use crate::domain::send::route::{AVOIDED_FOR, CountryRoute, MAX_AVOIDED_FOR};
+use crate::domain::stored_text;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// A provider's record, as of `now` by the database's clock.
@@ -89,12 +90,16 @@ impl Ledger {
         Ok(self.execute(query).await? > 0 || before.avoidance.is_some())
     }
 
-    /// Keeps a notification's resends in doubt with its current provider.
+    /// Keeps a notification's resends in doubt with its current provider. The history line protects the pin from
+    /// [`Self::unpin_resends`], even if the refusal itself is never recorded.
     /// Safe to retry after an error.
     pub async fn pin_resends(&self, id: Uuid) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "insert into pinned_resend values ($1) on conflict do nothing",
-            id
+            "with pin as (insert into pinned_resend values ($1) on conflict do nothing)
+             insert into history (notification_id, attempt, actor, event, detail)
+             select id, attempt, 'ledger', 'decision', $2 from entry where id = $1 and phase = 'sending'
+                and not exists (select from history where notification_id = $1 and detail = $2)",
+            id, stored_text::PINNED,
         );
         self.execute(query).await?;
         Ok(())

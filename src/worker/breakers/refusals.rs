@@ -57,8 +57,10 @@ impl Breakers {
         mut outcome: Outcome,
     ) -> Outcome {
         let (channel, notification) = (gate.channel, gate.notification);
-        if provider.is_account_limit(&outcome) {
-            outcome = Box::pin(self.record_account_limit(gate, provider, outcome)).await;
+        if provider.is_account_limit(&outcome)
+            && Box::pin(self.record_account_limit(gate, provider, &outcome)).await
+        {
+            outcome = Outcome::not_sent(NotSent::AccountLimit, describe(&outcome).0.to_owned());
         }
         // A replay may get a stored acceptance, which says nothing about the account as it is now.
         if matches!(outcome, Outcome::Accepted { already: false, .. }) && gate.path != Path::Replay
@@ -111,7 +113,9 @@ impl Breakers {
             .providers
             .iter()
             .any(|other| other.serves(notification) && !has_refused(&other.name));
-        let is_bound = gate.path == Path::Replay || (gate.path == Path::Resend && !has_alternative);
+        let is_bound = gate.is_bound_resend
+            || gate.path == Path::Replay
+            || (gate.path == Path::Resend && !has_alternative);
         attribution.apply(outcome, is_bound, has_alternative)
     }
 

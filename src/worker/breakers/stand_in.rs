@@ -1,50 +1,32 @@
 //! A spare that refuses messages for its account's limits, such as a trial or a country that is not enabled.
 
-use std::time::Duration;
-
 use super::Breakers;
-use crate::domain::gate::Path;
 use crate::domain::recipient::destination;
 use crate::domain::send::attribution::Hint;
 use crate::domain::send::choice::{Candidate, Candidates};
-use crate::domain::send::outcome::{NotSent, Outcome, describe};
+use crate::domain::send::outcome::{Outcome, describe};
 use crate::domain::send::route::CountryRoute;
 use crate::ledger::LedgerError;
 use crate::provider::{Message, Provider};
 use crate::worker::gate::Gate;
 
 impl Breakers {
-    /// Records such a refusal. Returns the outcome to decide with: the refusal itself, unless the provider
-    /// [stands in](Candidates::is_stand_in), so that another gets the message.
+    /// Records such a refusal. Returns whether the provider [stands in](Candidates::is_stand_in), so that another gets
+    /// the message.
     pub(super) async fn record_account_limit(
         &self,
         gate: &Gate<'_>,
         provider: &Provider,
-        refusal: Outcome,
-    ) -> Outcome {
+        refusal: &Outcome,
+    ) -> bool {
         if !is_stand_in(gate, provider, &[]) {
-            return refusal;
+            return false;
         }
-        let (text, line) = describe(&refusal);
-        let unpinned = match self.record_for_spare(gate, provider).await {
-            Ok(false) => return refusal,
-            // Workers of 0.4.0 pin a resend for this refusal too, and so does a provider that was first in its channel.
-            Ok(true) if matches!(gate.path, Path::Resend | Path::Replay) => {
-                self.ledger.unpin_resends(gate.notification.id, &line).await
-            }
-            other => other.map(|_| false),
-        };
-        let is_unpinned = unpinned.unwrap_or_else(|error| {
+        self.record_for_spare(gate, provider, refusal).await.unwrap_or_else(|error| {
             self.metrics.ledger_errors.inc();
             tracing::warn!(provider = %provider.name, %error, "cannot record a refusal; the message will be retried");
-            false
-        });
-        Outcome::NotSent {
-            cause: NotSent::AccountLimit,
-            // This claim has read the pin already, so only the next can move.
-            retry_after: is_unpinned.then_some(Duration::ZERO),
-            text: text.to_owned(),
-        }
+            true
+        })
     }
 
     /// After a run, only this channel's route is avoided: the provider may reach other countries, and may be another
@@ -53,6 +35,7 @@ impl Breakers {
         &self,
         gate: &Gate<'_>,
         provider: &Provider,
+        refusal: &Outcome,
     ) -> Result<bool, LedgerError> {
         let notification = gate.notification;
         let (_, refused_by) = self
@@ -72,7 +55,15 @@ impl Breakers {
         self.ledger
             .record_route_failure(&route, &notification.to)
             .await?;
-        Ok(is_stand_in(gate, provider, &refused_by))
+        let stands_in = is_stand_in(gate, provider, &refused_by);
+        if stands_in && gate.is_bound_resend {
+            // Workers of 0.4.0 pin a resend for this refusal too. Without the pin, its next claim moves.
+            return self
+                .ledger
+                .unpin_resends(notification.id, &describe(refusal).1)
+                .await;
+        }
+        Ok(stands_in)
     }
 }
 

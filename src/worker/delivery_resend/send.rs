@@ -108,6 +108,7 @@ impl ResendLane {
             provider: Some(&channel.providers[index]),
             notification: &row.notification,
             path: Path::Resend,
+            is_bound_resend: false,
             attempt: lease.attempt,
             sends: 0,
             lease_ends: leased_at + channel.lease,

@@ -12,6 +12,7 @@ use crate::harness::{World, wait_until};
 use crate::providers::fake::{Fake, Reply};
 
 const TRIAL_ACCOUNT: u32 = 21608;
+const NO_ROUTE: u32 = 21612;
 const INVALID_NUMBER: u32 = 21211;
 
 /// A Twilio whose log is down, and which fails this many messages before it accepts the rest.
@@ -132,19 +133,17 @@ async fn a_pinned_resend_leaves_a_trial_account_only_if_its_limit_was_the_only_r
     let fraud = "refused: HTTP 400: 30450 Blocked";
     let replayed = format!("repeated the request to p1 under the same key: {fraud}");
     let limit = format!("refused: HTTP 400: {TRIAL_ACCOUNT} Unverified");
-    for (refusals, expected) in [
-        (vec![&*limit], (Sent, "p0")),
-        (vec![&limit, fraud], (Sending, "p1")),
-        (vec![&limit, &replayed], (Sending, "p1")),
-        (vec![], (Sending, "p1")),
+    for (refusals, code, expected) in [
+        (vec![&*limit], TRIAL_ACCOUNT, (Sent, "p0")),
+        (vec![&limit, fraud], TRIAL_ACCOUNT, (Sending, "p1")),
+        (vec![&limit, &replayed], TRIAL_ACCOUNT, (Sending, "p1")),
+        (vec![], TRIAL_ACCOUNT, (Sending, "p1")),
+        (vec![fraud], NO_ROUTE, (Sending, "p1")),
     ] {
         let world = World::new().await;
         let first = failing_at_first(1).await;
-        let spare = Fake::serve(|_, _| {
-            Reply::json(
-                400,
-                json!({ "code": TRIAL_ACCOUNT, "message": "Unverified" }),
-            )
+        let spare = Fake::serve(move |_, _| {
+            Reply::json(400, json!({ "code": code, "message": "Unverified" }))
         })
         .await;
         let config = at_least_once(config(&world, &[&first, &spare]));
@@ -178,5 +177,11 @@ async fn a_pinned_resend_leaves_a_trial_account_only_if_its_limit_was_the_only_r
         let row = world.wait_for_row("exists", "codes", "k", |_| true).await;
         assert_eq!((row.phase, &*row.provider), expected, "{refusals:?}");
         assert_eq!(row.possible_duplicates, 1);
+        // This release's own pin holds, even where the history has no other refusal.
+        let id = sqlx::query_scalar("select id from entry")
+            .fetch_one(&world.database.pool)
+            .await
+            .unwrap();
+        assert!(!ledger(&world).unpin_resends(id, &limit).await.unwrap());
     }
 }
