@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
+use crate::domain::health::FindingCode;
 use crate::ledger::Ledger;
 use crate::ledger::query::filter::Moment;
 use crate::ops::finding_history::{self, FindingHistory, PastFinding};
@@ -62,6 +63,12 @@ fn render(history: &FindingHistory) -> String {
     let records = Vec::from_iter(history.findings.iter().map(|it| &it.record));
     for list in finding_history::affected(&records) {
         text += &format!("  {}\n", list.command);
+    }
+    if records
+        .iter()
+        .any(|it| it.key.code == FindingCode::Quarantined.as_str())
+    {
+        text += "  nuncio quarantine list\n";
     }
     text
 }
