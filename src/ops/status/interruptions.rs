@@ -90,14 +90,15 @@ impl StatusSnapshot {
         if self.health.counted_until? < now - STATS_STALE_AFTER {
             return None;
         }
+        // A cohort of that age spans five minutes, and counts while any of it is within the hour.
+        let since = now - TimeDelta::minutes(65);
         self.quarantined.iter().find_map(|held| {
             let (channel, _) = names
                 .queues
                 .iter()
                 .find(|(_, queue)| **queue == held.queue)?;
             let cohorts = self.health.cohorts.iter();
-            let recent = cohorts
-                .filter(|one| one.channel == *channel && one.start >= now - TimeDelta::hours(1));
+            let recent = cohorts.filter(|one| one.channel == *channel && one.start > since);
             let counts = self.channels.iter().find(|one| one.channel == *channel);
             let waiting = counts.map_or(0, |one| {
                 one.waiting + one.later + one.in_line + one.in_flight
@@ -268,7 +269,8 @@ mod tests {
             (21, ("sms", 20, 1), 1, 0, Warning),
             (21, ("sms", 20, 1), 0, 1, Warning),
             (21, ("sms", 21, 59), 0, 0, Warning),
-            (21, ("sms", 500, 61), 0, 0, Critical),
+            (21, ("sms", 500, 64), 0, 0, Warning),
+            (21, ("sms", 500, 65), 0, 0, Critical),
             (21, ("email", 500, 1), 500, 0, Critical),
         ] {
             let mut status = StatusSnapshot::default();
