@@ -67,7 +67,7 @@ pub use error::LedgerError;
 use pool::{Outages, PooledConnection};
 use restore::detection::{RestoreDetector, VerifiedLedger};
 use schema::session::CommitLevel;
-pub use settings::LedgerSettings;
+pub use settings::{ChannelList, LedgerSettings};
 use status::processes::ProcessId;
 use suppression::key::KeyRing;
 pub use transition::apply::SegmentCounter;
@@ -89,6 +89,7 @@ pub struct Ledger {
     commit_level: CommitLevel,
     key_ring: Arc<KeyRing>,
     consent: Arc<ConsentRules>,
+    channels: ChannelList,
     finished_batches: Arc<FinishedBatches>,
     gate_queues: Arc<Mutex<GateQueues>>,
     detector: Arc<RestoreDetector>,
@@ -111,6 +112,7 @@ impl Ledger {
             commit_level: CommitLevel::required(settings.synchronous_replication),
             key_ring: Arc::new(KeyRing::new(settings.suppression_key)),
             consent: Arc::new(settings.consent),
+            channels: settings.channels,
             finished_batches: Arc::default(),
             gate_queues: Arc::default(),
             detector: Arc::new(RestoreDetector::new(settings.synchronous_replication)),

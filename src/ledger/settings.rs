@@ -1,12 +1,13 @@
 //! What a [`Ledger`](super::Ledger) is opened with.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use secrecy::SecretString;
 
 use super::SegmentCounter;
-use crate::config::{Config, Outline, UrlFile};
+use crate::config::{Channel, Config, Outline, UrlFile};
 use crate::domain::gate::consent::ConsentRules;
 
 /// The settings of a ledger handle. Only those from a [`Config`] are complete enough to claim and send.
@@ -26,10 +27,22 @@ pub struct LedgerSettings {
     pub suppression_key: Option<SecretString>,
     /// Selects the suppression list for a provider's report. By default, it applies to all messages.
     pub consent: ConsentRules,
+    /// Some receipts depend on their channel. By default, they mean what they do at a first provider.
+    pub channels: ChannelList,
     /// Heartbeats publish it, to bound how long after a gap requests may have run.
     pub longest_lease: Duration,
     /// Receives the SMS that become `sent` through the handle.
     pub segment_counter: Option<Arc<dyn SegmentCounter>>,
+}
+
+/// Channels, without their secrets in debug output.
+#[derive(Clone, Default)]
+pub struct ChannelList(pub Arc<[Arc<Channel>]>);
+
+impl fmt::Debug for ChannelList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ChannelList").finish_non_exhaustive()
+    }
 }
 
 /// One direct connection to a URL.
@@ -71,6 +84,7 @@ impl From<&Config> for LedgerSettings {
             marks_sessions: !database.pgbouncer && !database.synchronous_replication,
             suppression_key: config.suppression_key.clone(),
             consent: config.consent_rules(),
+            channels: ChannelList(config.channels.as_slice().into()),
             longest_lease: leases.max().unwrap_or_default(),
             segment_counter: None,
         }

@@ -9,6 +9,8 @@ use super::extra::ExtraField;
 pub struct VendorFacts {
     /// `None` if a request cannot limit how long the vendor tries to deliver.
     pub validity: Option<ValidityLimits>,
+    /// The error codes with which a receipt reports that the validity ran out.
+    pub expiry_codes: &'static [&'static str],
     pub suppression: SuppressionScope,
     pub inbound_texts: InboundTexts,
     /// The permission that the credentials test needs, besides that to send.
@@ -23,6 +25,7 @@ impl VendorFacts {
     /// Nothing is known.
     pub const NONE: Self = Self {
         validity: None,
+        expiry_codes: &[],
         suppression: SuppressionScope::Unknown,
         inbound_texts: InboundTexts::Unsupported,
         test_permission: None,

@@ -402,13 +402,19 @@ impl Provider {
 
     /// A message with this provider's settings applied.
     fn message<'a>(&'a self, message: &Message<'a>) -> Message<'a> {
-        let own = self.find_override(message.overrides);
         Message {
             auto_submitted: self.auto_submitted,
             default_from: self.default_sender(message.overrides, message.default_from),
-            validity: own.and_then(|it| it.validity).or(self.validity),
+            validity: self.validity_on(message.overrides),
             ..*message
         }
+    }
+
+    /// The `validity` of its messages on a channel with these settings, in seconds.
+    #[must_use]
+    pub fn validity_on(&self, overrides: &[ProviderOverride]) -> Option<u64> {
+        let own = self.find_override(overrides);
+        own.and_then(|it| it.validity).or(self.validity)
     }
 
     /// Calls [`Adapter::request`]. A panic fails only this message.

@@ -6,11 +6,13 @@
 //! | parse | [`parse`] | the provider's adapter authenticates the request and extracts receipts |
 //! | batch | [`writer`] | concurrent requests are written together, on one connection |
 //! | apply | `side_effects` | account failures, inbound texts, and opt-outs that refer to no message |
+//! | complete | `channel_rules` | a stand-in's account limits, and a `validity` that ran out |
 //! | record | [`record`] | each receipt is stored on its row, and settles it if it is in doubt |
 //!
 //! The response is 2xx only after the commit; otherwise the provider retries. Duplicate, late and reordered receipts do
 //! not change the result. The listener also serves one-click unsubscribe links (`unsubscribe`).
 
+mod channel_rules;
 mod describe;
 pub mod listener;
 pub mod parse;

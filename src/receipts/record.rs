@@ -112,6 +112,7 @@ impl ReceiptRecorder {
         source: ReportSource,
     ) -> Result<(Vec<bool>, u64), LedgerError> {
         let ids = self.match_rows(batch).await?;
+        let batch = &*self.apply_channel_rules(batch, &ids).await?;
         let RecordedReceipts {
             matches,
             rows: subjects,

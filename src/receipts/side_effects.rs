@@ -55,7 +55,10 @@ impl ReceiptRecorder {
                 ReceiptScope::Inbound(text) => {
                     self.receive_text(provider, text, receipt.at).await?
                 }
-                ReceiptScope::Nothing | ReceiptScope::Route | ReceiptScope::SentTo(_) => {}
+                ReceiptScope::Nothing
+                | ReceiptScope::Route
+                | ReceiptScope::Expired
+                | ReceiptScope::SentTo(_) => {}
             }
         }
         Ok(())

@@ -171,6 +171,8 @@ pub enum ReceiptScope {
     Sender,
     /// The provider cannot deliver from this sender to the recipient's country: see [`crate::domain::send::route::prefer`].
     Route,
+    /// The configured `validity` ran out, so the message is no longer wanted from any provider.
+    Expired,
     /// The status concerns an unidentified message to this address.
     Of(String),
     /// The message went to this address. Used only if a restore has lost its row.

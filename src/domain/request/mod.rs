@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 #[cfg(test)]
 use crate::domain;
-use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt};
+use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
 use crate::domain::message::identity::generation_of;
 use crate::domain::phase::Phase;
 use crate::domain::send::outcome::codes;
@@ -219,7 +219,11 @@ impl Requests {
             self.record_delivery(index, receipt);
             let is_current =
                 self.row.phase == Phase::Sent || self.list[index].sends == self.row.sends;
-            if source == ReportSource::Webhook && is_current && provider == self.row.provider {
+            if source == ReportSource::Webhook
+                && is_current
+                && provider == self.row.provider
+                && receipt.beyond != ReceiptScope::Expired
+            {
                 self.queue_resend(index, ResendReason::Undelivered);
             }
             self.close_needless_resend();

@@ -11,6 +11,7 @@ use uuid::Uuid;
 pub(super) use self::delivery::write_deliveries;
 pub use self::delivery::{DeliveryUpdate, ReceiptTarget, RecordedReceipts};
 use super::{Ledger, LedgerError, count};
+use crate::config::Channel;
 use crate::domain::evidence::receipt::{Delivery, Receipt};
 use crate::domain::stored_text::ERASED_DETAIL;
 
@@ -35,7 +36,35 @@ pub struct ReceiptHistoryEntry<'r> {
     pub detail: Option<String>,
 }
 
+/// What decided which of its channel's providers a notification could use.
+pub struct MessageRouting {
+    pub id: Uuid,
+    pub channel: String,
+    pub recipient: String,
+    /// The providers that have refused this message rather than the account.
+    pub refused_by: Vec<String>,
+}
+
 impl Ledger {
+    /// The channels of the configuration that opened this handle.
+    #[must_use]
+    pub fn channels(&self) -> &[Arc<Channel>] {
+        &self.channels.0
+    }
+
+    /// The routing of those of these notifications that exist.
+    pub async fn message_routing(&self, ids: &[Uuid]) -> Result<Vec<MessageRouting>, LedgerError> {
+        let query = sqlx::query_as!(
+            MessageRouting,
+            r#"select id as "id!", channel as "channel!", recipient as "recipient!",
+                array(select r.provider from refusal r where notification_id = e.id
+                    and (not names_account or strikes > 0)) as "refused_by!"
+             from entry e where id = any((select $1::uuid[])::uuid[])"#,
+            ids,
+        );
+        self.fetch_all(query).await
+    }
+
     /// Finds rows by provider message id. The result is keyed by (provider, message id).
     pub async fn find_by_provider_ids(
         &self,

@@ -25,6 +25,7 @@ pub(crate) const SERVICE: Service = Service {
 
 const FACTS: VendorFacts = VendorFacts {
     validity: Some(ValidityLimits::between(5, 72 * 3600)),
+    expiry_codes: &["TEXT_TTL_EXPIRED"],
     suppression: SuppressionScope::SenderList,
     inbound_texts: InboundTexts::Webhook,
     test_permission: Some("sms-voice:DescribeAccountAttributes"),
@@ -236,31 +237,33 @@ struct AwsSmsEvent {
     /// Unix time in milliseconds.
     event_timestamp: Option<i64>,
     message_id: Option<String>,
+    /// Whether no further event follows.
+    is_final: Option<bool>,
     /// Has another shape if other applications share the configuration set.
     context: Option<serde_json::Value>,
 }
 
 impl AwsSmsEvent {
     fn receipt(self) -> Option<Receipt> {
-        let delivery = match &*self.event_type {
-            "TEXT_QUEUED" => Delivery::Accepted,
-            // `TEXT_UNKNOWN`: the carrier has reported nothing for 3 days.
-            "TEXT_PENDING" | "TEXT_SENT" | "TEXT_SUCCESSFUL" | "TEXT_UNKNOWN" => {
-                Delivery::Forwarded
+        use FailureCause::{Recipient, Refused, Route, Unclear};
+        // A failure that is not final may still end in a delivery. A filter's counts at once, and stops the timer.
+        let failure = match self.is_final {
+            Some(false) => Delivery::Forwarded,
+            Some(true) | None => Delivery::Undelivered,
+        };
+        let (delivery, cause) = match self.event_type.strip_prefix("TEXT_")? {
+            "QUEUED" => (Delivery::Accepted, None),
+            "UNKNOWN" if self.is_final == Some(true) => (failure, Some(Unclear)),
+            "PENDING" | "SENT" | "SUCCESSFUL" | "UNKNOWN" => (Delivery::Forwarded, None),
+            "DELIVERED" => (Delivery::Delivered, None),
+            "CARRIER_UNREACHABLE" | "TTL_EXPIRED" => (failure, Some(Route)),
+            "INVALID" | "UNREACHABLE" => (failure, Some(Recipient)),
+            "INVALID_MESSAGE" => (failure, None),
+            "BLOCKED" | "CARRIER_BLOCKED" | "SPAM" | "PROTECT_BLOCKED" => {
+                (Delivery::Undelivered, Some(Refused))
             }
-            "TEXT_DELIVERED" => Delivery::Delivered,
-            "TEXT_BLOCKED"
-            | "TEXT_CARRIER_BLOCKED"
-            | "TEXT_CARRIER_UNREACHABLE"
-            | "TEXT_INVALID"
-            | "TEXT_INVALID_MESSAGE"
-            | "TEXT_PROTECT_BLOCKED"
-            | "TEXT_SPAM"
-            | "TEXT_TTL_EXPIRED"
-            | "TEXT_UNREACHABLE" => Delivery::Undelivered,
             _ => return None,
         };
-
         Some(Receipt {
             reference: Reference::parse(self.context),
             provider_id: self.message_id.as_deref().and_then(clean_id),
@@ -268,18 +271,7 @@ impl AwsSmsEvent {
                 .event_timestamp
                 .and_then(DateTime::<Utc>::from_timestamp_millis),
             text: sanitize(&self.event_type, 100),
-            ..status_receipt(delivery, &self.event_type).caused_by(failure_cause(&self.event_type))
+            ..status_receipt(delivery, &self.event_type).caused_by(cause)
         })
     }
-}
-
-fn failure_cause(event: &str) -> Option<FailureCause> {
-    Some(match event {
-        "TEXT_CARRIER_UNREACHABLE" | "TEXT_TTL_EXPIRED" => FailureCause::Route,
-        "TEXT_INVALID" | "TEXT_UNREACHABLE" => FailureCause::Recipient,
-        "TEXT_BLOCKED" | "TEXT_CARRIER_BLOCKED" | "TEXT_SPAM" | "TEXT_PROTECT_BLOCKED" => {
-            FailureCause::Refused
-        }
-        _ => return None,
-    })
 }

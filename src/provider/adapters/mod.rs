@@ -8,6 +8,7 @@ pub(crate) mod causes;
 pub mod http;
 pub mod infobip;
 pub mod mailgun;
+mod meaning;
 mod paging;
 #[cfg(test)]
 pub(crate) mod pigeon;

@@ -7,6 +7,7 @@ pub(super) use serde::{Deserialize, Serialize};
 pub(super) use uuid::Uuid;
 
 pub(super) use super::causes;
+pub(super) use super::meaning::{Meaning, explained};
 pub(super) use super::status::{
     email_receipt, enhanced_code, hard_bounce, inbound, scalar, status_receipt,
 };

@@ -109,6 +109,8 @@ async fn every_twilio_status_is_mapped() {
         ("undelivered 30005", "undelivered 30005"),
         ("failed 21610", "undelivered 21610 opted_out"),
         ("failed 30002", "undelivered 30002 account"),
+        ("failed 21704", "undelivered 21704 account"),
+        ("failed 21606", "undelivered 21606 route"),
         ("failed 30037", "undelivered 30037 account"),
         ("undelivered 30034", "undelivered 30034 route"),
         ("undelivered 30032", "undelivered 30032 route"),
@@ -128,9 +130,9 @@ async fn every_twilio_status_is_mapped() {
     };
     check(&table, &post).await;
     let causes = [
-        "failed 30001, failed 30002, undelivered 30034",
-        "undelivered 30003, undelivered 30005",
-        "failed 21610, undelivered 30004, undelivered 30007, failed 30450, failed 30023",
+        "failed 30001, failed 30002, failed 21704, failed 21611, failed 30036, undelivered 30034",
+        "undelivered 30003, undelivered 30005, failed 21211",
+        "failed 21610, undelivered 30004, undelivered 30007, failed 30450, failed 30023, failed 21408, failed 21608",
         "undelivered 30008, failed 30410",
         "undelivered 39999, canceled, sent 30008",
     ];
@@ -142,12 +144,12 @@ async fn every_infobip_status_is_mapped() {
     let account = Account::open(sns, infobip::SETTINGS).await;
     let table = [
         ("1 3, 1 7, 1 26, 3 2", "forwarded"),
-        ("3 5 NO_ERROR", "delivered"),
-        (
-            "2 4 EC_ABSENT_SUBSCRIBER, 2 9 EC_ABSENT_SUBSCRIBER",
-            "undelivered EC_ABSENT_SUBSCRIBER",
-        ),
-        ("4 15 NO_ERROR, 4 29 NO_ERROR", "undelivered STATUS"),
+        ("3 5 0", "delivered"),
+        ("2 4 27, 2 9 27", "undelivered EC_27"),
+        ("2 4 603, 5 14 603", "undelivered EC_603 opted_out"),
+        ("2 9 573", "undelivered EC_573 opted_out"),
+        ("5 18 592", "undelivered STATUS"),
+        ("4 15 0, 4 29 0", "undelivered STATUS"),
         (
             "5 8, 5 10, 5 13, 5 14, 5 18, 5 20, 5 21, 5 24, 5 25, 5 51, 5 52",
             "undelivered STATUS",
@@ -159,17 +161,20 @@ async fn every_infobip_status_is_mapped() {
     let post = async |group: &str, id: &str, error: &str| {
         let number = |text: &str| text.parse::<u32>().unwrap();
         let status = json!({ "groupId": number(group), "id": number(id), "name": "STATUS" });
-        let error = (!error.is_empty()).then(|| json!({ "name": error }));
+        let error = error.parse::<u32>().ok().map(|id| match id {
+            0 => json!({ "id": 0, "name": "NO_ERROR" }),
+            _ => json!({ "id": id, "name": format!("EC_{id}") }),
+        });
         let report = json!({ "results": [{ "messageId": "1", "status": status, "error": error }] });
         account.post("", &[BASIC], &report.to_string())
     };
     check(&table, &post).await;
     let causes = [
-        "5 6, 5 12, 5 21, 2 9 EC_SYSTEM_FAILURE",
-        "5 52, 2 9, 4 15 EC_ABSENT_SUBSCRIBER",
-        "5 10, 5 14, 5 20, 2 4 EC_IMSI_BLACKLISTED",
-        "4 29 NO_ERROR, 2 4",
-        "2 4 EC_NEW, 5 25, 1 3 EC_ABSENT_SUBSCRIBER",
+        "5 6, 5 12, 5 21, 2 9 34, 2 9 1158, 2 4 51, 4 15 1536, 2 4 631",
+        "5 52, 2 9, 4 15 27, 2 4 256",
+        "5 10, 5 14, 5 18, 5 20, 5 20 34, 4 87 34, 2 4 2049, 2 9 607, 2 4 603",
+        "4 29 0, 2 4, 2 9 502",
+        "2 4 9999, 5 25, 1 3 27",
     ];
     check_causes(causes, &post).await;
 }
@@ -253,12 +258,19 @@ async fn every_vonage_status_is_mapped() {
 #[tokio::test]
 async fn every_aws_sms_event_is_mapped() {
     let account = Account::open(sns, aws_sms::SETTINGS).await;
-    let post = async |kind: &str, _: &str, _: &str| {
-        post_to_topic(&account, &json!({ "eventType": format!("TEXT_{kind}") })).await
+    let post = async |kind: &str, is_final: &str, _: &str| {
+        let is_final = is_final.parse::<bool>().ok();
+        let event = json!({ "eventType": format!("TEXT_{kind}"), "isFinal": is_final });
+        post_to_topic(&account, &event).await
     };
     let table = [
         ("QUEUED", "accepted"),
         ("PENDING, SENT, SUCCESSFUL, UNKNOWN", "forwarded"),
+        (
+            "SUCCESSFUL true, UNKNOWN false, CARRIER_UNREACHABLE false",
+            "forwarded",
+        ),
+        ("UNKNOWN true", "undelivered TEXT_UNKNOWN"),
         ("DELIVERED", "delivered"),
     ];
     check(&table, &post).await;
@@ -270,8 +282,8 @@ async fn every_aws_sms_event_is_mapped() {
     let causes = [
         "CARRIER_UNREACHABLE, TTL_EXPIRED",
         "INVALID, UNREACHABLE",
-        "SPAM, PROTECT_BLOCKED, CARRIER_BLOCKED",
-        "",
+        "SPAM, PROTECT_BLOCKED, CARRIER_BLOCKED, SPAM false",
+        "UNKNOWN true",
         "UNKNOWN, INVALID_MESSAGE",
     ];
     check_causes(causes, &post).await;

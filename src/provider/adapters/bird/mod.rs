@@ -295,29 +295,23 @@ fn parse_status(status: &str, error: Option<BirdDeliveryError>) -> Option<Receip
         _ => return None,
     };
     let code = error.map(|error| error.code).unwrap_or_default();
-    Some(Receipt {
-        opted_out: code == "recipient_opted_out",
+    let receipt = Receipt {
         text: sanitize(&code, 100),
-        beyond: match &*code {
-            "insufficient_balance" => ReceiptScope::Account,
-            "sender_unregistered" => ReceiptScope::Route,
-            _ => ReceiptScope::Nothing,
-        },
-        ..status_receipt(delivery, &code).caused_by(failure_cause(&code))
-    })
+        ..status_receipt(delivery, &code)
+    };
+    Some(explained(receipt, meaning(&code)))
 }
 
-fn failure_cause(code: &str) -> Option<FailureCause> {
+/// Responses have other codes.
+fn meaning(code: &str) -> Option<Meaning> {
     Some(match code {
-        "provider_unavailable" | "insufficient_balance" | "sender_unregistered" => {
-            FailureCause::Route
-        }
-        "invalid_destination" | "unreachable" | "landline_unreachable" => FailureCause::Recipient,
-        "blocked_by_carrier"
-        | "blocked_by_recipient"
-        | "content_rejected"
-        | "recipient_opted_out" => FailureCause::Refused,
-        "unknown" => FailureCause::Unclear,
+        "provider_unavailable" => Meaning::NETWORK,
+        "insufficient_balance" => Meaning::ACCOUNT,
+        "sender_unregistered" => Meaning::SENDER,
+        "invalid_destination" | "unreachable" | "landline_unreachable" => Meaning::RECIPIENT,
+        "blocked_by_carrier" | "blocked_by_recipient" | "content_rejected" => Meaning::BLOCKED,
+        "recipient_opted_out" => Meaning::opt_out(),
+        "unknown" => Meaning::UNCLEAR,
         _ => return None,
     })
 }

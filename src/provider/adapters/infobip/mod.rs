@@ -4,6 +4,7 @@
 //! `/docs/essentials/api-essentials/response-status-and-error-codes`,
 //! `/docs/api/platform/subscriptions-api` (delivery reports).
 
+mod errors;
 mod listing;
 mod receipts;
 
@@ -37,6 +38,11 @@ pub(crate) const SERVICE: Service = Service {
 
 const FACTS: VendorFacts = VendorFacts {
     validity: Some(ValidityLimits::between(1, 48 * 3600)),
+    expiry_codes: &[
+        "EC_VP_EXPIRED",
+        "EC_VALIDITY_EXPIRED",
+        "EC_MESSAGE_CANCELED",
+    ],
     suppression: SuppressionScope::Sender,
     inbound_texts: InboundTexts::Webhook,
     test_permission: Some("sms:logs:read"),
@@ -253,17 +259,10 @@ impl Adapter for Infobip {
             // The id was used before, perhaps by a refused request. The log can tell; if it shows no acceptance, the
             // message needs a new id.
             (REJECTED, DUPLICATE_ID) => response.unknown(Doubt::ReplayedFailure, &detail),
-            // The hourly limit for this number, or a retryable fault.
-            (REJECTED, 20 | 21 | 100) => response.not_sent(NotSent::NotProcessed, &detail),
-            // The sender is unregistered or blocked.
-            (REJECTED, 11 | 13) => response.bad_sender(&detail),
-            // No credit, expired credit, or no route.
-            (REJECTED, 12 | 17 | 19) => response.not_sent(NotSent::Account, &detail),
-            // The account does not cover that network.
-            (REJECTED, 6) => response.unroutable(&detail),
-            // An invalid number, one barred by its carrier (10), or a blocked one (14). None of these is an opt-out.
-            (REJECTED, 8 | 10 | 14 | 18 | 51 | 52) => response.invalid(&detail),
-            (REJECTED, _) => response.refused(&detail),
+            (REJECTED, _) => match errors::meaning(message) {
+                Some(meaning) => (meaning.outcome)(response, &detail),
+                None => response.refused(&detail),
+            },
             _ => response.undocumented(&detail),
         };
         outcome.with_error_code(&status.name)

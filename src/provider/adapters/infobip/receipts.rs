@@ -29,40 +29,16 @@ pub(super) fn parse_status(message: &InfobipMessage<'_>) -> Option<Receipt> {
         (UNDELIVERABLE | EXPIRED | REJECTED, _) => Delivery::Undelivered,
         _ => return None,
     };
+    let meaning = super::errors::meaning(message);
+    // An account's limit is recognized by its status, as in a response.
+    let is_limit = meaning.as_ref().is_some_and(|it| it.is_account_limit);
     let error = message.error["name"].as_str();
-    let code = error.filter(|name| *name != "NO_ERROR");
-    Some(Receipt {
+    let code = error.filter(|name| *name != "NO_ERROR" && !is_limit);
+    let receipt = Receipt {
         text: sanitize(&*status.name, 100),
-        beyond: match (status.group_id, status.id) {
-            // No credit, or expired credit.
-            (REJECTED, 12 | 17) => ReceiptScope::Account,
-            // The network is not covered, the sender is not registered, or there is no route.
-            (REJECTED, 6 | 11 | 19) => ReceiptScope::Route,
-            _ => ReceiptScope::Nothing,
-        },
         ..status_receipt(delivery, code.unwrap_or(&status.name))
-            .caused_by(failure_cause(message, code))
-    })
-}
-
-/// The carrier's error is more specific than the status.
-fn failure_cause(message: &InfobipMessage<'_>, error: Option<&str>) -> Option<FailureCause> {
-    let names =
-        |words: &[&str]| error.is_some_and(|name| words.iter().any(|word| name.contains(word)));
-    Some(match message.status.id {
-        // Do-not-disturb, the account's blocklists, and the flooding filter. None tells an opt-out from another block.
-        10 | 13 | 14 | 20 => FailureCause::Refused,
-        _ if names(&["BLACKLISTED", "BLOCKED", "BARRED", "SPAM"]) => FailureCause::Refused,
-        _ if names(&["SUBSCRIBER"]) => FailureCause::Recipient,
-        _ if names(&["SYSTEM_FAILURE", "NETWORK_ERROR"]) => FailureCause::Route,
-        6 | 11 | 12 | 17 | 18 | 19 | 21 | 31 => FailureCause::Route,
-        8 | 9 | 52 => FailureCause::Recipient,
-        // Rejected by the carrier, or expired. An error that we do not know may be a filter's.
-        4 | 15 | 29 if error.is_none() || names(&["UNKNOWN_ERROR", "NO_RESPONSE", "TIME_OUT"]) => {
-            FailureCause::Unclear
-        }
-        _ => return None,
-    })
+    };
+    Some(explained(receipt, meaning))
 }
 
 /// An inbound text. A report has no `receivedAt`.

@@ -7,6 +7,7 @@
 //! `/docs/global-infrastructure/api-domain-migration-guide`
 //! (addresses of regions).
 
+mod errors;
 mod listing;
 mod receipts;
 
@@ -23,9 +24,6 @@ use crate::provider::webhook;
 
 /// The prefix of every SMS from a trial account.
 const TRIAL: &str = "Sent from your Twilio trial account - ";
-
-/// The country is not enabled; or a trial account may not text this number (21608, 572002) or send this text.
-const ACCOUNT_LIMITS: [u32; 4] = [21408, 21608, 572_002, 572_006];
 
 /// The default `settle`. The log's delay is undocumented.
 const SETTLE: Duration = Duration::from_secs(15 * 60);
@@ -60,6 +58,7 @@ pub(crate) const SERVICE: Service = Service {
 
 const FACTS: VendorFacts = VendorFacts {
     validity: Some(ValidityLimits::between(1, 36_000)),
+    expiry_codes: &["30036"],
     suppression: SuppressionScope::Sender,
     inbound_texts: InboundTexts::WebhookOrLog,
     test_permission: Some("/twilio/messaging/messages/list"),
@@ -208,29 +207,14 @@ impl Adapter for Twilio {
             return response.throttled_or_undocumented("");
         };
         let detail = format!("{} {}", error.code, error.message);
-        let outcome = match (response.status, error.code) {
+        let code = error.code.to_string();
+        let outcome = match (response.status, errors::meaning(&code)) {
             (429, _) => response.not_sent(NotSent::Throttled, &detail),
-            // The sender's queue is full.
-            (400 | 422, 21611) => response.not_sent(NotSent::Throttled, &detail),
-            // The sender does not exist, is not allowed on a trial account, or belongs to another account or region.
-            (400 | 422, 21212 | 21267 | 21603 | 21606 | 21659 | 21660 | 21663 | 21701..=21710) => {
-                response.bad_sender(&detail)
-            }
-            // The webhook URL is invalid.
-            (400 | 422, 21609) => response.not_sent(NotSent::Account, &detail),
-            (400 | 422, 21610) => response.opted_out(&detail),
-            // This sender cannot reach that network or country.
-            (400 | 422, 21612 | 21657) => response.unroutable(&detail),
-            (400 | 422, code) if ACCOUNT_LIMITS.contains(&code) => response.invalid(&detail),
-            // The number is invalid, unreachable or not mobile; the text is too long.
-            (
-                400 | 422,
-                21211 | 21214 | 21217 | 21265 | 21266 | 21268 | 21401 | 21614 | 21617 | 21635,
-            ) => response.invalid(&detail),
-            (400 | 422, _) => response.refused(&detail),
+            (400 | 422, Some(meaning)) => (meaning.outcome)(response, &detail),
+            (400 | 422, None) => response.refused(&detail),
             _ => response.undocumented(&detail),
         };
-        outcome.with_error_code(&error.code.to_string())
+        outcome.with_error_code(&code)
     }
 
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -277,9 +261,7 @@ impl Adapter for Twilio {
     }
 
     fn is_account_limit(&self, error_code: &str, _text: &str) -> bool {
-        error_code
-            .parse()
-            .is_ok_and(|code| ACCOUNT_LIMITS.contains(&code))
+        errors::meaning(error_code).is_some_and(|it| it.is_account_limit)
     }
 
     fn credentials_test(&self) -> Option<Request> {

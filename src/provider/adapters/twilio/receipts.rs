@@ -51,37 +51,11 @@ pub(super) fn parse_status(status: &str, code: &str) -> Option<Receipt> {
         "undelivered" | "failed" | "canceled" => Delivery::Undelivered,
         _ => return None,
     };
-    Some(Receipt {
-        opted_out: code == "21610",
+    let receipt = Receipt {
         text: sanitize(code, 100),
-        beyond: match code {
-            // Suspended, out of credit, or barred from sending.
-            "30002" | "30037" => ReceiptScope::Account,
-            // The sender cannot reach that country, or is not registered there yet.
-            "21612" | "21703" | "30024" | "30032" | "30034" | "30035" | "30040" | "30041" => {
-                ReceiptScope::Route
-            }
-            _ => ReceiptScope::Nothing,
-        },
-        ..status_receipt(delivery, code).caused_by(failure_cause(code))
-    })
-}
-
-/// Source: <https://www.twilio.com/docs/api/errors>.
-fn failure_cause(code: &str) -> Option<FailureCause> {
-    Some(match code {
-        // Twilio's queue, a congested carrier, and the account.
-        "30001" | "30036" | "30017" | "30002" | "30037" => FailureCause::Route,
-        // The sender.
-        "21612" | "21703" | "30024" | "30032" | "30034" | "30035" | "30040" | "30041" => {
-            FailureCause::Route
-        }
-        "30003" | "30005" | "30006" => FailureCause::Recipient,
-        // 30023 is a carrier's daily cap, which applies across providers.
-        "21610" | "30004" | "30007" | "30023" | "30033" | "30450" => FailureCause::Refused,
-        "30008" | "30410" | "30500" => FailureCause::Unclear,
-        _ => return None,
-    })
+        ..status_receipt(delivery, code)
+    };
+    Some(explained(receipt, super::errors::meaning(code)))
 }
 
 /// The signature covers the URL and all fields, sorted by name. With a user-created shared key, a header names the

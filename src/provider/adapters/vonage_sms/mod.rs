@@ -258,25 +258,26 @@ fn parse_status(status: &str, code: &str) -> Option<Receipt> {
         "expired" | "failed" | "rejected" | "deleted" => Delivery::Undelivered,
         _ => return None,
     };
-    Some(Receipt {
-        opted_out: delivery == Delivery::Undelivered && code == "9",
+    let receipt = Receipt {
         text: sanitize(code, 100),
-        beyond: match code {
-            // No route, or a sender that is not registered for the US (39) or India.
-            "11" | "39" | "50" | "51" => ReceiptScope::Route,
-            _ => ReceiptScope::Nothing,
-        },
-        ..status_receipt(delivery, code).caused_by(failure_cause(code))
-    })
+        ..status_receipt(delivery, code)
+    };
+    Some(explained(receipt, meaning(code)))
 }
 
+/// The statuses of responses are other numbers.
+///
 /// Source: <https://developer.vonage.com/messaging/sms/guides/delivery-receipts>.
-fn failure_cause(code: &str) -> Option<FailureCause> {
+fn meaning(code: &str) -> Option<Meaning> {
     Some(match code {
-        "8" | "11" | "39" | "50" | "51" | "99" => FailureCause::Route,
-        "2" | "3" | "4" | "7" | "12" | "13" | "14" | "15" => FailureCause::Recipient,
-        "6" | "9" => FailureCause::Refused,
-        "1" => FailureCause::Unclear,
+        "8" | "99" => Meaning::NETWORK,
+        "11" => Meaning::NO_ROUTE,
+        // Not registered for the US (39) or India.
+        "39" | "50" | "51" => Meaning::SENDER,
+        "2" | "3" | "4" | "7" | "12" | "13" | "14" | "15" => Meaning::RECIPIENT,
+        "6" => Meaning::BLOCKED,
+        "9" => Meaning::opt_out(),
+        "1" => Meaning::UNCLEAR,
         _ => return None,
     })
 }

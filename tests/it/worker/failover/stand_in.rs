@@ -1,15 +1,22 @@
 //! A spare whose account may not send a message returns it to the provider that was skipped.
 
+use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::evidence::receipt::FailureCause::{Refused, Route};
 use nuncio::domain::phase::Phase::{Failed, Queued, Sending, Sent};
 use nuncio::domain::send::attribution::RUN_LENGTH;
 use nuncio::domain::send::avoidance::ProviderEvent;
+use nuncio::ledger::Ledger;
+use nuncio::receipts::record::ReceiptRecorder;
 use serde_json::json;
 
 use super::breaker::make_unavailable;
 use super::refusals::{config, twilio};
+use super::requests::requests;
+use super::resends::operate;
 use super::routes::{american, at_least_once, execute, ledger, message, send};
 use crate::harness::{World, wait_until};
 use crate::providers::fake::{Fake, Reply};
+use crate::receipts::phases::receipt;
 
 const TRIAL_ACCOUNT: u32 = 21608;
 const NO_ROUTE: u32 = 21612;
@@ -184,4 +191,83 @@ async fn a_pinned_resend_leaves_a_trial_account_only_if_its_limit_was_the_only_r
             .unwrap();
         assert!(!ledger(&world).unpin_resends(id, &limit).await.unwrap());
     }
+}
+
+/// `p0` serves only the US, and only `p1` has a `validity`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receipt_is_resent_after_the_account_limit_of_a_stand_in_but_not_after_its_validity() {
+    let world = World::new().await;
+    let (first, spare) = (twilio(0, |_| false).await, twilio(0, |_| false).await);
+    let mut config = at_least_once(config(&world, &[&first, &spare]));
+    let receipts = "receipts = { secret = \"secret\" }";
+    let toml = config
+        .toml()
+        .replace("channels.codes", "channels.sms")
+        .replace("resend = { ", "resend = { undelivered = true, ")
+        .replace(
+            "[providers.p0]",
+            &format!("[providers.p0]\n{receipts}\nregions = [\"US\"]"),
+        )
+        .replace(
+            "[providers.p1]",
+            &format!("[providers.p1]\n{receipts}\nvalidity = \"5m\""),
+        );
+    let toml = toml + "[receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n";
+    config.whole = Some(toml.clone());
+    let publisher = world.publisher(&config).await;
+    let mut worker = world.start(&config).await;
+    wait_until("the channel resends", async || {
+        let query = sqlx::query("select from resending_channel");
+        query.fetch_optional(&world.database.pool).await.unwrap()
+    })
+    .await;
+    let parsed =
+        nuncio::config::parse("nuncio.toml", &toml, &|_| None).unwrap_or_else(|it| panic!("{it}"));
+    let recorder = ReceiptRecorder {
+        ledger: Ledger::open(&parsed).unwrap(),
+        metrics: nuncio::telemetry::metrics::Metrics::new().into(),
+    };
+    // The provider, the request's cause, and whether it is resent.
+    let fail = async |key: &str, to: &str, code: &str, cause| {
+        let row = send(&world, &publisher, "sms", message(key, to)).await;
+        let mut incoming = receipt(Some(row.id), None, Delivery::Undelivered);
+        incoming.provider = row.provider.as_str().into();
+        (incoming.receipt.error_code, incoming.receipt.cause) = (Some(code.into()), Some(cause));
+        recorder.receive(&[incoming]).await.unwrap();
+        let all = requests(&world, key).await;
+        (row.provider, all[0].cause.unwrap(), all.len() > 1)
+    };
+    let (p0, p1) = (|| "p0".to_owned(), || "p1".to_owned());
+    assert_eq!(
+        fail("a", &american(0), "21408", Refused).await,
+        (p0(), Refused, false)
+    );
+    assert_eq!(
+        fail("b", "+442079460018", "21408", Refused).await,
+        (p1(), Refused, false)
+    );
+    assert_eq!(
+        fail("c", &american(1), "30036", Route).await,
+        (p0(), Route, true)
+    );
+    operate(&world, &config, &["pause", "--provider", "p0"]).await;
+    worker.wait_for_log("paused by an operator").await;
+    assert_eq!(
+        fail("d", &american(2), "30036", Route).await,
+        (p1(), Route, false)
+    );
+    assert_eq!(
+        fail("e", &american(3), "30450", Refused).await,
+        (p1(), Refused, false)
+    );
+    assert_eq!(
+        fail("f", &american(4), "21408", Refused).await,
+        (p1(), Route, true)
+    );
+    operate(&world, &config, &["resume", "--provider", "p0"]).await;
+    wait_until("the first provider gets the resend", async || {
+        let resend = requests(&world, "f").await.remove(1);
+        resend.provider_id.filter(|_| resend.provider == Some(p0()))
+    })
+    .await;
 }
