@@ -45,7 +45,7 @@ struct Args {
     /// Instead, measure how many messages get through a provider's outage.
     #[arg(long, requires = "against", conflicts_with_all = ["only", "jobs"])]
     outage: bool,
-    /// The baseline for --outage. It runs without resend.undelivered.
+    /// The baseline for --outage.
     #[arg(long, value_name = "BINARY", requires = "outage")]
     against: Option<PathBuf>,
     /// Print JSON.

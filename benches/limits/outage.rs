@@ -102,12 +102,10 @@ struct Comparison {
 pub async fn compare(nuncio: &Path, baseline: &Path, json: bool) -> ExitCode {
     eprintln!("running the outages; this takes five minutes");
     let runs = OUTAGES.map(|outage| {
-        [(nuncio, false), (baseline, true)].map(|(binary, is_baseline)| {
+        [nuncio, baseline].map(|binary| {
             let binary = binary.to_owned();
             // The harness blocks while it cleans up.
-            tokio::task::spawn_blocking(move || {
-                Handle::current().block_on(outage.run(&binary, is_baseline))
-            })
+            tokio::task::spawn_blocking(move || Handle::current().block_on(outage.run(&binary)))
         })
     });
     let mut comparisons = Vec::new();
@@ -135,9 +133,9 @@ pub async fn compare(nuncio: &Path, baseline: &Path, json: bool) -> ExitCode {
 
 impl Outage {
     /// The deliveries under each of [`Policy::ALL`].
-    async fn run(self, binary: &Path, is_baseline: bool) -> [Deliveries; 2] {
+    async fn run(self, binary: &Path) -> [Deliveries; 2] {
         let spare = Sandbox::serve(Settings::default()).await;
-        let setup = self.configure(&spare, is_baseline).await;
+        let setup = self.configure(&spare).await;
         let (first, publisher) = (&setup.world.sandbox, setup.publisher().await);
         join_all([first, &spare].map(|sandbox| sandbox.plan(plan("none", "none")))).await;
         let mut workers = setup.start(binary, 2).await;
@@ -182,14 +180,14 @@ impl Outage {
         deliveries
     }
 
-    async fn configure(self, spare: &Sandbox, is_baseline: bool) -> Setup {
+    async fn configure(self, spare: &Sandbox) -> Setup {
         let mut setup = Setup::new().await;
         let mut receipts = String::new();
         if self.fails_delivery {
             setup.listen_for_receipts();
             receipts += RECEIPTS;
         }
-        let resend = if self.fails_delivery && !is_baseline {
+        let resend = if self.fails_delivery {
             receipts += "statuses.causes.route = \"undelivered\"";
             "resend.undelivered = true"
         } else {

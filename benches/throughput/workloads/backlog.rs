@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use chrono::{Timelike as _, Utc};
 
-use super::Subject;
 use super::figure::{Figure, Sample};
 use super::run::{Run, Setup};
 use crate::message::CHANNEL;
@@ -52,14 +51,9 @@ pub(super) async fn limited(setup: &Setup<'_>, messages: u64) -> anyhow::Result<
     .await
 }
 
-/// A channel that renders its messages. The baseline may not know rules, so its share shows the noise.
+/// A channel that renders its messages.
 pub(super) async fn with_rule(setup: &Setup<'_>, messages: u64) -> anyhow::Result<Sample> {
-    let is_measured =
-        matches!(setup.subject, Subject::Nuncio(binary) if *binary == setup.args.nuncio());
-    compare_with_plain(setup, messages, |config| {
-        config + if is_measured { RULE } else { "" }
-    })
-    .await
+    compare_with_plain(setup, messages, |config| config + RULE).await
 }
 
 async fn compare_with_plain(

@@ -244,7 +244,7 @@ pub static ZONES: LazyLock<[String; 2]> = LazyLock::new(|| {
 /// The configurations of a round, in the order in which workers get them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Deployment {
-    /// Like the first, without the keys that the previous release lacks.
+    /// Like the first, without any keys that the previous release lacks.
     PreviousRelease,
     First,
     /// With a new sender or scope.
@@ -423,10 +423,7 @@ impl Case {
         channel = channel.setting(&format!(
             "resend.first = \"200ms\"\nresend.longest = \"1s\"\nmax_possible_duplicates = {max_resends}"
         ));
-        if self.has("undelivered")
-            && self.has("at-least-once")
-            && deployment != Deployment::PreviousRelease
-        {
+        if self.has("undelivered") && self.has("at-least-once") {
             channel =
                 channel.setting("resend.undelivered = true\nresend.undelivered_after = \"2s\"");
         }
@@ -443,7 +440,7 @@ impl Case {
                 "kind = \"twilio\"\naccount_sid = \"AC0\"\nsecret = \"secret\"\nrequest_timeout = \"6s\"\n\
                  settle = \"1s\"\ntest_url = \"http://{address}\"".into());
         }
-        if self.has("latest-only") && deployment != Deployment::PreviousRelease {
+        if self.has("latest-only") {
             channel = channel.setting("resend.latest_only = true\nexpires_after = \"2d\"");
         }
         if self.has("attachments") {
@@ -468,13 +465,13 @@ impl Case {
                 channel.settle, channel.provider_extra
             ));
         }
-        if self.has("rules") && !self.has("smtp") && deployment != Deployment::PreviousRelease {
+        if self.has("rules") && !self.has("smtp") {
             channel = channel.setting(&self.rules(name));
         }
         channel
     }
 
-    /// Rules that read a message as an event, and render the same message. So the previous release can share the queue.
+    /// Rules that read a message as an event, and render the same message.
     fn rules(&self, channel: &str) -> String {
         let mut names = vec![
             "key",

@@ -365,14 +365,8 @@ impl<'a> Judge<'a> {
                     || self.own.message.is_outside_regions
                     || self.may_be_over_quota()
             }
-            Phase::Cancelled => is_requested,
-            // `max_sends` is out of reach. In the previous release, a spare's limits are final.
-            Phase::Failed => {
-                is_requested
-                    || [Fact::AccountLimit, Fact::PreviousReleaseStarted]
-                        .iter()
-                        .all(|fact| self.own.timeline.first(fact).is_some())
-            }
+            // `max_sends` is out of reach.
+            Phase::Cancelled | Phase::Failed => is_requested,
             Phase::Unconfirmed => {
                 is_requested
                     || Phase::ALL

@@ -110,10 +110,8 @@ impl Round {
             "abcd".repeat(11),
         );
         config.end += &smtp_client::intake_sections();
+        config.end += housekeeping::SECTION;
         let [mut previous, mut redeployed, mut funded] = [(); 3].map(|()| config.clone());
-        for current in [&mut config, &mut redeployed, &mut funded] {
-            current.end += housekeeping::SECTION;
-        }
         housekeeping::prepare(&world).await;
         let mut first_providers = Vec::new();
         for workload in &workloads {

@@ -13,7 +13,7 @@ use sqlx::postgres::PgRow;
 use sqlx::{Connection as _, PgConnection, Row as _};
 use uuid::Uuid;
 
-use super::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD};
+use super::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::harness::{HttpClient, World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
@@ -167,6 +167,7 @@ async fn every_released_request_renders_to_the_same_bytes() {
         (FOURTH, &[":24724", ":24725"], 10),
         (FIFTH, &[":24734", ":24735"], 18),
         (SIXTH, &[":24744", ":24745"], 1),
+        (SEVENTH, &[":24754"], 4),
     ] {
         let world = World::new().await;
         release.restore(&world).await;
@@ -180,7 +181,7 @@ async fn every_released_request_renders_to_the_same_bytes() {
                 }
             ))
         };
-        let mut file = release.read("nuncio.toml");
+        let mut file = release.toml();
         for (configured, used) in [":20025", ":20026"].into_iter().zip(ports) {
             file = file.replace(configured, used);
         }
@@ -263,6 +264,7 @@ async fn a_running_backup_does_not_block_migrations() {
         (FOURTH, ALL_TABLES, &[]),
         (FIFTH, ALL_TABLES, &[]),
         (SIXTH, ALL_TABLES, &[]),
+        (SEVENTH, MESSAGE_TABLES, &[]),
     ] {
         let world = World::new().await;
         release.restore(&world).await;
@@ -299,7 +301,7 @@ async fn apply_ahead(session: &mut PgConnection, migration: &Migration) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_a_release_can_be_restored_over_the_upgraded_ledger() {
-    for release in [SECOND, THIRD, FOURTH, FIFTH, SIXTH] {
+    for release in [SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH] {
         let world = World::new().await;
         release.restore(&world).await;
         let (config, backup) = (release.config(&world), world.database.dump().await);

@@ -8,6 +8,7 @@ mod upgrade_26689f6;
 mod upgrade_5bacbaa;
 mod upgrade_60142e7;
 mod upgrade_66ec446;
+mod upgrade_c8bc0fb;
 mod upgraded;
 
 use std::mem::take;
@@ -168,7 +169,24 @@ pub const SIXTH: Release = Release {
     ],
 };
 
-const RELEASES: [Release; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
+pub const SEVENTH: Release = Release {
+    commit: "c8bc0fb",
+    stopped_at: "2026-12-31 15:04:21+00",
+    channels: &[],
+    commands: &[
+        "list",
+        "explain alert/1",
+        "find +442079460201",
+        "findings",
+        "stats --by channel",
+        "plan",
+        "plan --channel alerts",
+        "workers",
+        "reconcile",
+    ],
+};
+
+const RELEASES: [Release; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {
@@ -178,6 +196,12 @@ impl Release {
 
     fn read(&self, file: &str) -> String {
         std::fs::read_to_string(self.path(file)).expect("the fixture exists")
+    }
+
+    /// The release's configuration file, which finds its templates from any directory.
+    fn toml(&self) -> String {
+        let templates = format!("\"{}/", self.path("templates").display());
+        self.read("nuncio.toml").replace("\"templates/", &templates)
     }
 
     /// Replaces the world's ledger with the release's dump.
@@ -213,7 +237,7 @@ impl Release {
         }
         let provider = world.sandbox.address.to_string();
         let mut file = self
-            .read("nuncio.toml")
+            .toml()
             .replace("env:NUNCIO_DATABASE_URL", config.database_url().as_str())
             .replace("env:NUNCIO_AMQP_URL", config.broker_url().as_str())
             .replace("\"compat\"", &format!("{:?}", config.exchange()))

@@ -13,7 +13,7 @@ use nuncio::telemetry::metrics::{
 };
 use serde_json::Value;
 
-use super::{RELEASES, SIXTH};
+use super::{RELEASES, SEVENTH, SIXTH};
 use crate::harness::World;
 
 /// The `surface.txt` lines of one kind, from all releases.
@@ -225,7 +225,9 @@ fn every_released_alert_still_exists() {
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
         .map(str::to_owned)
         .collect();
-    assert_present(SIXTH.surface("alert "), &alerts);
+    for release in [SIXTH, SEVENTH] {
+        assert_present(release.surface("alert "), &alerts);
+    }
 }
 
 #[test]

@@ -1,16 +1,14 @@
 //! Features of 0d731e0 survive an upgrade: events, outbox, pauses, erasure and the HTTP API.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
 
-use axum::routing::post;
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 
 use super::SECOND;
 use super::ledger::{entries, message};
 use super::surface::{assert_present, fields};
+use super::upgraded::Receiver;
 use crate::harness::{HttpClient, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,21 +80,9 @@ async fn phases_keys_and_guards_survive_the_upgrade() {
 async fn waiting_work_is_finished_and_reported_with_the_released_fields() {
     let world = World::new().await;
     SECOND.restore(&world).await;
-    let events = Arc::<Mutex<Vec<Value>>>::default();
-    let received = events.clone();
-    let receive = move |body: String| async move {
-        received
-            .lock()
-            .unwrap()
-            .push(serde_json::from_str(&body).unwrap());
-    };
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let webhook = listener.local_addr().unwrap().to_string();
-    tokio::spawn(
-        axum::serve(listener, axum::Router::new().route("/hook", post(receive))).into_future(),
-    );
+    let webhook = Receiver::serve().await;
     let mut config = SECOND.config(&world);
-    config.whole = Some(config.toml().replace("127.0.0.1:20027", &webhook));
+    config.whole = Some(config.toml().replace("127.0.0.1:20027", &webhook.address));
     let mut worker = world
         .start_with_roles(&config, "worker,resolver,intake,outbox,events")
         .await;
@@ -112,11 +98,11 @@ async fn waiting_work_is_finished_and_reported_with_the_released_fields() {
         let reports = |event: &Value| {
             event["data"]["key"] == row.key && event["data"]["phase"] == row.phase.as_str()
         };
-        let arrived = async || events.lock().unwrap().iter().any(reports).then_some(());
+        let arrived = async || webhook.bodies("hook").iter().any(reports).then_some(());
         wait_until(&format!("the event of {}", row.key), arrived).await;
     }
     let mut found = BTreeSet::new();
-    for event in events.lock().unwrap().iter() {
+    for event in &webhook.bodies("hook") {
         fields(event, String::new(), &mut found);
     }
     let line = worker.wait_for_log("listening for notifications").await;

@@ -1,17 +1,13 @@
 //! Resent codes, undelivered events and a waiting email of 66ec446 survive an upgrade.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
 
-use axum::routing::post;
 use mailparse::MailHeaderMap as _;
-use serde_json::Value;
-use tokio::net::TcpListener;
 
 use super::SIXTH;
 use super::surface::{assert_present, fields};
-use super::upgraded::Upgraded;
-use crate::harness::{HttpClient, Mailpit, SmtpClient, wait_until};
+use super::upgraded::{Receiver, Upgraded};
+use crate::harness::{HttpClient, Mailpit, SmtpClient};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_are_kept_and_the_waiting_email_keeps_its_return_path_and_literal_text() {
@@ -68,33 +64,17 @@ async fn rows_are_kept_and_the_waiting_email_keeps_its_return_path_and_literal_t
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_events_are_delivered_with_the_released_fields() {
-    let events = Arc::<Mutex<BTreeMap<String, Value>>>::default();
-    let received = events.clone();
-    let receive = move |body: String| async move {
-        let event: Value = serde_json::from_str(&body).unwrap();
-        received
-            .lock()
-            .unwrap()
-            .insert(event["id"].to_string(), event);
-    };
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let webhook = listener.local_addr().unwrap();
-    tokio::spawn(
-        axum::serve(
-            listener,
-            axum::Router::new().route("/events", post(receive)),
+    let webhook = Receiver::serve().await;
+    let upgraded = Upgraded::start_edited(&SIXTH, |file, sandbox| {
+        file.replace(
+            &format!("{sandbox}/events"),
+            &format!("{}/events", webhook.address),
         )
-        .into_future(),
-    );
-    let upgraded = Upgraded::start_with_webhook(&SIXTH, None, Some(webhook)).await;
-    sqlx::query("update webhook_event set due_at = now()")
-        .execute(&upgraded.world.database.pool)
-        .await
-        .unwrap();
-    let have_arrived = async || (events.lock().unwrap().len() == 4).then_some(());
-    wait_until("the four events arrive", have_arrived).await;
+    })
+    .await;
+    let events = webhook.refused_events(&upgraded.world, 4).await;
     upgraded.worker.stop().await;
-    for event in events.lock().unwrap().values() {
+    for event in &events {
         let mut found = BTreeSet::new();
         fields(event, String::new(), &mut found);
         assert_present(SIXTH.surface("event"), &found);

@@ -2,14 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 
+use axum::extract::Path;
+use axum::routing::post;
+use axum::{Json, Router};
 use nuncio::domain::phase::Phase;
 use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
+use tokio::net::TcpListener;
 
 use super::surface::{assert_present, fields};
-use super::{FIFTH, FOURTH, Release, SIXTH, THIRD};
-use crate::harness::{Config, HttpClient, Worker, World};
+use super::{FIFTH, FOURTH, Release, SEVENTH, SIXTH, THIRD};
+use crate::harness::{Config, HttpClient, Worker, World, wait_until};
 
 /// The current program, running on a release's ledger.
 pub struct Upgraded {
@@ -22,14 +27,17 @@ pub struct Upgraded {
 impl Upgraded {
     /// `relay` replaces the release's SMTP provider.
     pub async fn start(release: &Release, relay: Option<SocketAddr>) -> Self {
-        Self::start_with_webhook(release, relay, None).await
+        Self::start_edited(release, |file, sandbox| {
+            let relay = relay.unwrap_or(sandbox);
+            file.replace(&format!("smtp://{sandbox}"), &format!("smtp://{relay}"))
+        })
+        .await
     }
 
-    /// `webhook` replaces the release's receiver of events.
-    pub async fn start_with_webhook(
+    /// `edit` receives the configuration and the sandbox's address.
+    pub async fn start_edited(
         release: &Release,
-        relay: Option<SocketAddr>,
-        webhook: Option<SocketAddr>,
+        edit: impl Fn(&str, SocketAddr) -> String,
     ) -> Self {
         let world = World::with_sandbox(Settings {
             keep_bodies: true,
@@ -38,18 +46,7 @@ impl Upgraded {
         .await;
         release.restore(&world).await;
         let mut config = release.config(&world);
-        if let Some((relay, file)) = relay.zip(config.whole.as_mut()) {
-            *file = file.replace(
-                &format!("smtp://{}", world.sandbox.address),
-                &format!("smtp://{relay}"),
-            );
-        }
-        if let Some((webhook, file)) = webhook.zip(config.whole.as_mut()) {
-            *file = file.replace(
-                &format!("{}/events", world.sandbox.address),
-                &format!("{webhook}/events"),
-            );
-        }
+        config.whole = Some(edit(&config.toml(), world.sandbox.address));
         let mut worker = world.spawn(&config, &[]);
         worker.ready().await;
         let api = url(&mut worker, "notifications").await + "/v1";
@@ -82,6 +79,47 @@ impl Upgraded {
     }
 }
 
+/// A webhook or gateway that accepts every JSON request, and keeps it with its path.
+pub struct Receiver {
+    pub address: String,
+    posts: Arc<Mutex<Vec<(String, Value)>>>,
+}
+
+impl Receiver {
+    pub async fn serve() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let posts = Arc::<Mutex<Vec<_>>>::default();
+        let received = posts.clone();
+        let receive = move |Path(path): Path<String>, body: String| async move {
+            let mut posts = received.lock().unwrap();
+            posts.push((path, serde_json::from_str(&body).unwrap()));
+            Json(json!({ "status": "accepted", "id": format!("post-{}", posts.len()) }))
+        };
+        let router = Router::new().route("/{path}", post(receive));
+        tokio::spawn(axum::serve(listener, router).into_future());
+        Self { address, posts }
+    }
+
+    pub fn bodies(&self, path: &str) -> Vec<Value> {
+        let posts = self.posts.lock().unwrap();
+        let posts = posts.iter().filter(|(to, _)| to == path);
+        posts.map(|(_, body)| body.clone()).collect()
+    }
+
+    /// Waits for the `count` events that the release could not deliver, and returns them.
+    pub async fn refused_events(&self, world: &World, count: usize) -> Vec<Value> {
+        let retry = sqlx::query("update webhook_event set due_at = now()");
+        retry.execute(&world.database.pool).await.unwrap();
+        wait_until("the events arrive", async || {
+            let events = self.bodies("events");
+            let ids = BTreeSet::from_iter(events.iter().map(|event| event["id"].to_string()));
+            (ids.len() == count).then_some(events)
+        })
+        .await
+    }
+}
+
 pub async fn url(worker: &mut Worker, listener: &str) -> String {
     let line = worker
         .wait_for_log(&format!("listening for {listener}"))
@@ -111,6 +149,7 @@ async fn released_http_routes_and_fields_still_exist() {
         (FOURTH, &queries),
         (FIFTH, &queries),
         (SIXTH, &["channel=codes&key=login/0"]),
+        (SEVENTH, &["channel=alerts&key=alert/1"]),
     ] {
         let upgraded = Upgraded::start(&release, None).await;
         let get = async |path: &str| {

@@ -85,9 +85,7 @@ impl Judge<'_> {
 
     /// `None` if the records may be incomplete.
     fn recorded(self, only_accepted: bool) -> Option<Vec<Origin>> {
-        let timeline = &self.own.timeline;
-        let is_complete = timeline.restores().is_empty()
-            && timeline.first(&Fact::PreviousReleaseStarted).is_none();
+        let is_complete = self.own.timeline.restores().is_empty();
         let requests = self.own.row.requests.as_ref().filter(|_| is_complete)?;
         let requests = requests
             .iter()

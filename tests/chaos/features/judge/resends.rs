@@ -65,10 +65,7 @@ impl Judge<'_> {
         let exceptions = timeline.times(|fact| {
             matches!(
                 fact,
-                Fact::Restored { .. }
-                    | Fact::PreviousReleaseStarted
-                    | Fact::Resending
-                    | Fact::Reopening
+                Fact::Restored { .. } | Fact::Resending | Fact::Reopening
             )
         });
         if !self.case.has("latest-only")
@@ -94,16 +91,12 @@ impl Judge<'_> {
             .any(|sent| timeline.running_time(sent..resent) > GRACE)
     }
 
-    /// Whether a message that waited for evidence at `at` was resent only later. There is no deadline in a gap, in the
-    /// previous release, or while a guard suppresses the message.
+    /// Whether a message that waited for evidence at `at` was resent only later. There is no deadline in a gap, or
+    /// while a guard suppresses the message.
     pub(super) fn misses_deadline(self, at: Millis) -> bool {
         let timeline = &self.own.timeline;
-        let exceptions = timeline.times(|fact| {
-            matches!(
-                fact,
-                Fact::Restored { .. } | Fact::PreviousReleaseStarted | Fact::OptingIn
-            )
-        });
+        let exceptions =
+            timeline.times(|fact| matches!(fact, Fact::Restored { .. } | Fact::OptingIn));
         self.case.has_deadline()
             && exceptions.is_empty()
             && timeline.requests(None).last() > Some(&at)
