@@ -6,6 +6,7 @@ use crate::config::ConfiguredNames;
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::send::outcome::Doubt;
 use crate::domain::send::settle::Source;
+use crate::domain::stored_text;
 use crate::ledger::control::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ledger::transition::{DoubtAfter, Move};
@@ -242,8 +243,8 @@ fn transition(
                 by,
                 "person",
                 note(match row.phase == Phase::Failed {
-                    true => "resent under a new send key after it had failed",
-                    false => "resent under a new send key after it had been suppressed",
+                    true => stored_text::RESENT_FAILED,
+                    false => stored_text::RESENT_SUPPRESSED,
                 }),
             ),
         Decision::Resend => {
@@ -253,8 +254,8 @@ fn transition(
                 Some(Doubt::ReplayedFailure | Doubt::KeyMismatch)
             );
             let event = match new_key {
-                true => "sent again while in doubt, under a new send key: a possible duplicate",
-                false => "sent again while in doubt: a possible duplicate",
+                true => stored_text::RESENT_IN_DOUBT_NEW_KEY,
+                false => stored_text::RESENT_IN_DOUBT,
             };
             to(Phase::Queued)?
                 .wait(Duration::ZERO)
@@ -288,7 +289,7 @@ fn transition(
 
 /// The history text for a resend after a failed delivery.
 pub(super) fn not_delivered(reason: &str) -> String {
-    format!("sent again under a new send key, since it was not delivered. Reason: {reason}")
+    format!("{}. Reason: {reason}", stored_text::RESENT_UNDELIVERED)
 }
 
 pub(super) fn expired(row: &Row) -> Declined {

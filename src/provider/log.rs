@@ -12,6 +12,7 @@ use super::{Credentials, LookupQuery, Message, Provider, Request, Response};
 use crate::domain::evidence::scope_header::ScopeHeader;
 use crate::domain::message::notification::{Content, Kind};
 use crate::domain::send::outcome::LookupResult;
+use crate::domain::stored_text::{NO_SCOPE, UNKNOWN_SCOPE};
 
 /// The maximum of requests per lookup: pages, or a list and its details. A lookup that needs more fails.
 const MAX_REQUESTS: usize = 20;
@@ -124,11 +125,11 @@ pub fn failed(text: impl Into<String>) -> LookupResult {
 #[must_use]
 pub fn scope(provider: &Provider, default_from: Option<&str>) -> String {
     if !provider.adapter.capability().look_up.proves_absence() {
-        return "no reference".into();
+        return NO_SCOPE.into();
     }
     // A configured lookup may need fields of the message. Only the controls then show where it searches.
     let hash = hash_sample_lookup(provider, default_from, &Content::default());
-    hash.map_or_else(|| "unknown".into(), |hash| hex::encode(&hash[..8]))
+    hash.map_or_else(|| UNKNOWN_SCOPE.into(), |hash| hex::encode(&hash[..8]))
 }
 
 /// The header, if any, that may move this message out of the [`scope`].

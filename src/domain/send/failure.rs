@@ -22,13 +22,6 @@ pub fn parse_filter(text: &str) -> Result<String, String> {
     error_code::clean(text).ok_or_else(|| expected.to_owned())
 }
 
-/// A Postgres regular expression that finds a [clean](error_code::clean) code as a whole word in a provider's message.
-#[must_use]
-pub fn code_pattern(code: &str) -> String {
-    let code = code.replace('.', r"\.");
-    format!(r"(^|[^[:alnum:]_.]){code}(?![[:alnum:]_]|\.[[:alnum:]])")
-}
-
 /// A reason and the provider's error code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {

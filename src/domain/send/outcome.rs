@@ -357,8 +357,7 @@ pub fn label(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// The provider's message, and a description of the outcome for the history. `Ledger::unpin_resends` reads the word
-/// "refused" back.
+/// The provider's message, and a description of the outcome for the history.
 #[must_use]
 pub fn describe(outcome: &Outcome) -> (&str, String) {
     let join = stored_text::with_provider_text;
@@ -369,8 +368,8 @@ pub fn describe(outcome: &Outcome) -> (&str, String) {
             opted_out: true,
             text,
             ..
-        } => (text, join("refused, the recipient opted out", text)),
-        Outcome::Refused { text, .. } => (text, join("refused", text)),
+        } => (text, join(stored_text::REFUSED_OPTED_OUT, text)),
+        Outcome::Refused { text, .. } => (text, join(stored_text::REFUSED, text)),
         Outcome::NotSent { cause, text, .. } => (text, join(describe_not_sent(*cause), text)),
         Outcome::Unknown { cause, text, .. } => {
             let description = format!("in doubt, {}", describe_doubt(*cause));

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::blocks;
 use super::bulk_action::BulkKind;
+use crate::domain::stored_text::{DECISION_ID_PATTERN, DECISION_TAG_FORMAT};
 use crate::ledger::{Ledger, LedgerError};
 
 /// How many history lines are searched while the index `history_person` is missing.
@@ -117,8 +118,8 @@ impl Ledger {
                         -- must all match. The map is built once: a join would run for each line.
                         else starts_with(reverse(detail),
                             (select jsonb_object_agg(id || ' ' || actor,
-                                reverse(reason || ' (decision ' || id || ')')) from decision)
-                            ->> (substring(right(detail, 21) from '([0-9]+)\)$') || ' ' || actor)) is not true
+                                reverse(format($7::text, reason, id))) from decision)
+                            ->> (substring(right(detail, 21) from $8::text) || ' ' || actor)) is not true
                         end
                     and id > (select case when exists (select from pg_index
                             where indexrelid = to_regclass('history_person') and indisvalid)
@@ -180,6 +181,8 @@ impl Ledger {
             before.map(|cursor| cursor.at),
             before.map(|cursor| cursor.tiebreak),
             ORDER_MARGIN,
+            DECISION_TAG_FORMAT,
+            DECISION_ID_PATTERN,
         );
         let rows = self.fetch_all(query).await?;
         let entries = rows.into_iter().map(|row| AuditEntry {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::bulk_action::BulkAction;
 use crate::domain::send::outcome::codes;
+use crate::domain::stored_text;
 use crate::ledger::{Ledger, LedgerError, count, seconds};
 
 codes! {
@@ -99,12 +100,9 @@ impl BulkDecision {
     }
 
     /// The reason followed by the decision's id. Every history line that the decision writes ends with this.
-    ///
-    /// The format must never change: released programs find a decision's lines by it, and it is all that marks the
-    /// lines that they write. Other lines belong to a [`BulkAction`].
     #[must_use]
     pub fn tag(&self) -> String {
-        format!("{} (decision {})", self.reason, self.id)
+        stored_text::decision_tag(&self.reason, self.id)
     }
 }
 

@@ -112,9 +112,10 @@ impl Ledger {
             "delete from pinned_resend where notification_id = $1
                 and (select phase from entry where id = $1) = 'sending'
                 and (select bool_and(strpos(detail, $2) > 0) from history
-                    where notification_id = $1 and detail ~ '(^|: )refused($|[:,])')",
+                    where notification_id = $1 and detail ~ $3)",
             id,
             refusal,
+            stored_text::REFUSAL_PATTERN,
         );
         Ok(self.execute(query).await? > 0)
     }

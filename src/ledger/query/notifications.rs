@@ -11,8 +11,8 @@ use crate::domain::health::balance;
 use crate::domain::message::notification::Content;
 use crate::domain::phase::Phase;
 use crate::domain::sanitize::redact;
-use crate::domain::send::failure;
 use crate::domain::send::outcome::Doubt;
+use crate::domain::stored_text;
 use crate::ledger::claim::content::{metadata_patterns, read_content};
 use crate::ledger::{Ledger, LedgerError, count};
 
@@ -93,7 +93,7 @@ macro_rules! matching {
                     -- Older versions keep the code only in the provider's message.
                     or not error.is_recorded and case when error.reason = delivery::text
                         then exists (select from history h where h.notification_id = n.id and h.event = 'receipt'
-                            and substring(h.detail from ' reports: ' || error.reason || '(.*)') ~ $26)
+                            and substring(h.detail from $34::text || error.reason || '(.*)') ~ $26)
                         else error.reason <> 'expired' and last_text ~ $26 end)
                 -- A message's copies stand for the marker that cancels further ones.
                 and (recipient <> no_recipient() or $27::bool or content <> '{}'
@@ -129,17 +129,18 @@ macro_rules! matching {
             "case when $1 is null and cardinality($23) = 1 and 'sent' <> all($23) then entry_phase end desc,
              -- Keeps Postgres from scanning the time index when ids are given.
              case when $1 is null then accepted_at else accepted_at + interval '0' end desc",
-            &$filter.phases as &[Phase],                         // $23
-            &$filter.deliveries as &[Delivery],                  // $24
-            $filter.error,                                       // $25
-            $filter.error.as_deref().map(failure::code_pattern), // $26
-            $filter.with_markers,                                // $27
-            moment_params($filter.ended_since).0,                // $28
-            moment_params($filter.ended_since).1,                // $29
-            $filter.subset.map(Subset::as_str),                  // $30
-            &$filter.lossy_limits,                               // $31
-            &balance::lost_suppressions() as &[&str],            // $32
-            &$filter.lossy_opt_outs,                             // $33
+            &$filter.phases as &[Phase],                             // $23
+            &$filter.deliveries as &[Delivery],                      // $24
+            $filter.error,                                           // $25
+            $filter.error.as_deref().map(stored_text::code_pattern), // $26
+            $filter.with_markers,                                    // $27
+            moment_params($filter.ended_since).0,                    // $28
+            moment_params($filter.ended_since).1,                    // $29
+            $filter.subset.map(Subset::as_str),                      // $30
+            &$filter.lossy_limits,                                   // $31
+            &balance::lost_suppressions() as &[&str],                // $32
+            &$filter.lossy_opt_outs,                                 // $33
+            stored_text::REPORTS,                                    // $34
         )
     };
 }
@@ -355,11 +356,12 @@ impl Ledger {
                     select id, attempt, content from entry where id = $1
                  ), logged as (
                     insert into history (notification_id, attempt, actor, event, detail)
-                    select id, attempt, $2, 'person', 'content shown to ' || $2 from shown
+                    select id, attempt, $2, 'person', $3::text || $2 from shown
                  )
                  select content from shown",
                 id,
                 by,
+                stored_text::CONTENT_SHOWN,
             )
             .fetch_optional(connection)
             .await?;

@@ -11,7 +11,7 @@ use super::stuck::MAX_DETAIL_MATCHES;
 use super::time_ranges::{TimeRange, TimeRangeCursor};
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
-use crate::domain::stored_text::ERASED_DETAIL;
+use crate::domain::stored_text;
 use crate::ledger::claim::content::metadata_probes;
 use crate::ledger::schema::indexes::{
     BY_END, BY_KEY, BY_METADATA, BY_RECEIPT, BY_RECIPIENT, BY_STREAM,
@@ -359,8 +359,7 @@ impl Ledger {
         let (since, since_ago) = moment_params(since);
         // Earlier releases write only a line, which names the status unless it was erased. Both only narrow the
         // candidates, because reading each notification takes ten times as long: `entry.delivery` decides.
-        let patterns = filter.deliveries.iter().map(|status| format!("%{status}%"));
-        let patterns: Vec<String> = patterns.chain([ERASED_DETAIL.into()]).collect();
+        let patterns = stored_text::receipt_patterns(&filter.deliveries);
         let query = sqlx::query!(
             r#"with coded as (
                 select notification_id from receipt_code

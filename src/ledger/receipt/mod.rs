@@ -13,7 +13,7 @@ pub use self::delivery::{DeliveryUpdate, ReceiptTarget, RecordedReceipts};
 use super::{Ledger, LedgerError, count};
 use crate::config::Channel;
 use crate::domain::evidence::receipt::{Delivery, Receipt};
-use crate::domain::stored_text::ERASED_DETAIL;
+use crate::domain::stored_text::{ERASED_DETAIL, receipt_quote};
 
 /// A receipt and its provider.
 #[derive(Clone, Debug)]
@@ -111,7 +111,7 @@ impl Ledger {
         let deliveries: Vec<Delivery> = receipts().map(|receipt| receipt.delivery).collect();
         let opted_out: Vec<bool> = receipts().map(|receipt| receipt.opted_out).collect();
         let results: Vec<&str> = entries.iter().map(|entry| entry.result).collect();
-        let texts: Vec<&str> = receipts().map(|receipt| &*receipt.text).collect();
+        let texts: Vec<String> = receipts().map(|one| receipt_quote(&one.text)).collect();
         let second_ids: Vec<Option<&str>> = entries.iter().map(|e| e.second_id).collect();
         let details: Vec<Option<&str>> = entries.iter().map(|e| e.detail.as_deref()).collect();
         let query = sqlx::query!(
@@ -136,14 +136,13 @@ impl Ledger {
              select distinct id, attempt, 'receipts', 'receipt', line from received r
              where r.detail is not null and not exists (
                 select from history h where h.notification_id = r.id and h.event = 'receipt' and (h.detail = line
-                    or is_known and (text = '' or strpos(h.detail, '(' || text || ')') > 0)
-                        and strpos(h.detail, coalesce(second_id, '')) > 0))",
+                    or is_known and strpos(h.detail, text) > 0 and strpos(h.detail, coalesce(second_id, '')) > 0))",
             &ids,
             &providers as &[&str],
             &deliveries as &[Delivery],
             &opted_out,
             &results as &[&str],
-            &texts as &[&str],
+            &texts,
             &second_ids as &[Option<&str>],
             &details as &[Option<&str>],
             ERASED_DETAIL,

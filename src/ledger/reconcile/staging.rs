@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::runs::RunClaim;
 use crate::domain::evidence::receipt::Delivery;
+use crate::domain::stored_text::LINE_IDENTITY;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Entries scanned per statement.
@@ -251,7 +252,7 @@ impl Ledger {
             ), erased as (
                 update reconcile_record r set recipient = null, content = null,
                     -- Without an id or a reference, it is a hash of recipient and text.
-                    identity = case when r.has_id or r.reference is not null or r.identity like 'line %'
+                    identity = case when r.has_id or r.reference is not null or starts_with(r.identity, $3)
                         then r.identity else gen_random_uuid()::text end
                 from found where $2 and r.identity = found.identity and r.run = found.run
             )
@@ -259,6 +260,7 @@ impl Ledger {
             "#,
             recipient,
             erase,
+            LINE_IDENTITY,
         );
         self.fetch_one(query).await
     }

@@ -20,6 +20,7 @@ use crate::domain::request::{
     ProviderRequest, RequestOutcome, RequestOwner, Requests, ResendReason,
 };
 use crate::domain::send::settle::Source;
+use crate::domain::stored_text::OPERATOR_RESEND_PATTERN;
 
 impl Ledger {
     /// The requests of these notifications, oldest first.
@@ -71,9 +72,8 @@ impl LockedRequests {
                 recipient = no_recipient() or is_erased(content) as "is_erased!",
                 (select true from pinned_resend where notification_id = n.id) is true as "is_pinned!",
                 (select generation from sent_again where notification_id = n.id) as resent_generation,
-                -- The lines of `ops::decision`.
                 (select true from history where notification_id = n.id
-                    and (event = 'person' and detail ~ '^(sent again|resent) ') is true limit 1) is true as "follows_operator!",
+                    and (event = 'person' and detail ~ $2) is true limit 1) is true as "follows_operator!",
                 array(select r.provider from refusal r where notification_id = n.id
                     and (not names_account or strikes > 0)) as "refused_by!",
                 (select max(noticed_at) from gap) as gap_noticed_at, undelivered_since, late_since
@@ -82,6 +82,7 @@ impl LockedRequests {
                 from resending_channel where channel = n.channel) settings
              where n.id = any((select $1::uuid[])::uuid[])"#,
             &ids,
+            OPERATOR_RESEND_PATTERN,
         )
         .fetch_all(connection)
         .await?;

@@ -1,4 +1,4 @@
-//! Scans the source for SQL that changes a phase without consulting the transition table.
+//! Scans the source for SQL that changes a phase without consulting the transition table, or that knows a wording.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -103,5 +103,19 @@ fn the_scan_rejects_each_way_around_the_table() {
         &checked.replace("where phase = 'sent'", ""),
     ] {
         assert!(matches!(check(code), Some(Err(_))), "{code}");
+    }
+}
+
+#[test]
+fn queries_take_the_wording_of_stored_text_as_a_parameter() {
+    let literal = r"\b(detail|last_text)\b.{0,8} (~\*?|i?like|from) '|(starts_with|strpos)\((\w+\.)?(detail|last_text), '";
+    let literal = Regex::new(literal).expect("a valid pattern");
+    assert!(
+        literal.is_match("and detail ~ '^resent '") && literal.is_match("strpos(h.detail, '(')")
+    );
+    for path in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/ledger")) {
+        let code = std::fs::read_to_string(&path).expect("a source file");
+        let found = literal.find(&code).filter(|_| !path.ends_with("tests.rs"));
+        assert_eq!(found, None, "{}: move it to `stored_text`", path.display());
     }
 }

@@ -6,7 +6,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::FoundNotification;
 use crate::domain::phase::Phase;
-use crate::domain::stored_text::RESENT_ON_ABSENCE;
+use crate::domain::stored_text::is_resent_on_absence;
 use crate::output::rich_text::{RichText, text};
 use crate::output::{format, plural};
 
@@ -91,7 +91,7 @@ fn describe_resend(one: &FoundNotification) -> Option<RichText> {
     let was_absent = one
         .history
         .iter()
-        .any(|line| line.detail.contains(RESENT_ON_ABSENCE));
+        .any(|line| is_resent_on_absence(&line.detail));
     let reason = if row.possible_duplicates > 0 {
         let copies = plural(row.possible_duplicates, "possible duplicate");
         format!("{}: {copies}", one.requests.resend_reason())

@@ -13,6 +13,7 @@ use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
 use crate::domain::message::identity::notification_of;
 use crate::domain::sanitize::sanitize;
 use crate::domain::send::error_code;
+use crate::domain::stored_text::LINE_IDENTITY;
 use crate::ledger::reconcile::staging::{NewRecord, RowSelection};
 use crate::provider::listing::{LogPage, PageQuery};
 
@@ -191,7 +192,7 @@ fn new_record(record: LogRecord, line: Option<u64>, repeats_ids: bool) -> NewRec
             Some(segment) => format!("{reference} {segment}"),
             None => reference.to_string(),
         },
-        (None, None, Some(line)) => format!("line {line}"),
+        (None, None, Some(line)) => format!("{LINE_IDENTITY}{line}"),
         (None, None, None) => {
             let fields = format!("{:?}", (&record.to, &record.text, record.at));
             hex::encode(&Sha256::digest(fields)[..16])

@@ -23,7 +23,6 @@ mod reschedule;
 mod retention;
 mod search_path;
 mod sequences;
-mod stored_text;
 mod tls;
 
 use std::sync::Arc;

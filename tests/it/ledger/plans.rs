@@ -394,7 +394,7 @@ const SCALING: &str = "docs/operations/scaling.md";
 
 /// The arguments of the `nuncio list` statement: defaults, with `overrides` by parameter number.
 fn list_arguments(overrides: &[(usize, &str)]) -> String {
-    let mut all = ["null"; 33];
+    let mut all = ["null"; 34];
     for (position, unset) in [
         (2, "false"),
         (27, "false"),
