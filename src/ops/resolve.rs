@@ -15,7 +15,7 @@ use crate::domain::request::RequestOutcome;
 use crate::ledger::Ledger;
 use crate::ledger::query::row::Row;
 use crate::ledger::transition::Move;
-use crate::ledger::transition::resend::UndeliveredResend;
+use crate::ledger::transition::resend::OperatorResend;
 use crate::output::format;
 
 /// How often a decision is tried if only the resolver's checks interfere.
@@ -203,13 +203,13 @@ async fn write(
         handle: lookup::handle(row),
     };
     if row.phase == Phase::Sent {
-        let again = [UndeliveredResend {
+        let again = [OperatorResend {
             id: row.id,
             attempt: row.attempt,
             provider: names.replacement_provider(row),
         }];
         let why = not_delivered(&request.reason);
-        let again = ledger.resend_undelivered(&again, &request.by, &why, None);
+        let again = ledger.requeue_undelivered(&again, &request.by, &why, None);
         return Ok(!again.await.map_err(unsure)?.is_empty());
     }
     if row.phase == Phase::Sending {

@@ -12,7 +12,7 @@ use crate::ledger::{Ledger, LedgerError, count};
 
 /// A notification to resend.
 #[derive(Clone, Copy, Debug)]
-pub struct UndeliveredResend<'a> {
+pub struct OperatorResend<'a> {
     pub id: Uuid,
     /// The attempt shown to the operator.
     pub attempt: u32,
@@ -25,9 +25,9 @@ impl Ledger {
     /// changed concurrently, or were reported as delivered.
     ///
     /// Their delivery status is cleared, and receipts for earlier send keys no longer count.
-    pub async fn resend_undelivered(
+    pub async fn requeue_undelivered(
         &self,
-        resends: &[UndeliveredResend<'_>],
+        resends: &[OperatorResend<'_>],
         by: &str,
         detail: &str,
         action: Option<&BulkAction>,
@@ -106,7 +106,7 @@ impl Ledger {
         Ok(read_for_sending(&self.fetch_optional(query).await?.unwrap_or_default()).0)
     }
 
-    /// The generation of each of these notifications that was [resent](Ledger::resend_undelivered).
+    /// The generation of each of these notifications that was [resent](Ledger::requeue_undelivered).
     pub async fn resent_generations(
         &self,
         ids: &[Uuid],

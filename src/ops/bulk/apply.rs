@@ -13,7 +13,7 @@ use crate::ledger::control::bulk_action::BulkAction;
 use crate::ledger::control::decisions::{Action, BulkDecision, DecisionItem, ItemResult};
 use crate::ledger::query::row::Row;
 use crate::ledger::transition::Move;
-use crate::ledger::transition::resend::UndeliveredResend;
+use crate::ledger::transition::resend::OperatorResend;
 use crate::ops::OpsError;
 use crate::ops::decision::{Decision, Declined, Remedy, decide_checked, not_delivered};
 use crate::ops::resend::ResendCheck;
@@ -158,7 +158,7 @@ impl Applier<'_> {
                     ));
                     continue;
                 }
-                Ok(_) if row.phase == Phase::Sent => again.push(UndeliveredResend {
+                Ok(_) if row.phase == Phase::Sent => again.push(OperatorResend {
                     id: row.id,
                     attempt: row.attempt,
                     provider: self.names.replacement_provider(row),
@@ -262,7 +262,7 @@ impl Applier<'_> {
     async fn write(
         &self,
         moves: &[Move],
-        again: &[UndeliveredResend<'_>],
+        again: &[OperatorResend<'_>],
     ) -> Result<HashSet<Uuid>, OpsError> {
         let action = BulkAction::from(self.decision);
         let mut changed = match moves.is_empty() {
@@ -273,7 +273,7 @@ impl Applier<'_> {
             let why = not_delivered(&self.reason);
             changed.extend(
                 self.ledger
-                    .resend_undelivered(again, &self.decision.by, &why, Some(&action))
+                    .requeue_undelivered(again, &self.decision.by, &why, Some(&action))
                     .await?,
             );
         }
