@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::breaker::{HealthSignal, health_signal};
 use super::outcome::Outcome;
+use super::schedule::RelapseWait;
 use crate::domain::policy::Policy;
 
 /// Requests in doubt after which a provider is avoided. Each more would cost a message per outage.
@@ -27,9 +28,11 @@ const RECENT: Duration = Duration::from_secs(60);
 /// Consecutive trial messages that end the avoidance. A provider that fails 40 % passes one time in thirteen.
 const TRIALS_TO_RETURN: u32 = 5;
 
-/// The first wait before trials. Each relapse multiplies it by [`WAIT_GROWTH`], up to [`MAX_WAIT`].
-const FIRST_WAIT: Duration = Duration::from_secs(30);
-pub const WAIT_GROWTH: u32 = 4;
+/// The wait before trials.
+const WAIT: RelapseWait = RelapseWait {
+    first: Duration::from_secs(30),
+    max: MAX_WAIT,
+};
 
 /// Also how long trials last without messages for them, and how long after a return a failure is a relapse.
 const MAX_WAIT: Duration = Duration::from_secs(600);
@@ -248,12 +251,12 @@ impl ProviderRecord {
             .take()
             .is_some_and(|at| at + MAX_WAIT <= now);
         let relapses = if has_recovered { 0 } else { self.times };
-        let wait = FIRST_WAIT.saturating_mul(WAIT_GROWTH.saturating_pow(relapses));
+        let wait = (0..relapses.min(u32::BITS)).fold(WAIT.first, |wait, _| WAIT.after(wait));
         self.times = relapses.saturating_add(1);
         self.avoidance = Some(Avoidance {
             since: self.avoidance.map_or(now, |it| it.since),
             responds: false,
-            trials_from: now + wait.min(MAX_WAIT),
+            trials_from: now + wait,
             next_test: now,
             next_trial: now,
             next_risky_probe: None,

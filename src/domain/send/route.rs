@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use super::breaker::Availability;
 use super::outcome::NotSent;
+use super::schedule::RelapseWait;
 
 /// How long a route is avoided after receipts for a [run](super::attribution::RUN_LENGTH) of recipients have blamed it.
-/// Each return to it may lose messages, until their receipts arrive.
-pub const AVOIDED_FOR: Duration = Duration::from_secs(5 * 60);
-
-/// The longest that relapses make that time. A sender's registration takes days, and `nuncio providers try` ends the wait.
-pub const MAX_AVOIDED_FOR: Duration = Duration::from_secs(6 * 3600);
+/// Each return to it may lose messages, until their receipts arrive. A sender's registration takes days, and
+/// `nuncio providers try` ends the wait.
+pub const ROUTE_WAIT: RelapseWait = RelapseWait {
+    first: Duration::from_secs(5 * 60),
+    max: Duration::from_secs(6 * 3600),
+};
 
 /// A channel's messages to one country or mailbox domain through one provider.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

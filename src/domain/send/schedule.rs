@@ -43,6 +43,21 @@ impl Schedule {
     }
 }
 
+/// How long a provider or route is avoided. Each relapse makes the wait four times as long.
+#[derive(Clone, Copy, Debug)]
+pub struct RelapseWait {
+    pub first: Duration,
+    pub max: Duration,
+}
+
+impl RelapseWait {
+    /// The wait that follows `previous`, which is zero if there was none.
+    #[must_use]
+    pub fn after(self, previous: Duration) -> Duration {
+        previous.saturating_mul(4).clamp(self.first, self.max)
+    }
+}
+
 /// When and how often at-least-once resends a notification that no evidence can settle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resends {
@@ -97,6 +112,15 @@ impl Resends {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_relapse_waits_four_times_as_long_within_its_bounds() {
+        let (first, max) = (Duration::from_secs(30), Duration::from_secs(600));
+        for (previous, next) in [(0, 30), (5, 30), (30, 120), (480, 600), (u64::MAX, 600)] {
+            let wait = RelapseWait { first, max }.after(Duration::from_secs(previous));
+            assert_eq!(wait.as_secs(), next);
+        }
+    }
 
     #[test]
     fn the_backoff_doubles_up_to_the_maximum() {

@@ -1,13 +1,14 @@
 //! The evidence for [`crate::domain::send::route::prefer`], shared by all workers.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use crate::domain::send::attribution::RUN_LENGTH;
-use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord, WAIT_GROWTH};
-use crate::domain::send::route::{AVOIDED_FOR, CountryRoute, MAX_AVOIDED_FOR};
+use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord};
+use crate::domain::send::route::{CountryRoute, ROUTE_WAIT};
 use crate::domain::stored_text;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
@@ -128,6 +129,26 @@ impl Ledger {
         route: &CountryRoute,
         recipient: &str,
     ) -> Result<(), LedgerError> {
+        // The difference is the previous wait, or less after a delivery. Concurrent callers compute the same next one.
+        let query = sqlx::query!(
+            r#"select greatest(extract(epoch from avoided_until - last_at), 0)::float8 as "seconds!",
+                (avoided_until > now()) is true as "is_avoided!"
+               from failing_route where (channel, provider, country) = ($1, $2, $3)"#,
+            route.channel,
+            route.provider,
+            route.country,
+        );
+        let wait = self
+            .fetch_optional(query)
+            .await?
+            .map_or(ROUTE_WAIT.first, |row| {
+                let previous = Duration::try_from_secs_f64(row.seconds).unwrap_or(ROUTE_WAIT.max);
+                if row.is_avoided {
+                    previous.clamp(ROUTE_WAIT.first, ROUTE_WAIT.max)
+                } else {
+                    ROUTE_WAIT.after(previous)
+                }
+            });
         let query = sqlx::query!(
             "insert into failing_route as r (channel, provider, country, recipients)
              values ($1, $2, $3, array[$4::bytea])
@@ -135,18 +156,13 @@ impl Ledger {
                 recipients = (excluded.recipients || array_remove(r.recipients, $4))[1:$5],
                 last_at = now(),
                 avoided_until = case when cardinality(array_remove(r.recipients, $4)) + 1 >= $5
-                    -- The difference is the previous wait, or less after a delivery.
-                    then now() + least(make_interval(secs => $7), greatest(make_interval(secs => $6),
-                        (r.avoided_until - r.last_at) * case when r.avoided_until > now() then 1 else $8 end))
-                    else r.avoided_until end",
+                    then now() + make_interval(secs => $6) else r.avoided_until end",
             route.channel,
             route.provider,
             route.country,
             self.list_key().await?.hash(recipient),
             RUN_LENGTH.cast_signed(),
-            seconds(AVOIDED_FOR),
-            seconds(MAX_AVOIDED_FOR),
-            WAIT_GROWTH.cast_signed(),
+            seconds(wait),
         );
         self.execute(query).await?;
         Ok(())

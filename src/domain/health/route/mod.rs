@@ -19,8 +19,7 @@ use self::sample::{Observation, RouteEvent};
 use self::trend::{Tally, Trend};
 use super::FindingCode;
 use crate::domain::recipient::destination;
-use crate::domain::send::avoidance::WAIT_GROWTH;
-use crate::domain::send::route::{AVOIDED_FOR, MAX_AVOIDED_FOR};
+use crate::domain::send::route::ROUTE_WAIT;
 
 /// A delivery is prompt if it is reported this soon after the provider accepted the request. Seconds are usual, but
 /// some providers post receipts in batches, every half minute.
@@ -89,7 +88,7 @@ impl Detour {
         if would_resend {
             self.until
         } else {
-            self.until + AVOIDED_FOR
+            self.until + ROUTE_WAIT.first
         }
     }
 }
@@ -223,7 +222,7 @@ impl RouteProfile {
         {
             return None;
         }
-        self.avoided_for = (self.avoided_for * WAIT_GROWTH).clamp(AVOIDED_FOR, MAX_AVOIDED_FOR);
+        self.avoided_for = ROUTE_WAIT.after(self.avoided_for);
         self.avoided_until = now + self.avoided_for;
         self.was_late = *was_late;
         Some(Detour {
