@@ -11,13 +11,13 @@ use crate::domain::event::Destination;
 use crate::ledger::event::EventBacklog;
 use crate::periodic::repeat;
 use crate::section::values::format_duration;
+use crate::telemetry::log_throttle::LogThrottle;
 
 /// The interval grows so that counting takes at most 1/`COUNT_SHARE` of the time.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 const COUNT_SHARE: u32 = 20;
 
 const WARN_AFTER: Duration = Duration::from_secs(60);
-const WARN_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Counts until `stop`. Returns at once if events are neither configured nor recorded.
 pub(super) async fn watch(events: &EventDispatcher, stop: &CancellationToken) {
@@ -27,23 +27,21 @@ pub(super) async fn watch(events: &EventDispatcher, stop: &CancellationToken) {
             return;
         }
     }
-    let (stop, state) = (stop.clone(), (events, None));
-    let counting = repeat(stop, Duration::ZERO, state, |(events, warned_at)| {
-        count(events, warned_at).boxed()
+    let (stop, state) = (stop.clone(), (events, LogThrottle::default()));
+    let counting = repeat(stop, Duration::ZERO, state, |(events, warning)| {
+        count(events, warning).boxed()
     });
     counting.await;
 }
 
-async fn count(events: &EventDispatcher, warned_at: &mut Option<Instant>) -> Duration {
+async fn count(events: &EventDispatcher, warning: &LogThrottle<300>) -> Duration {
     let began = Instant::now();
     match events.ledger.event_backlog().await {
         Ok(waiting) => {
             update_gauges(events, &waiting);
-            if warned_at.is_none_or(|at| at.elapsed() > WARN_INTERVAL) {
-                for late in waiting.iter().filter(|one| one.oldest > WARN_AFTER) {
-                    warn(late, &events.destinations());
-                    *warned_at = Some(Instant::now());
-                }
+            let late = || waiting.iter().filter(|one| one.oldest > WARN_AFTER);
+            if late().next().is_some() && warning.is_due() {
+                late().for_each(|one| warn(one, &events.destinations()));
             }
         }
         Err(error) => {

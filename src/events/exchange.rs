@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use lapin::{BasicProperties, Connection};
 use tokio_util::sync::CancellationToken;
 
-use super::lease::{EventSink, WarnThrottle, run_with_lease};
+use super::lease::{EventSink, run_with_lease};
 use super::{EventDispatcher, EventSendError};
 use crate::broker::connection::{BrokerError, connect};
 use crate::broker::pool::close_connection;
@@ -16,6 +16,7 @@ use crate::broker::publisher::Publisher;
 use crate::config;
 use crate::domain::event::Destination::{self, Exchange};
 use crate::domain::event::{CONTENT_TYPE, EncodedEvent};
+use crate::telemetry::log_throttle::LogThrottle;
 
 /// The approximate number of events published and confirmed together.
 const BATCH_SIZE: u32 = 1000;
@@ -50,7 +51,7 @@ pub(super) async fn publish(
         settings,
         connection: None,
         retries: RetryPacing::new(Instant::now()),
-        warning: WarnThrottle::default(),
+        warning: LogThrottle::default(),
     };
     run_with_lease(&events.ledger, &mut sink, stop).await;
 }
@@ -60,7 +61,7 @@ struct ExchangeSink<'e> {
     settings: &'e config::EventsConfig,
     connection: Option<(Connection, Publisher)>,
     retries: RetryPacing,
-    warning: WarnThrottle,
+    warning: LogThrottle<60>,
 }
 
 impl EventSink for ExchangeSink<'_> {

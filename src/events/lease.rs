@@ -9,6 +9,7 @@ use super::EventSendError;
 use crate::domain::event::Destination;
 use crate::ledger::{Ledger, LedgerError};
 use crate::reconnect::Reconnect;
+use crate::telemetry::log_throttle::LogThrottle;
 
 /// If the holder is killed, events are delayed by up to this long.
 const LEASE: Duration = Duration::from_secs(60);
@@ -20,7 +21,8 @@ const MIN_REMAINING: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ACQUIRE_INTERVAL: Duration = Duration::from_secs(3);
 
-const WARN_INTERVAL: Duration = Duration::from_secs(60);
+/// How often a process without the lease tries to install missing triggers.
+const INSTALL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Sends events to one destination.
 pub(super) trait EventSink: Send {
@@ -31,20 +33,6 @@ pub(super) trait EventSink: Send {
 
     /// Ends what the last pass left in flight, before the lease is released.
     fn finish(&mut self) -> impl Future<Output = ()> + Send;
-}
-
-/// Limits a recurring warning to one per `WARN_INTERVAL`.
-#[derive(Default)]
-pub(super) struct WarnThrottle(Option<Instant>);
-
-impl WarnThrottle {
-    pub(super) fn is_due(&mut self) -> bool {
-        let is_due = self.0.is_none_or(|last| last.elapsed() > WARN_INTERVAL);
-        if is_due {
-            self.0 = Some(Instant::now());
-        }
-        is_due
-    }
 }
 
 /// Sends until `stop`, whenever this process holds the lease.
@@ -63,7 +51,7 @@ pub(super) async fn run_with_lease<S: EventSink>(
         tried: None,
     };
     let mut reconnect = Reconnect::default();
-    let mut warning = WarnThrottle::default();
+    let warning = LogThrottle::<60>::default();
     while !stop.is_cancelled() {
         let done = match lease.is_held().await {
             Ok(true) => sink.pass().await.map(Some),
@@ -121,7 +109,7 @@ impl SenderLease<'_> {
         self.expires = renewal.await?;
         let is_time = self
             .tried
-            .is_none_or(|tried| tried.elapsed() > WARN_INTERVAL);
+            .is_none_or(|tried| tried.elapsed() > INSTALL_INTERVAL);
         if self.expires.is_some() || !is_time {
             return Ok(self.expires.is_some());
         }

@@ -8,7 +8,7 @@ use reqwest::header::{HeaderName, HeaderValue};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::lease::{EventSink, WarnThrottle, run_with_lease};
+use super::lease::{EventSink, run_with_lease};
 use super::pacing::PostOutcome;
 use super::window::Window;
 use super::{EventDispatcher, EventSendError};
@@ -20,6 +20,7 @@ use crate::ledger::event::MAX_ROWS;
 use crate::ledger::event::webhook::{NewWebhookEvent, WebhookAttempt};
 use crate::provider::Request;
 use crate::provider::client::Client;
+use crate::telemetry::log_throttle::LogThrottle;
 
 /// The specification recommends 15 to 30 s.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -57,7 +58,7 @@ pub(super) async fn post(
         settings,
         window: Window::new(endpoint, webhook.concurrency),
         has_more: false,
-        warning: WarnThrottle::default(),
+        warning: LogThrottle::default(),
     };
     run_with_lease(&events.ledger, &mut sink, stop).await;
 }
@@ -68,7 +69,7 @@ struct WebhookSink<'e> {
     window: Window,
     /// The last read may have left new events in the queue.
     has_more: bool,
-    warning: WarnThrottle,
+    warning: LogThrottle<60>,
 }
 
 impl EventSink for WebhookSink<'_> {

@@ -7,7 +7,6 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::decode::Rejection;
-use super::log_throttle::LogThrottle;
 use super::persist::Writer;
 use super::place::{Candidate, ChannelState, Placement, place};
 use super::prepare::{Prepared, PreparedMessage, prepare, quarantined};
@@ -20,6 +19,7 @@ use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Request;
 use crate::section::values::format_duration;
+use crate::telemetry::log_throttle::LogThrottle;
 use crate::telemetry::metrics::{self, result};
 use crate::worker::attachments::run_blocking;
 use crate::worker::lane::{Job, Lane, Route};
@@ -38,7 +38,7 @@ pub(crate) const MAX_BATCH_BYTES: usize = 4 << 20;
 pub struct Ingester {
     pub ledger: Ledger,
     /// Throttles the log of quarantined messages.
-    pub log_throttle: LogThrottle,
+    pub log_throttle: LogThrottle<10, &'static str>,
     /// Fail fast while the database is unreachable, because the caller is waiting and can retry. Queue deliveries
     /// wait instead. A claim that may have been committed is always retried.
     pub fails_fast: bool,

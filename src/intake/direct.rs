@@ -8,11 +8,11 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::batch::{IngestResult, Ingester};
-use super::log_throttle::LogThrottle;
 use super::raw::RawMessage;
 use crate::config::Config;
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::client::Client;
+use crate::telemetry::log_throttle::LogThrottle;
 use crate::telemetry::metrics::Metrics;
 use crate::worker::breakers::Breakers;
 use crate::worker::lane::{Lane, LaneContext};

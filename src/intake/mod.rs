@@ -11,7 +11,6 @@ pub(crate) mod copies;
 pub mod decode;
 pub mod direct;
 pub mod envelope;
-pub mod log_throttle;
 pub mod manual;
 #[cfg(test)]
 mod overrides_tests;

@@ -17,6 +17,7 @@ use crate::domain::sanitize::sanitize;
 use crate::ledger::Ledger;
 use crate::ledger::status::outboxes::REPORT_INTERVAL;
 use crate::lock::Mutex;
+use crate::telemetry::log_throttle::LogThrottle;
 use crate::telemetry::metrics::{ByOutbox, Metrics};
 
 /// Inspections pause this many times as long as they take, within these bounds.
@@ -32,9 +33,6 @@ const CONFIRMATION_PAUSE: Duration = Duration::from_millis(50);
 
 /// An unreachable ledger must not delay shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The minimum time between warnings about a lasting failure.
-const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 const MAX_ERROR_CHARS: usize = 500;
 
@@ -68,7 +66,7 @@ struct MonitorState {
     /// When the current pass began.
     busy_since: Option<Instant>,
     is_reader: bool,
-    warned_at: Option<Instant>,
+    warning: LogThrottle<60>,
 }
 
 impl MonitorState {
@@ -214,15 +212,11 @@ impl OutboxMonitor {
         apply(&mut state, error);
         let is_ready = state.inspection.is_some() && state.error().is_none();
         self.is_ready.store(is_ready, Relaxed);
-        match (state.error(), state.warned_at) {
-            (Some(error), at) if at.is_none_or(|at| at.elapsed() > WARN_INTERVAL) => {
+        match state.error() {
+            Some(error) if state.warning.is_due() => {
                 tracing::warn!(outbox, error, "cannot read the outbox");
-                state.warned_at = Some(Instant::now());
             }
-            (None, Some(_)) => {
-                tracing::info!(outbox, "the outbox can be read again");
-                state.warned_at = None;
-            }
+            None if state.warning.reset() => tracing::info!(outbox, "the outbox can be read again"),
             _ => {}
         }
     }

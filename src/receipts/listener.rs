@@ -21,8 +21,8 @@ use crate::domain::evidence::receipt::ReceiptScope;
 use crate::http::limits::{BodyError, BodyReader, ClientRateLimit, timeout_layer};
 use crate::ledger::Ledger;
 use crate::ledger::receipt::IncomingReceipt;
-use crate::lock::Mutex;
 use crate::provider::WebhookError;
+use crate::telemetry::log_throttle::LogThrottle;
 use crate::telemetry::metrics::{ByProviderReason, LabelValue, Metrics};
 
 /// Event batches are the largest bodies: SendGrid's reach 768 KB.
@@ -45,39 +45,23 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// messages per second), and bounds the cost of signature checks.
 pub(super) const MAX_PER_SECOND: NonZeroU32 = NonZeroU32::new(5000).unwrap();
 
-/// How often one cause of failed authentication is logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(600);
-
 pub(super) struct ReceiptState {
     pub(super) parser: ReceiptParser,
     pub(super) writer: ReceiptWriter,
     pub(super) metrics: Arc<Metrics>,
     /// By provider.
     pub(super) permits: HashMap<Arc<str>, Permits>,
-    pub(super) auth_failures: LogThrottle,
+    /// By provider and cause, which is a constant.
+    pub(super) auth_failures: LogThrottle<600, (String, String)>,
 }
 
 impl ReceiptState {
     /// Logs a rejection that needs no credentials, with which strangers could flood the log.
     fn warn_throttled(&self, provider: &str, reason: &str) {
-        if self.auth_failures.is_due(provider, reason) {
+        let key = (provider.to_owned(), reason.to_owned());
+        if self.auth_failures.record(key, 1, Instant::now()).is_some() {
             tracing::warn!(provider, reason, "receipt rejected");
         }
-    }
-}
-
-/// When each cause was last logged, by provider. The causes are constants, so its size is bounded.
-#[derive(Default)]
-pub(super) struct LogThrottle(Mutex<HashMap<(String, String), Instant>>);
-
-impl LogThrottle {
-    fn is_due(&self, provider: &str, cause: &str) -> bool {
-        let mut logged = self.0.lock();
-        logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
-        let key = (provider.to_owned(), cause.to_owned());
-        let is_new = !logged.contains_key(&key);
-        logged.entry(key).or_insert_with(Instant::now);
-        is_new
     }
 }
 

@@ -7,6 +7,7 @@
 //! The same applies to panics: the location is logged, and the message only if it is a string literal. Formatted messages
 //! can contain data; for example, slicing inside a character prints the whole string.
 
+pub mod log_throttle;
 pub mod metrics;
 
 use std::backtrace::{Backtrace, BacktraceStatus};

@@ -50,9 +50,6 @@ use pauses::PauseCache;
 /// Bounds how long a worker keeps using a provider that another worker has marked unavailable.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often failed requests to a provider that is still available are logged.
-const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
-
 /// The time beyond the request timeout for recording a probe's outcome. If its worker dies, another probes after that.
 const PROBE_MARGIN: Duration = Duration::from_secs(10);
 
@@ -202,7 +199,7 @@ impl Breakers {
                 None => states.entry(provider.name.clone()).or_default(),
             };
             let Some(change) = state.record(permit, outcome, schedule) else {
-                if health_signal(outcome) == HealthSignal::Failure && state.may_log_failure() {
+                if health_signal(outcome) == HealthSignal::Failure && state.failure_log.is_due() {
                     tracing::warn!(provider = %provider.name, why = detail(outcome), "provider request failed");
                 }
                 return false;

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use super::FAILURE_LOG_INTERVAL;
 use crate::domain::send::attribution::MAX_RUN_PAUSE;
 use crate::domain::send::breaker::{
     Availability, FAILURE_THRESHOLD, HealthSignal, RECEIPT_WAIT, TripCause, health_signal, pause,
@@ -11,6 +10,7 @@ use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::domain::send::schedule::Schedule;
 use crate::domain::stored_text::RECEIPT_DETAIL;
 use crate::ledger::control::breakers::UnavailableProvider;
+use crate::telemetry::log_throttle::LogThrottle;
 
 /// The permission to make one request.
 #[derive(Clone, Copy, Debug)]
@@ -29,8 +29,8 @@ pub(super) struct BreakerState {
     pub(super) epoch: u64,
     /// A transition is being written, so the ledger may still show the previous state.
     pub(super) is_writing: bool,
-    /// When a failed request was last logged.
-    pub(super) logged_at: Option<Instant>,
+    /// For failed requests while the provider is still available.
+    pub(super) failure_log: LogThrottle<60>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -118,18 +118,6 @@ impl BreakerState {
             pause = pause.min(MAX_RUN_PAUSE);
         }
         Some(self.trip(cause, pause))
-    }
-
-    /// Whether another failure may be logged now.
-    pub(super) fn may_log_failure(&mut self) -> bool {
-        let now = Instant::now();
-        let may = self
-            .logged_at
-            .is_none_or(|at| now - at >= FAILURE_LOG_INTERVAL);
-        if may {
-            self.logged_at = Some(now);
-        }
-        may
     }
 
     /// The number of consecutive trips, including the one being made.
