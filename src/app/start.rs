@@ -221,7 +221,8 @@ impl RunningProcess {
         templates: &[StoredTemplate],
     ) -> Option<Result<(), LedgerError>> {
         let prepare = || async {
-            self.ledger.migrate().await?;
+            let report = |text: &str| tracing::warn!("{text}");
+            self.ledger.migrate_after_backup(report).await?;
             self.ledger.seal_suppression_list().await?;
             // Before anything is claimed: the ledger may have been restored.
             self.ledger.beat().await?;
@@ -233,7 +234,8 @@ impl RunningProcess {
             }
             error.is_transient()
         };
-        retry(&self.stop, || prepare().boxed_local(), should_retry).await
+        let prepared = retry(&self.stop, || prepare().boxed_local(), should_retry);
+        self.stop.run_until_cancelled(prepared).await?
     }
 
     /// Events are enabled before the first claim and stopped after the drain, so that none is missed.

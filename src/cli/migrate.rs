@@ -54,7 +54,8 @@ pub async fn run(
         drop_unused_events: args.drop_unused_events,
     };
     let progress = Progress::spinner();
-    let report = migrate(ledger, request, |build| {
+    let on_blocked = |text: &str| progress.suspend(|| print_stderr(&format!("nuncio: {text}")));
+    let report = migrate(ledger, request, on_blocked, |build| {
         progress.set_message(describe(build))
     })
     .await;

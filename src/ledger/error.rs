@@ -41,6 +41,11 @@ pub enum LedgerError {
     /// A migration failed.
     #[error("schema migration failed: {0}")]
     Schema(#[from] MigrateError),
+    /// A migration did not get a lock in time, and changed nothing.
+    #[error(
+        "the schema cannot be updated while a backup or another long transaction uses the ledger's tables"
+    )]
+    MigrationBlocked,
     /// A migration is pending that this user may not apply.
     #[error(
         "this database user is not permitted to create or update the schema: run `nuncio migrate` as the schema's owner, see docs/reference/configuration.md ({0})"
@@ -81,7 +86,10 @@ impl LedgerError {
             // The list and its key match again once a restore has finished.
             return matches!(
                 self.original(),
-                Self::Timeout | Self::SuppressionKeyMismatch | Self::DiskFull
+                Self::Timeout
+                    | Self::SuppressionKeyMismatch
+                    | Self::DiskFull
+                    | Self::MigrationBlocked
             );
         };
         pgbouncer_problem(error).is_none()

@@ -29,9 +29,10 @@ pub(crate) struct MigrateReport {
 pub(crate) async fn migrate(
     ledger: &Ledger,
     request: MigrateRequest<'_>,
+    on_blocked: impl Fn(&str),
     progress: impl Fn(&IndexProgress),
 ) -> Result<MigrateReport, OpsError> {
-    ledger.migrate().await?;
+    ledger.migrate_after_backup(on_blocked).await?;
     let mut report = MigrateReport {
         sequences_advanced: ledger.advance_sequences().await?,
         ..MigrateReport::default()

@@ -188,7 +188,8 @@ impl Ledger {
         limit: u32,
     ) -> Result<Vec<BulkDecision>, LedgerError> {
         let query = sqlx::query!(
-            r#"select *, now() as "now!" from decision
+            r#"select id, at, actor, reason, about, total, done, moved, refused, confirmed_at, ended_at, now() as "now!"
+               from decision
                where id = $1 or ($1 is null and confirmed_at is not null)
                order by id desc limit $2"#,
             id,

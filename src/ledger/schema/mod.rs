@@ -5,6 +5,8 @@ pub(crate) mod search_path;
 pub(crate) mod sequences;
 pub(crate) mod session;
 
+use std::time::Duration;
+
 use sqlx::migrate::{MigrateError, Migration, Migrator};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr};
 
@@ -48,7 +50,45 @@ const REPAIR_TIMELINE: &str = "
         create or replace function wal_timeline() returns text language sql volatile as 'select ''0''::text';
     end $$";
 
+/// The pause after a blocked migration. Each attempt holds up the writers of a table for its lock timeout.
+const BLOCKED_RETRY: Duration = Duration::from_secs(60);
+
 impl Ledger {
+    /// [`Ledger::migrate`], which outlasts a backup: it calls `report`, and tries again once a minute, or as soon as the
+    /// transactions that were in its way have ended.
+    pub async fn migrate_after_backup(&self, report: impl Fn(&str)) -> Result<(), LedgerError> {
+        loop {
+            match self.migrate().await {
+                Err(error @ LedgerError::MigrationBlocked) => {
+                    report(&format!(
+                        "{error}: trying again once a minute, and when it ends"
+                    ));
+                }
+                done => return done,
+            }
+            let mut holders = self.lock_holders(None).await?;
+            for _ in 0..BLOCKED_RETRY.as_secs() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                holders = self.lock_holders(Some(&holders)).await?;
+                if holders.is_empty() {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// The other transactions that have locked a table of this database, or those `among` them that still do.
+    async fn lock_holders(&self, among: Option<&[String]>) -> Result<Vec<String>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select distinct virtualtransaction as "id!" from pg_locks
+               where database = (select oid from pg_database where datname = current_database())
+                and locktype = 'relation' and pid is distinct from pg_backend_pid()
+                and ($1::text[] is null or virtualtransaction = any($1))"#,
+            among,
+        );
+        self.fetch_all(query).await
+    }
+
     /// Applies pending migrations. Processes may start concurrently: a transaction-level lock admits one at a time,
     /// and a killed one leaves nothing behind. If none are pending, no DDL privileges are needed.
     pub async fn migrate(&self) -> Result<(), LedgerError> {
@@ -91,7 +131,7 @@ async fn apply_pending(connection: &mut PgConnection) -> Result<(), LedgerError>
     let mut transaction = connection.begin().await?;
     confine(&mut transaction, SettingScope::Transaction).await?;
     if !is_up_to_date(&mut transaction).await? {
-        update(&mut transaction).await.map_err(needs_owner)?;
+        update(&mut transaction).await.map_err(explain_failure)?;
     }
     let repaired = sqlx::query(REPAIR_TIMELINE)
         .execute(&mut *transaction)
@@ -111,6 +151,14 @@ fn needs_owner(error: LedgerError) -> LedgerError {
         true => LedgerError::NotOwner(error.to_string()),
         false => error,
     }
+}
+
+fn explain_failure(error: LedgerError) -> LedgerError {
+    // lock_not_available, deadlock_detected
+    if matches!(error.sqlstate().as_deref(), Some("55P03" | "40P01")) {
+        return LedgerError::MigrationBlocked;
+    }
+    needs_owner(error)
 }
 
 /// Compares versions, without locks or DDL privileges.

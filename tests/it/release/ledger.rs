@@ -8,12 +8,11 @@ use nuncio::ledger::Ledger;
 use nuncio::provider::Message;
 use reqwest::Method;
 use serde_json::{Value, json};
-use sqlx::migrate::Migration;
 use sqlx::postgres::PgRow;
-use sqlx::{Connection as _, PgConnection, Row as _};
+use sqlx::{Connection as _, Row as _};
 use uuid::Uuid;
 
-use super::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
+use super::{FIFTH, FIRST, FOURTH, RELEASES, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::harness::{HttpClient, World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
@@ -247,36 +246,18 @@ async fn every_released_request_renders_to_the_same_bytes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_backup_does_not_block_migrations() {
-    /// Migrations of 60142e7 that add a column, as its upgrade steps say. Do not add to this list.
-    const KNOWN_EXCEPTIONS: [i64; 2] = [60, 72];
-    /// What `pg_dump` locks.
-    const ALL_TABLES: &str = "do $$ begin execute (
-        select format('lock %s in access share mode', string_agg(quote_ident(tablename), ', '))
-        from pg_tables where schemaname = 'public'); end $$";
-    /// Migrations up to 5bacbaa alter several small tables.
+    // `pg_dump` locks every table, but the others may gain a column: a migration then waits for it.
     const MESSAGE_TABLES: &str =
         "lock entry, history, claim_batch, acceptance in access share mode";
-    let migrations = sqlx::migrate!();
-    for (release, locks, exceptions) in [
-        (FIRST, MESSAGE_TABLES, &[][..]),
-        (SECOND, MESSAGE_TABLES, &[]),
-        (THIRD, ALL_TABLES, &KNOWN_EXCEPTIONS),
-        (FOURTH, ALL_TABLES, &[]),
-        (FIFTH, ALL_TABLES, &[]),
-        (SIXTH, ALL_TABLES, &[]),
-        (SEVENTH, MESSAGE_TABLES, &[]),
-    ] {
+    for release in RELEASES {
         let world = World::new().await;
         release.restore(&world).await;
         let mut session = world.database.session().await;
-        for known in migrations
-            .iter()
-            .filter(|one| exceptions.contains(&one.version))
-        {
-            apply_ahead(&mut session, known).await;
-        }
         let mut backup = session.begin().await.expect("a session");
-        sqlx::raw_sql(locks).execute(&mut *backup).await.unwrap();
+        sqlx::raw_sql(MESSAGE_TABLES)
+            .execute(&mut *backup)
+            .await
+            .unwrap();
         let ledger = Ledger::open(world.database.url.as_str()).expect("the URL can be read");
         let migrated = ledger.migrate().await;
         assert!(migrated.is_ok(), "{}: {migrated:?}", release.commit);
@@ -284,19 +265,30 @@ async fn a_running_backup_does_not_block_migrations() {
     }
 }
 
-/// Applies one migration out of order.
-async fn apply_ahead(session: &mut PgConnection, migration: &Migration) {
-    let applied = sqlx::raw_sql(migration.sql.clone()).execute(&mut *session);
-    applied.await.unwrap();
-    sqlx::query(
-        "insert into nuncio_migration (version, description, success, checksum, execution_time)
-         values ($1, '', true, $2, 0)",
-    )
-    .bind(migration.version)
-    .bind(&*migration.checksum)
-    .execute(session)
-    .await
-    .unwrap();
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_that_meets_a_backup_says_so_and_continues_after_it() {
+    const BLOCKED: &str = "cannot be updated while a backup";
+    let world = World::new().await;
+    THIRD.restore(&world).await;
+    let config = THIRD.config(&world);
+    // What `pg_dump` locks. Migrations 60 and 72 add a column.
+    let dump = "begin; do $$ begin execute (
+        select format('lock %s in access share mode', string_agg(quote_ident(tablename), ', '))
+        from pg_tables where schemaname = 'public'); end $$";
+    let mut backup = world.database.session().await;
+    sqlx::raw_sql(dump).execute(&mut backup).await.unwrap();
+    let mut migrate = world.spawn_command(&config, &["migrate"]);
+    migrate.wait_for_log(BLOCKED).await;
+    let [mut stopped, mut worker] = [(); 2].map(|()| world.spawn(&config, &[]));
+    stopped.wait_for_log(BLOCKED).await;
+    assert_eq!(stopped.stop().await.code, Some(0));
+    worker.wait_for_log(BLOCKED).await;
+    backup.close().await.unwrap();
+    let migrated = migrate.ended().await;
+    assert_eq!(migrated.code, Some(0), "{migrated:?}");
+    worker.ready().await;
+    assert_eq!(worker.log().matches(BLOCKED).count(), 1);
+    worker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sqlx::{AssertSqlSafe, Column as _, Either, Executor as _, PgConnection, SqlSafeStr as _};
 use sqlx::{Statement as _, TypeInfo as _};
 
-use super::RELEASES;
+use super::{RELEASES, Release, SEVENTH};
 use crate::harness::World;
 
 /// The schema's columns and write constraints, one per line: kind, table or type, and details.
@@ -54,26 +54,47 @@ async fn types(session: &mut PgConnection, statement: &str) -> String {
     format!("{parameters:?} to {columns:?}")
 }
 
+/// The release's statements whose types differ after the migrations and `ddl`. It reads results by position.
+async fn changed_statements(release: &Release, ddl: &'static str) -> Vec<String> {
+    let world = World::new().await;
+    release.restore(&world).await;
+    let statements: Vec<String> =
+        serde_json::from_str(&release.read("queries.json")).expect("JSON");
+    assert!(statements.len() > 50);
+    let mut session = world.database.session().await;
+    let mut before = Vec::new();
+    for statement in &statements {
+        before.push(types(&mut session, statement).await);
+    }
+    let ledger = crate::ledger::open(&world, 1);
+    ledger.migrate().await.expect("the migrations succeed");
+    let mut session = world.database.session().await;
+    sqlx::raw_sql(ddl).execute(&mut session).await.unwrap();
+    let mut changed = Vec::new();
+    for (statement, before) in statements.into_iter().zip(before) {
+        if types(&mut session, &statement).await != before {
+            changed.push(statement);
+        }
+    }
+    changed
+}
+
 #[tokio::test]
 async fn released_statements_keep_their_types_on_the_current_schema() {
     for release in RELEASES {
-        let world = World::new().await;
-        release.restore(&world).await;
-        let statements: Vec<String> =
-            serde_json::from_str(&release.read("queries.json")).expect("JSON");
-        let mut session = world.database.session().await;
-        let mut before = Vec::new();
-        for statement in &statements {
-            before.push(types(&mut session, statement).await);
-        }
-        let ledger = crate::ledger::open(&world, 1);
-        ledger.migrate().await.expect("the migrations succeed");
-        let mut session = world.database.session().await;
-        for (statement, before) in statements.iter().zip(before) {
-            assert_eq!(types(&mut session, statement).await, before, "{statement}");
-        }
-        assert!(statements.len() > 50);
+        let changed = changed_statements(&release, "").await;
+        assert!(changed.is_empty(), "{}: {changed:#?}", release.commit);
     }
+}
+
+#[tokio::test]
+async fn a_new_column_is_noticed_only_where_a_release_reads_by_position() {
+    let ddl = "alter table decision add probe text; alter table pause add probe text";
+    let changed = changed_statements(&SEVENTH, ddl).await;
+    assert!(
+        matches!(&changed[..], [one] if one.contains("from decision")),
+        "{changed:#?}"
+    );
 }
 
 #[tokio::test]
