@@ -5,11 +5,12 @@ use std::process::Command;
 use std::sync::Arc;
 
 use nuncio::domain::event::Destination;
+use nuncio::domain::health::outbox::{OutboxStatus, RelayReport, WaitingRows};
 use nuncio::ledger::status::health::{InDoubt, OpenRows};
 use nuncio::telemetry::metrics::http::ByOperation;
 use nuncio::telemetry::metrics::{
-    ByApi, ByProvider, ByProviderCause, ByProviderReason, ByProviderResult, ByReason, Metrics,
-    channel, events, result,
+    ByApi, ByOutbox, ByProvider, ByProviderCause, ByProviderReason, ByProviderResult, ByReason,
+    Metrics, channel, events, result,
 };
 use serde_json::Value;
 
@@ -122,6 +123,7 @@ fn metrics() -> String {
         &metrics.received,
         &metrics.sms_segments,
         &metrics.duplicates_dropped,
+        &metrics.skipped,
         &metrics.possible_duplicates,
     ] {
         counter.get_or_create(&by_channel).inc();
@@ -141,6 +143,7 @@ fn metrics() -> String {
         &metrics.outcomes,
         &metrics.settled,
         &metrics.verdicts,
+        &metrics.spare_resends,
     ] {
         counter.get_or_create(&result(&sms, "r")).inc();
     }
@@ -167,6 +170,18 @@ fn metrics() -> String {
         gauge.get_or_create(&by_api).set(1.0);
     }
     metrics.health.set_findings(std::iter::empty());
+    let by_outbox = ByOutbox { outbox: "o".into() };
+    metrics.outbox_errors.get_or_create(&by_outbox).inc();
+    metrics.outbox_rows_read.get_or_create(&by_outbox).inc();
+    let (count, oldest) = (1, std::time::Duration::ZERO);
+    let report = RelayReport {
+        waiting: Some(WaitingRows { count, oldest }),
+        ..RelayReport::default()
+    };
+    metrics.health.set_outboxes(&[OutboxStatus {
+        reports: vec![report],
+        ..OutboxStatus::default()
+    }]);
     metrics.http.listener("intake").open.inc();
     metrics.smtp.errors(550).inc();
     let (route, method) = ("/", "GET");
