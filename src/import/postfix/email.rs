@@ -11,7 +11,6 @@ use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::send::error_code;
 use crate::domain::send::failure::DEFERRED;
 use crate::import::proof::{normalize_recipient, send_key};
-use crate::provider::adapters::causes;
 
 /// An email that returns from a filter has grown by a Received header, which a second copy has not. In bytes.
 const MIN_RECEIVED_HEADER: u64 = 80;
@@ -60,6 +59,7 @@ pub(super) struct Target {
     at: DateTime<Utc>,
     delivery: Delivery,
     code: Option<String>,
+    cause: Option<FailureCause>,
     next_id: Option<String>,
     /// When it was delivered to what may be a content filter, and with what size.
     to_filter: Option<(DateTime<Utc>, u64)>,
@@ -111,6 +111,7 @@ impl Email {
             at,
             delivery: attempt.delivery,
             code: code.and_then(error_code::clean),
+            cause: attempt.cause,
             next_id: attempt.next_id.map(Into::into),
             to_filter: size.map(|size| (at, size)),
         };
@@ -208,17 +209,18 @@ impl Email {
             let is_own_address = matches!(targets, [only] if only.to == only.recipient);
             let results = targets.iter().map(|target| {
                 match target.delivery == Delivery::Bounced && !is_own_address {
-                    true => (Delivery::Undelivered, &target.code),
-                    false => (target.delivery, &target.code),
+                    true => (Delivery::Undelivered, &target.code, target.cause),
+                    false => (target.delivery, &target.code, target.cause),
                 }
             });
-            let (delivery, code) = results.max().unwrap_or((Delivery::Accepted, &None));
+            let (delivery, code, cause) =
+                results.max().unwrap_or((Delivery::Accepted, &None, None));
             let deferred = || (delivery == Delivery::Forwarded).then(|| DEFERRED.to_owned());
             let record = LogRecord {
                 to: Some(targets[0].recipient.clone()),
                 delivery: Some(delivery),
                 error_code: code.clone().or_else(deferred),
-                cause: FailureCause::of(delivery, code.as_deref().and_then(causes::of_smtp_reply)),
+                cause: FailureCause::of(delivery, cause),
                 ..record.clone()
             };
             let delivered = targets

@@ -5,8 +5,9 @@
 use chrono::TimeDelta;
 
 use super::syslog::SyslogLine;
-use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::provider::adapters::smtp::blames_recipient;
+use crate::provider::adapters::smtp_reply;
 
 /// The longest queue id, in bytes. Postfix's long ones have about 15.
 const MAX_QUEUE_ID: usize = 32;
@@ -60,6 +61,7 @@ pub(super) struct Attempt<'a> {
     /// `Bounced` refers to `to`.
     pub(super) delivery: Delivery,
     pub(super) code: &'a str,
+    pub(super) cause: Option<FailureCause>,
     /// The queue id under which the next hop has accepted it.
     pub(super) next_id: Option<&'a str>,
     /// The next hop is on the same machine, and so may be a content filter.
@@ -181,6 +183,9 @@ fn attempt<'a>(daemon: &str, id: &'a str, text: &'a str) -> Option<LineKind<'a>>
         delay: TimeDelta::seconds(seconds.into()),
         delivery,
         code,
+        cause: (status != "sent")
+            .then(|| smtp_reply::cause(&format!("{code} {reason}")))
+            .flatten(),
         next_id: next_id.filter(|_| delivery == Delivery::Delivered),
         is_local: daemon == "pipe"
             || (daemon == UNNAMED && !relay.contains('['))
@@ -197,7 +202,10 @@ fn is_hard_bounce(code: &str, reason: &str) -> bool {
     let is_before_recipient = reason.ends_with("(in reply to MAIL FROM command))")
         || reason.contains(" refused to talk to me: ");
     let reply = word_after(reason, " said: ").and_then(|status| status.parse().ok());
-    is_whole && !is_before_recipient && blames_recipient(reply.unwrap_or(550), code, reason)
+    is_whole
+        && !is_before_recipient
+        && !smtp_reply::blames_sender(reason)
+        && blames_recipient(reply.unwrap_or(550), code, reason)
 }
 
 /// The address in the angle brackets that `text` begins with, and the rest. A quoted local part may contain brackets.

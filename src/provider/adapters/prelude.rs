@@ -6,11 +6,9 @@ pub(super) use std::time::Duration;
 pub(super) use serde::{Deserialize, Serialize};
 pub(super) use uuid::Uuid;
 
-pub(super) use super::causes;
 pub(super) use super::meaning::{Meaning, explained};
-pub(super) use super::status::{
-    email_receipt, enhanced_code, hard_bounce, inbound, scalar, status_receipt,
-};
+pub(super) use super::smtp_reply::{self, enhanced_code};
+pub(super) use super::status::{email_receipt, hard_bounce, inbound, scalar, status_receipt};
 pub(super) use crate::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 pub(super) use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
 pub(super) use crate::domain::evidence::scope_header::ScopeHeader;

@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
+use super::smtp_reply::{blames_sender, enhanced_code};
 use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
 use crate::domain::gate::consent::InboundText;
@@ -41,8 +42,8 @@ pub(super) fn email_receipt(delivery: Delivery, code: &str) -> Receipt {
 }
 
 /// The status of what a provider calls a hard bounce, given the reply of the recipient's server.
-pub(super) fn hard_bounce(reply: Option<&str>) -> Delivery {
-    if reply.is_some_and(super::smtp::names_sending_limit) {
+pub(super) fn hard_bounce(reply: &str) -> Delivery {
+    if blames_sender(reply) {
         Delivery::Undelivered
     } else {
         Delivery::Bounced
@@ -78,16 +79,6 @@ pub(super) fn set_status(record: &mut LogRecord, receipt: Option<Receipt>) -> Ex
     record.error_code = receipt.error_code;
     record.cause = receipt.cause;
     ExportedStatus::Known
-}
-
-/// The first enhanced status code of a failure (RFC 3463) in an SMTP reply, such as `5.1.1`.
-pub(super) fn enhanced_code(reply: &str) -> Option<&str> {
-    let mut words = reply.split(|c: char| c.is_whitespace() || "-#();:".contains(c));
-    words.find(|word| {
-        let is_number = |part: &str| part.len() <= 3 && part.parse::<u16>().is_ok();
-        let parts: Vec<&str> = word.split('.').collect();
-        matches!(parts[..], ["4" | "5", subject, detail] if is_number(subject) && is_number(detail))
-    })
 }
 
 /// A string or a number as text, since vendors use both for one field. Empty for any other value.

@@ -300,6 +300,7 @@ async fn every_postmark_bounce_type_is_mapped() {
     let table = [
         ("HardBounce", "bounced HardBounce"),
         ("BadEmailAddress", "bounced BadEmailAddress"),
+        ("HardBounce DMARC", "undelivered HardBounce"),
         ("SpamComplaint", "complained"),
         ("Transient, DnsError, OpenRelayTest", "forwarded deferred"),
         ("Transient smtp;421-4.7.28", "forwarded 4.7.28"),
@@ -317,11 +318,11 @@ async fn every_postmark_bounce_type_is_mapped() {
         check(&[(kind, &format!("undelivered {kind}"))], &post).await;
     }
     let causes = [
-        "Blocked, DMARCPolicy",
+        "Blocked, Blocked spam, DMARCPolicy, HardBounce SPF, Unknown SPF",
         "HardBounce, SoftBounce",
         "SpamComplaint, SpamNotification, ManuallyDeactivated",
-        "Unknown",
-        "Transient 4.4.1, DnsError, AutoResponder, TemplateRenderingFailed",
+        "Unknown 4.4.2",
+        "Unknown, Transient 4.4.1, DnsError, AutoResponder, TemplateRenderingFailed",
     ];
     check_causes(causes, &post).await;
 }
@@ -369,8 +370,8 @@ async fn every_resend_event_is_mapped() {
         "failed  reached_daily_quota",
         "bounced Permanent General, bounced Transient MailboxFull",
         "suppressed, complained, bounced Transient ContentRejected",
-        "bounced Undetermined",
-        "bounced Transient General, delivery_delayed, failed",
+        "",
+        "bounced Undetermined, bounced Transient General, delivery_delayed, failed",
     ];
     check_causes(causes, &post).await;
 }
@@ -391,6 +392,10 @@ async fn every_sendgrid_event_is_mapped() {
         ),
         (
             "bounce bounce 550 5.1.1 Too many recipients this hour. IB607",
+            "undelivered 5.1.1",
+        ),
+        (
+            "bounce bounce 550 5.1.1 unauthorized sender",
             "undelivered 5.1.1",
         ),
         ("bounce expired", "undelivered expired"),
@@ -438,8 +443,8 @@ async fn every_sendgrid_event_is_mapped() {
         "dropped - Recipient List over Package Quota, bounce blocked Reputation, bounce expired 4.4.1",
         "bounce bounce, bounce blocked Mailbox Unavailable, dropped - Bounced Address",
         "bounce blocked Content, dropped - Unsubscribed Address, spamreport",
-        "bounce blocked Unclassified",
-        "bounce blocked, deferred - 4.4.1",
+        "bounce blocked 4.4.2",
+        "bounce blocked, bounce blocked Unclassified, deferred - 4.4.1",
     ];
     check_causes(causes, &post).await;
 }
@@ -507,8 +512,8 @@ async fn every_mailgun_event_is_mapped_with_its_variables_as_a_string() {
         "failed permanent espblock, failed permanent old, rejected - not allowed to send",
         "failed permanent bounce, failed permanent suppress-bounce",
         "failed permanent suppress-unsubscribe, complained",
-        "failed permanent generic",
-        "failed temporary espblock, rejected",
+        "",
+        "failed permanent generic, failed temporary espblock, rejected",
     ];
     check_causes(causes, &post).await;
 }
@@ -557,8 +562,8 @@ async fn every_brevo_event_is_mapped() {
         "error Your account has insufficient credits, soft_bounce 4.4.1",
         "hard_bounce, soft_bounce 552-5.2.2",
         "blocked, spam",
-        "soft_bounce",
-        "deferred 4.4.1, error",
+        "soft_bounce 4.4.2",
+        "soft_bounce, deferred 4.4.1, error",
     ];
     check_causes(causes, &post).await;
 }
@@ -572,6 +577,8 @@ async fn every_ses_event_is_mapped() {
         ("DeliveryDelay - 4.4.1", "forwarded 4.4.1"),
         ("Delivery, Complaint not-spam", "delivered"),
         ("Bounce Permanent 5.1.1", "bounced 5.1.1"),
+        ("Bounce Permanent 5.3.0", "bounced 5.3.0"),
+        ("Bounce Permanent 5.7.515", "undelivered 5.7.515"),
         ("Bounce Transient", "undelivered Transient/General"),
         ("Bounce Undetermined", "undelivered Undetermined/General"),
         ("Reject", "undelivered Reject"),
@@ -600,8 +607,8 @@ async fn every_ses_event_is_mapped() {
         "Bounce Transient 4.4.7",
         "Bounce Permanent 5.1.1, Bounce Transient 5.2.2",
         "Reject, Complaint, Bounce Transient 5.7.1",
-        "Bounce Undetermined",
-        "Bounce Transient, DeliveryDelay - 4.4.1",
+        "Bounce Undetermined 4.4.2",
+        "Bounce Undetermined, Bounce Transient, Bounce Transient 5.3.0, DeliveryDelay - 4.4.1",
     ];
     check_causes(causes, &post).await;
 }

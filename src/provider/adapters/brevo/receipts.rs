@@ -48,7 +48,7 @@ pub(super) fn parse_status(event: &str, reason: &str) -> Option<Receipt> {
         "request" | "unsubscribed" => Delivery::Accepted,
         "deferred" => Delivery::Forwarded,
         "delivered" => Delivery::Delivered,
-        "hard_bounce" | "invalid_email" => hard_bounce(Some(reason)),
+        "hard_bounce" | "invalid_email" => hard_bounce(reason),
         // A soft bounce ends Brevo's retries.
         "soft_bounce" | "blocked" | "error" => Delivery::Undelivered,
         "spam" | "complaint" => Delivery::Complained,
@@ -63,8 +63,7 @@ pub(super) fn parse_status(event: &str, reason: &str) -> Option<Receipt> {
     let cause = match event {
         _ if beyond != ReceiptScope::Nothing => Some(FailureCause::Route),
         "blocked" => Some(FailureCause::Refused),
-        "soft_bounce" => causes::of_smtp_reply(reason).or(Some(FailureCause::Unclear)),
-        _ => causes::of_smtp_reply(reason),
+        _ => smtp_reply::cause(reason),
     };
     Some(Receipt {
         // Its other blocks say "blacklist user", which does not tell a bounce from a complaint or an operator's block.

@@ -14,8 +14,9 @@ use super::records::path;
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::send::error_code;
 use crate::domain::send::failure::DEFERRED;
-use crate::provider::adapters::causes;
-use crate::provider::adapters::status::enhanced_code;
+use crate::provider::adapters::smtp_reply;
+use crate::provider::adapters::smtp_reply::enhanced_code;
+use crate::provider::adapters::status::hard_bounce;
 use crate::provider::response::clean_id;
 use crate::section::{Section, values};
 
@@ -82,7 +83,7 @@ impl StatusMap {
     fn cause(&self, name: Option<&str>, code: Option<&str>) -> Option<FailureCause> {
         let listed = |name: &str| self.causes.get(&name.to_lowercase()).copied();
         code.and_then(listed)
-            .or_else(|| code.and_then(causes::of_smtp_reply))
+            .or_else(|| code.and_then(smtp_reply::cause))
             .or_else(|| name.and_then(listed))
     }
 }
@@ -177,6 +178,12 @@ impl RecordFields {
                 let opted_out = status == Some(Status::Delivery(Delivery::Undelivered))
                     && code.as_deref().and_then(|code| statuses.get(code))
                         == Some(Status::OptedOut);
+                let status = match (status, &code) {
+                    (Some(Status::Delivery(Delivery::Bounced)), Some(reply)) => {
+                        Some(Status::Delivery(hard_bounce(reply)))
+                    }
+                    _ => status,
+                };
                 (
                     name,
                     if opted_out {

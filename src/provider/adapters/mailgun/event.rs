@@ -71,19 +71,19 @@ impl MailgunEvent {
     pub(super) fn receipt(&self) -> Option<Receipt> {
         let reason = self.reason.as_deref().unwrap_or_default();
         let reply = self.delivery_status["message"].as_str();
+        let status = self.delivery_status["enhanced-code"].as_str();
+        let status = status.filter(|_| !reason.starts_with("suppress-"));
+        let whole_reply = [status, reply].map(Option::unwrap_or_default).join(" ");
         let delivery = match (&*self.event, self.severity.as_deref()) {
             ("accepted" | "unsubscribed", _) => Delivery::Accepted,
             ("failed", Some("temporary")) => Delivery::Forwarded,
             ("delivered", _) => Delivery::Delivered,
-            ("failed", _) if reason == "bounce" => hard_bounce(reply),
+            ("failed", _) if reason == "bounce" => hard_bounce(&whole_reply),
             ("failed" | "rejected", _) => Delivery::Undelivered,
             ("complained", _) => Delivery::Complained,
             _ => return None,
         };
-        let status = self.delivery_status["enhanced-code"].as_str();
-        let status = status.filter(|_| !reason.starts_with("suppress-"));
-        let by_reply =
-            causes::of_smtp_reply(&[status, reply].map(Option::unwrap_or_default).join(" "));
+        let by_reply = smtp_reply::cause(&whole_reply);
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let rejection = self.reject["reason"].as_str();
         let receipt = Receipt {
@@ -108,7 +108,6 @@ impl MailgunEvent {
             "suppress-complaint" | "suppress-unsubscribe" => Some(FailureCause::Refused),
             // Its retries have ended, as they also do at a full mailbox.
             "old" => by_reply.or(Some(FailureCause::Route)),
-            "generic" => by_reply.or(Some(FailureCause::Unclear)),
             _ => by_reply,
         };
         Some(receipt.caused_by(cause).sent_to(self.recipient.as_deref()))

@@ -43,9 +43,10 @@ impl PostmarkEvent {
             });
         }
         let bounce = self.bounce.as_deref().unwrap_or_default();
+        let details = self.details.as_deref().unwrap_or_default();
         let delivery = match (&*self.record_type, bounce) {
             ("Delivery", _) => Delivery::Delivered,
-            ("Bounce", "HardBounce" | "BadEmailAddress") => hard_bounce(self.details.as_deref()),
+            ("Bounce", "HardBounce" | "BadEmailAddress") => hard_bounce(details),
             ("Bounce", "SpamComplaint") | ("SpamComplaint", _) => Delivery::Complained,
             // Postmark retries these, or only warns of a delay.
             ("Bounce", "Transient" | "DnsError" | "OpenRelayTest") => Delivery::Forwarded,
@@ -66,7 +67,7 @@ impl PostmarkEvent {
         };
         let change = (self.suppression_reason.as_deref(), self.origin.as_deref());
         let unsubscribed = change == (Some("ManualSuppression"), Some("Recipient"));
-        let cause = failure_cause(bounce, self.details.as_deref().unwrap_or_default());
+        let cause = failure_cause(bounce, details);
         let reply = self.details.filter(|_| delivery == Delivery::Forwarded);
         let reason = reply.as_deref().unwrap_or(bounce);
         let receipt = Receipt {
@@ -87,7 +88,6 @@ fn failure_cause(bounce: &str, reply: &str) -> Option<FailureCause> {
         "Blocked" | "DMARCPolicy" => FailureCause::Route,
         "SoftBounce" => FailureCause::Recipient,
         "SpamNotification" | "VirusNotification" | "ManuallyDeactivated" => FailureCause::Refused,
-        "Unknown" => causes::of_smtp_reply(reply).unwrap_or(FailureCause::Unclear),
-        _ => return causes::of_smtp_reply(reply),
+        _ => return smtp_reply::cause(reply),
     })
 }

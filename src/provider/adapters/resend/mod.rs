@@ -337,13 +337,14 @@ impl ResendEvent {
 /// Interprets an event, or the last event of a listed email.
 fn parse_status(event: &str, bounce: &Value) -> Option<Receipt> {
     let (kind, subtype) = (bounce["type"].as_str(), scalar(&bounce["subType"]));
+    let reply = [&bounce["diagnosticCode"][0], &bounce["message"]]
+        .map(scalar)
+        .join(" ");
     let delivery = match (event, kind) {
         ("sent" | "queued" | "scheduled", _) => Delivery::Accepted,
         ("delivery_delayed", _) => Delivery::Forwarded,
         ("delivered", _) => Delivery::Delivered,
-        ("bounced", Some("Permanent")) if subtype != SUPPRESSION_LIST => {
-            hard_bounce(bounce["message"].as_str())
-        }
+        ("bounced", Some("Permanent")) if subtype != SUPPRESSION_LIST => hard_bounce(&reply),
         // A full mailbox, an earlier bounce, or an unknown reason.
         ("bounced" | "failed" | "suppressed" | "canceled", _) => Delivery::Undelivered,
         ("complained", _) => Delivery::Complained,
@@ -352,10 +353,7 @@ fn parse_status(event: &str, bounce: &Value) -> Option<Receipt> {
     let cause = if event == "suppressed" {
         Some(FailureCause::Refused)
     } else {
-        let reply = [&bounce["diagnosticCode"][0], &bounce["message"]]
-            .map(scalar)
-            .join(" ");
-        causes::of_ses_bounce(kind.unwrap_or_default(), &subtype, &reply)
+        smtp_reply::cause_at_ses(&subtype, &reply)
     };
     let code = kind.map(|kind| format!("{kind}/{subtype}"));
     let code = code.as_deref().unwrap_or(event);

@@ -34,7 +34,9 @@ impl SendGridEvent {
         let reply = self.response.filter(|_| self.event == "deferred");
         let reason = reply.unwrap_or(self.reason);
         let status = parse_status(&self.event, &self.kind, &scalar(&self.status), &reason)?;
-        let cause = classified_cause(self.bounce_classification.as_deref(), status.cause);
+        // A hard bounce that blames the sender is often classified as an invalid address.
+        let class = self.bounce_classification.filter(|_| self.kind != "bounce");
+        let cause = classified_cause(class.as_deref(), status.cause);
         // An asynchronous bounce has neither our reference nor a message id.
         let id = self.sg_message_id.as_deref().unwrap_or_default();
         let beyond = match (status.delivery, self.email.clone()) {
@@ -61,12 +63,13 @@ impl SendGridEvent {
 
 /// Interprets an event, or the status of a listed email. `reason` is an SMTP reply, or why SendGrid dropped the email.
 pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) -> Option<Receipt> {
+    let reply = format!("{status} {reason}");
     let delivery = match (event, kind) {
         ("processed" | "unsubscribe" | "group_unsubscribe", _) => Delivery::Accepted,
         ("deferred", _) => Delivery::Forwarded,
         ("delivered", _) => Delivery::Delivered,
         ("bounce", "blocked" | "expired") | ("dropped", _) => Delivery::Undelivered,
-        ("bounce", _) => hard_bounce(Some(reason)),
+        ("bounce", _) => hard_bounce(&reply),
         ("spamreport", _) => Delivery::Complained,
         _ => return None,
     };
@@ -83,7 +86,7 @@ pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) 
         "unsubscribed_address" | "spam_reporting_address" | "spam_content" => {
             Some(FailureCause::Refused)
         }
-        _ => causes::of_smtp_reply(&format!("{status} {reason}")),
+        _ => smtp_reply::cause(&reply),
     };
     Some(Receipt {
         opted_out: event.ends_with("unsubscribe") || code == "unsubscribed_address",
@@ -92,7 +95,7 @@ pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) 
     })
 }
 
-/// SendGrid's own classification of a reply takes precedence over ours.
+/// SendGrid's specific classes take precedence over the reply.
 fn classified_cause(
     classification: Option<&str>,
     by_reply: Option<FailureCause>,
@@ -103,7 +106,6 @@ fn classified_cause(
         "Technical" | "Technical Failure" => by_reply.unwrap_or(FailureCause::Route),
         "Invalid Address" | "Mailbox Unavailable" => FailureCause::Recipient,
         "Content" => FailureCause::Refused,
-        "Unclassified" => by_reply.unwrap_or(FailureCause::Unclear),
         _ => return by_reply,
     })
 }

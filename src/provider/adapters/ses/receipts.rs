@@ -83,12 +83,14 @@ impl SesEvent {
         let is_dropped = subtype == SUPPRESSION_LIST;
         let first = details.recipients.first();
         let reply = first.and_then(|one| one.diagnostic_code.as_deref());
+        let status = first.and_then(|one| one.status.as_deref());
+        let whole_reply = [status, reply].map(Option::unwrap_or_default).join(" ");
         let delivery = match (&*self.event_type, &*details.bounce_type) {
             _ if is_dropped => Delivery::Undelivered,
             ("Send" | "Subscription", _) => Delivery::Accepted,
             ("DeliveryDelay", _) => Delivery::Forwarded,
             ("Delivery", _) => Delivery::Delivered,
-            ("Bounce", "Permanent") => hard_bounce(reply),
+            ("Bounce", "Permanent") => hard_bounce(&whole_reply),
             ("Bounce" | "Reject" | "Rendering Failure", _) => Delivery::Undelivered,
             // The recipient marked it as not spam.
             ("Complaint", _) if feedback == "not-spam" => Delivery::Delivered,
@@ -101,12 +103,10 @@ impl SesEvent {
             "" => format!("{}/{subtype}", self.event_type.replace(' ', "")),
             kind => format!("{kind}/{subtype}"),
         };
-        let status = first.and_then(|one| one.status.as_deref());
         let cause = if self.event_type == "Reject" {
             Some(FailureCause::Refused)
         } else {
-            let reply = [status, reply].map(Option::unwrap_or_default).join(" ");
-            causes::of_ses_bounce(&details.bounce_type, &subtype, &reply)
+            smtp_reply::cause_at_ses(&subtype, &whole_reply)
         };
         let reply = reply.filter(|_| delivery == Delivery::Forwarded);
         let code = status

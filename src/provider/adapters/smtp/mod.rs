@@ -19,7 +19,7 @@ use std::time::Duration;
 use url::Url;
 
 use super::http::ConfiguredLookup;
-use super::status::enhanced_code;
+use super::smtp_reply::enhanced_code;
 use crate::domain::evidence::capability::{Capability, Lookup};
 use crate::domain::evidence::scope_header::ScopeHeader;
 use crate::domain::message::notification::Kind;

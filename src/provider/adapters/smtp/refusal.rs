@@ -7,6 +7,7 @@
 use std::fmt;
 
 use crate::domain::send::outcome::codes;
+use crate::provider::adapters::smtp_reply::parse_code;
 
 codes! {
     /// What a 4yz or 5yz reply applies to. Its name is the value of the response's pseudo-header.
@@ -181,13 +182,7 @@ fn contains_any(text: &str, phrases: &[&str]) -> bool {
 
 /// Uses only unambiguous codes. 5.7.1, for example, covers every policy rejection.
 fn by_code(text: &str) -> Option<RejectionScope> {
-    let code = text.split_whitespace().next()?;
-    let mut parts = code.split('.').map(str::parse::<u16>);
-    let (Some(Ok(4 | 5)), Some(Ok(subject)), Some(Ok(detail)), None) =
-        (parts.next(), parts.next(), parts.next(), parts.next())
-    else {
-        return None;
-    };
+    let (_, subject, detail) = parse_code(text.split_whitespace().next()?)?;
     Some(match (subject, detail) {
         // Address, mailbox, size, content.
         (1, 1..=6 | 9 | 10) | (2, 1..=4) | (3, 4) | (6, _) | (7, 2 | 17 | 18) => {

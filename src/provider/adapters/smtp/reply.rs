@@ -6,7 +6,7 @@ use super::connection::Reply;
 use super::refusal::{RejectionScope, scope_of};
 use crate::domain::send::error_code::TOO_LARGE;
 use crate::provider::Response;
-use crate::provider::adapters::status::enhanced_code;
+use crate::provider::adapters::smtp_reply::enhanced_code;
 use crate::provider::response::clean_id;
 
 /// The pseudo-header that holds [`RejectionScope::as_str`].
