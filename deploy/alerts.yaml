@@ -269,6 +269,14 @@ groups:
           summary: "Provider {{ $labels.provider }} rejects its credentials"
           runbook_url: runbook.md#task-rotate-a-key
 
+      - alert: NuncioAccountRestricted
+        expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="account_restricted"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The account of provider {{ $labels.provider }} is restricted"
+          runbook_url: runbook.md#task-most-messages-are-refused
+
       - alert: NuncioLookupsFailing
         expr: max by (cluster, namespace, job, code, level, provider) (nuncio_health_finding{code="lookups_failing"}) > 0
         for: 5m

@@ -1400,7 +1400,9 @@ COMMENT ON TABLE public.content_expiry IS 'Notifications whose content is still 
 CREATE TABLE public.credentials_test (
     provider text NOT NULL,
     tested_at timestamp with time zone DEFAULT '-infinity'::timestamp with time zone NOT NULL,
-    rejected_since timestamp with time zone
+    rejected_since timestamp with time zone,
+    restriction text,
+    restricted_since timestamp with time zone
 );
 
 ALTER TABLE ONLY public.credentials_test REPLICA IDENTITY FULL;

@@ -1,5 +1,5 @@
-//! Tests the credentials of idle providers, so that a spare's revoked key is noticed before an outage. The result is
-//! only a finding: routing never reads it.
+//! Tests the credentials of idle providers, so that a spare's revoked key or restricted account is noticed before an
+//! outage. The result is only a finding: routing never reads it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::RunningProcess;
 use crate::ledger::{Ledger, LedgerError};
 use crate::periodic::repeat;
 use crate::provider::client::Client;
-use crate::provider::credentials::{CredentialsFault, CredentialsTest};
+use crate::provider::credentials::{AccountStatus, CredentialsFault, CredentialsTest};
 use crate::provider::{Adapter, Provider};
 
 /// The time between tests, and without an accepted message before one. Frequent failed logins could lock an account.
@@ -64,39 +64,51 @@ impl CredentialsMonitor {
             Some(last) if Arc::ptr_eq(&last, &adapter) => TEST_INTERVAL,
             Some(_) | None => START_INTERVAL,
         };
-        if self.ledger.has_recent_sends(name, TEST_INTERVAL).await? {
+        let is_idle = !self.ledger.has_recent_sends(name, TEST_INTERVAL).await?;
+        if !is_idle {
             self.ledger.set_credentials_rejected(name, false).await?;
-        } else if self.ledger.claim_credentials_test(name, interval).await? {
-            self.test().await?;
+        }
+        if self
+            .ledger
+            .claim_credentials_test(name, interval, is_idle)
+            .await?
+        {
+            self.test(is_idle).await?;
         }
         self.last_adapter = Some(adapter);
         Ok(())
     }
 
-    async fn test(&self) -> Result<(), LedgerError> {
+    async fn test(&self, is_idle: bool) -> Result<(), LedgerError> {
         let name = &self.provider.name;
-        let mut fault = self.find_fault().await;
-        if fault == Some(CredentialsFault::Rejected) {
+        let mut result = self.verdict().await;
+        if result == Err(CredentialsFault::Rejected) {
             sleep(CONFIRM_AFTER).await;
-            fault = self.find_fault().await;
+            result = self.verdict().await;
         }
-        match fault {
-            Some(CredentialsFault::Rejected) => {
+        match result {
+            Err(CredentialsFault::Rejected) if is_idle => {
                 self.ledger.set_credentials_rejected(name, true).await?;
                 tracing::warn!(provider = %name, "the provider rejects its credentials: run `nuncio check`");
             }
-            None | Some(CredentialsFault::MissingPermission) => {
+            Ok(_) | Err(CredentialsFault::MissingPermission) => {
                 self.ledger.set_credentials_rejected(name, false).await?
             }
-            Some(CredentialsFault::Inconclusive) => {}
+            Err(CredentialsFault::Rejected | CredentialsFault::Inconclusive) => {}
         }
-        Ok(())
+        let restriction = match result {
+            Ok(AccountStatus::Restricted(why)) => Some(why),
+            Ok(AccountStatus::Unrestricted) => None,
+            Ok(AccountStatus::Unreadable) | Err(_) => return Ok(()),
+        };
+        self.ledger.set_account_restriction(name, restriction).await
     }
 
-    async fn find_fault(&self) -> Option<CredentialsFault> {
+    async fn verdict(&self) -> Result<AccountStatus, CredentialsFault> {
         match self.provider.test_credentials(&[], &self.client).await {
-            CredentialsTest::Failed(error) => Some(error.fault),
-            CredentialsTest::Passed(_) | CredentialsTest::Unsupported => None,
+            CredentialsTest::Passed(status) => Ok(status),
+            CredentialsTest::Unsupported => Ok(AccountStatus::Unrestricted),
+            CredentialsTest::Failed(error) => Err(error.fault),
         }
     }
 }

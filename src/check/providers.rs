@@ -12,8 +12,10 @@ use crate::domain::evidence::capability::Lookup;
 use crate::domain::message::notification::{Content, Kind, Notification};
 use crate::domain::send::outcome::LookupResult;
 use crate::provider::client::Client;
-use crate::provider::credentials::{CredentialsError, CredentialsFault, CredentialsTest};
-use crate::provider::{LookupQuery, Message, Provider, Response, log};
+use crate::provider::credentials::{
+    AccountStatus, CredentialsError, CredentialsFault, CredentialsTest,
+};
+use crate::provider::{LookupQuery, Message, Provider, log};
 
 /// Tests each provider's credentials, and looks up a message that cannot exist.
 pub(super) async fn test(config: &Config, report: &mut CheckReport) {
@@ -53,10 +55,18 @@ async fn test_credentials(
         CredentialsTest::Unsupported => {
             report.skip(what, "only sending a message would verify them")
         }
-        CredentialsTest::Passed(response) => {
+        CredentialsTest::Passed(status) => {
             report.record(what, Ok(()));
-            if let Some(response) = response {
-                inspect_account(provider, response, client, report).await;
+            let name = &provider.name;
+            match status {
+                AccountStatus::Unrestricted => {}
+                AccountStatus::Restricted(why) => {
+                    report.warnings.push(format!("provider {name}: {why}"))
+                }
+                AccountStatus::Unreadable => report.skip(
+                    format!("whether {name} is a trial account"),
+                    "the account could not be read, which needs its main credentials",
+                ),
             }
         }
         CredentialsTest::Failed(CredentialsError { fault, mut text }) => {
@@ -68,32 +78,6 @@ async fn test_credentials(
             }
             report.record(what, Err(text));
         }
-    }
-}
-
-/// Warns if the vendor says that the account reaches no customer. `tested` is its response to the credentials test.
-async fn inspect_account(
-    provider: &Provider,
-    tested: Response,
-    client: &Client,
-    report: &mut CheckReport,
-) {
-    let name = &provider.name;
-    let body = match provider.adapter.account_request() {
-        None => tested.json().unwrap_or_default(),
-        Some(request) => {
-            let response = client.exchange(request, provider.request_timeout).await;
-            let Some(body) = response.ok().and_then(|it| it.success_json()) else {
-                let why = "the account could not be read, which needs its main credentials";
-                return report.skip(format!("whether {name} is a trial account"), why);
-            };
-            body
-        }
-    };
-    if let Some(restriction) = provider.adapter.account_restriction(&body) {
-        report
-            .warnings
-            .push(format!("provider {name}: {restriction}"));
     }
 }
 

@@ -62,18 +62,28 @@ impl From<RequestFailure> for CredentialsError {
 pub enum CredentialsTest {
     /// Only sending a message would verify them.
     Unsupported,
-    /// With the response, if the provider uses HTTP.
-    Passed(Option<Response>),
+    Passed(AccountStatus),
     Failed(CredentialsError),
 }
 
+/// What the vendor says about an account whose credentials are valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccountStatus {
+    /// It names no restriction.
+    Unrestricted,
+    /// The account reaches no customer: why, and the remedy.
+    Restricted(&'static str),
+    /// The request for the account failed.
+    Unreadable,
+}
+
 impl Provider {
-    /// Tests the current credentials, and whether an SMTP relay accepts `senders`.
+    /// Tests the current credentials, the account's status, and whether an SMTP relay accepts `senders`.
     pub async fn test_credentials(&self, senders: &[&str], client: &Client) -> CredentialsTest {
         let (adapter, limit) = (self.current_adapter(), self.request_timeout);
         if let Some(transport) = adapter.transport() {
             return match timeout(limit, transport.test(senders)).await {
-                Ok(Ok(())) => CredentialsTest::Passed(None),
+                Ok(Ok(())) => CredentialsTest::Passed(AccountStatus::Unrestricted),
                 Ok(Err(error)) => CredentialsTest::Failed(error),
                 Err(_) => CredentialsTest::Failed(CredentialsError {
                     fault: CredentialsFault::Inconclusive,
@@ -89,11 +99,28 @@ impl Provider {
             Err(failure) => return CredentialsTest::Failed(failure.into()),
         };
         match adapter.check_credentials(&response) {
-            Ok(()) => CredentialsTest::Passed(Some(response)),
+            Ok(()) => CredentialsTest::Passed(self.account_status(response, client).await),
             Err(text) => CredentialsTest::Failed(CredentialsError {
                 fault: adapter.credentials_fault(&response),
                 text,
             }),
+        }
+    }
+
+    /// `tested` is the response to the credentials test.
+    async fn account_status(&self, tested: Response, client: &Client) -> AccountStatus {
+        let adapter = self.current_adapter();
+        let body = match adapter.account_request() {
+            None => Some(tested.json().unwrap_or_default()),
+            Some(request) => {
+                let response = client.exchange(request, self.request_timeout).await;
+                response.ok().and_then(|it| it.success_json())
+            }
+        };
+        match body.map(|body| adapter.account_restriction(&body)) {
+            Some(Some(restriction)) => AccountStatus::Restricted(restriction),
+            Some(None) => AccountStatus::Unrestricted,
+            None => AccountStatus::Unreadable,
         }
     }
 }

@@ -363,12 +363,14 @@ tests:
       - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_rejected",level="warning",provider="gateway"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="lookups_failing",level="warning",provider="gateway"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="credentials_rejected",level="warning",provider="gateway"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="account_restricted",level="warning",provider="gateway"}', values: "1x20" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 18m
         exp_samples:
           - { labels: '{alertname="NuncioDropped",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioCredentialsRejected",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioAccountRestricted",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioLookupsFailing",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioOverdue",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioOverdue",severity="ticket"}', value: 1 }

@@ -157,7 +157,9 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         | FindingCode::InDoubt
         | FindingCode::ResolverStalled => ("View", filtered(&[("phase", "resolving")])),
         FindingCode::Overdue if cause != IN_QUEUE => ("View", filtered(&[("phase", "due")])),
-        FindingCode::ProviderAvoided => ("View", filtered(&[("phase", "any")])),
+        FindingCode::ProviderAvoided | FindingCode::AccountRestricted => {
+            ("View", filtered(&[("phase", "any")]))
+        }
         FindingCode::Retrying => ("View", filtered(&[("phase", "retrying")])),
         FindingCode::ProviderUnavailable | FindingCode::Paused | FindingCode::LedgerGap => {
             ("View queued", filtered(&[("phase", "queued")]))

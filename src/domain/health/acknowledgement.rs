@@ -6,8 +6,8 @@ use serde::Serialize;
 use super::FindingCode::{self, *};
 use crate::domain::stats::period::{MINUTE, ceil};
 
-/// The findings about the past. Any other describes a present state, and ends with it.
-pub const ACKNOWLEDGEABLE: [FindingCode; 16] = [
+/// The findings about the past, and a restriction that may be intended. Any other describes a present state, and ends with it.
+pub const ACKNOWLEDGEABLE: [FindingCode; 17] = [
     Undelivered,
     LateDelivery,
     Deferred,
@@ -24,6 +24,7 @@ pub const ACKNOWLEDGEABLE: [FindingCode; 16] = [
     BrokenGuarantee,
     LogDiscrepancies,
     TopologyRecreated,
+    AccountRestricted,
 ];
 
 /// Applies to the findings with exactly this code, channel and provider.

@@ -125,6 +125,7 @@ const fn title(code: FindingCode) -> &'static str {
         FindingCode::LedgerGap => "A gap in the ledger holds messages",
         FindingCode::LookupsFailing => "A log cannot be searched",
         FindingCode::CredentialsRejected => "Credentials are rejected",
+        FindingCode::AccountRestricted => "An account is restricted",
         FindingCode::Unrenderable => "Requests cannot be built",
         FindingCode::NotConfigured => "A channel or provider is not configured",
         FindingCode::DeadLetters => "Messages are dead-lettered",

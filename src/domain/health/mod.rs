@@ -112,6 +112,8 @@ codes! {
         LookupsFailing = "lookups_failing",
         /// A provider without recent messages rejects its credentials.
         CredentialsRejected = "credentials_rejected",
+        /// The vendor says that an account reaches no customer, as in a sandbox.
+        AccountRestricted = "account_restricted",
         /// No request can be built for accepted notifications.
         Unrenderable = "unrenderable",
         /// Open notifications belong to a channel or provider that is not configured.

@@ -24,11 +24,13 @@ impl Ledger {
         self.fetch_one(query).await
     }
 
-    /// Claims a provider's test, unless a worker has within `period`.
+    /// Claims a provider's test, unless a worker has within `period`. One that is not idle is tested only while its
+    /// account is restricted: a sandbox accepts messages too.
     pub async fn claim_credentials_test(
         &self,
         provider: &str,
         period: Duration,
+        is_idle: bool,
     ) -> Result<bool, LedgerError> {
         let add = sqlx::query!(
             "insert into credentials_test (provider)
@@ -38,9 +40,10 @@ impl Ledger {
         self.execute(add).await?;
         let claim = sqlx::query!(
             "update credentials_test set tested_at = now()
-             where provider = $1 and tested_at <= now() - make_interval(secs => $2)",
+             where provider = $1 and tested_at <= now() - make_interval(secs => $2) and ($3 or restriction is not null)",
             provider,
             seconds(period),
+            is_idle,
         );
         Ok(self.execute(claim).await? > 0)
     }
@@ -56,6 +59,22 @@ impl Ledger {
              where provider = $1 and (rejected_since is not null) <> $2",
             provider,
             is_rejected,
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Records why a provider's account reaches no customer, if so. Writes only a change.
+    pub async fn set_account_restriction(
+        &self,
+        provider: &str,
+        restriction: Option<&str>,
+    ) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "update credentials_test set restriction = $2, restricted_since = case when $2::text is not null then now() end
+             where provider = $1 and restriction is distinct from $2",
+            provider,
+            restriction,
         );
         self.execute(query).await?;
         Ok(())

@@ -16,6 +16,8 @@ pub struct EvidenceStatus {
     /// How long its log has been failing, if it is.
     pub log_failing_for: Option<Duration>,
     pub credentials_rejected_since: Option<DateTime<Utc>>,
+    /// Why its account reaches no customer, and since when.
+    pub restriction: Option<(String, DateTime<Utc>)>,
 }
 
 impl Ledger {
@@ -27,7 +29,7 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select name as "provider!", r.requests as "rejected?", r.last_at as "last_rejected_at?",
                 (select failing_for from lookup_failure where provider = name and notification_id = $2) as failing_for,
-                (select min(rejected_since) from credentials_test where provider = name) as credentials_rejected_since,
+                t.rejected_since, t.restriction, t.restricted_since,
                 -- The status `sent` has those without a receipt.
                 (select coalesce(sum(reported), 0) >= 20 from (
                     select sum(count) filter (where status <> 'sent') as reported, sum(count) as total from stats_rollup
@@ -36,7 +38,9 @@ impl Ledger {
                     group by at) days where 2 * reported >= total) as "has_worked!"
              from unnest($1::text[]) name
              cross join lateral (select max(requests) as requests, max(last_at) as last_at
-                from rejected_receipts where provider = name) r"#,
+                from rejected_receipts where provider = name) r
+             cross join lateral (select min(rejected_since) as rejected_since, min(restriction) as restriction,
+                min(restricted_since) as restricted_since from credentials_test where provider = name) t"#,
             providers,
             WHOLE_LOG,
         );
@@ -50,7 +54,8 @@ impl Ledger {
                 ..ReceiptHistory::default()
             },
             log_failing_for: row.failing_for.map(age),
-            credentials_rejected_since: row.credentials_rejected_since,
+            credentials_rejected_since: row.rejected_since,
+            restriction: row.restriction.zip(row.restricted_since),
         });
         Ok(statuses.collect())
     }

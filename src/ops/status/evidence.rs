@@ -90,6 +90,25 @@ pub(super) fn rejected_credentials(status: &EvidenceStatus) -> Option<HealthFind
     })
 }
 
+/// An acknowledgement lasts until the restriction changes, since staging may use a sandbox.
+pub(super) fn restricted_account(
+    status: &EvidenceStatus,
+    health: &HealthData,
+) -> Option<HealthFinding> {
+    let (provider, (why, since)) = (&status.provider, status.restriction.as_ref()?);
+    let code = FindingCode::AccountRestricted;
+    let text = [
+        format!("The account of {provider} is restricted"),
+        format!("It reaches no customer, because {why}."),
+        "nuncio check".to_owned(),
+    ];
+    (health.acknowledged_at(code, None, Some(provider)) < Some(*since)).then(|| HealthFinding {
+        provider: Some(provider.clone()),
+        since: Some(*since),
+        ..HealthFinding::new(code, Level::Warning, text)
+    })
+}
+
 pub(super) fn unreliable_log(MissingControl { provider, since }: &MissingControl) -> HealthFinding {
     let text = [
         format!("The log of {provider} does not show messages that it accepted"),

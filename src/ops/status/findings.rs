@@ -120,7 +120,9 @@ const fn runbook(code: FindingCode) -> &'static str {
         FindingCode::Deferred => "runbook.md#task-a-mailbox-provider-defers-or-bounces-email",
         FindingCode::LateDelivery => "runbook.md#task-delivery-is-late",
         FindingCode::Pumping => "runbook.md#task-sms-pumping",
-        FindingCode::Refusals => "runbook.md#task-most-messages-are-refused",
+        FindingCode::Refusals | FindingCode::AccountRestricted => {
+            "runbook.md#task-most-messages-are-refused"
+        }
         FindingCode::Budget => "runbook.md#task-a-budget-is-running-out",
         FindingCode::BacklogExpiring => "runbook.md#task-a-backlog-will-expire",
         FindingCode::Bounces | FindingCode::Complaints => {
@@ -207,6 +209,7 @@ impl StatusSnapshot {
         for status in &self.health.evidence {
             all.extend(evidence::failing_lookups(status));
             all.extend(evidence::rejected_credentials(status));
+            all.extend(evidence::restricted_account(status, &self.health));
             if posts_receipts(&status.provider) {
                 all.extend(evidence::missing_receipts(status, &self.health, now));
             }

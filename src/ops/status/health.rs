@@ -143,7 +143,17 @@ impl HealthData {
         let has_effect = |ack: &Acknowledgement| {
             let channel = ack.channel.as_deref().filter(|_| ack.code == Silent);
             let silence = channel.and_then(|channel| data.silence(channel));
-            recent.now - ack.at < LOOKBACK || silence.is_some_and(|one| one.detected_at <= ack.at)
+            let is_restricted = |it: &EvidenceStatus| {
+                ack.provider.as_ref() == Some(&it.provider)
+                    && it
+                        .restriction
+                        .as_ref()
+                        .is_some_and(|(_, since)| *since <= ack.at)
+            };
+            recent.now - ack.at < LOOKBACK
+                || ack.code == FindingCode::AccountRestricted
+                    && data.evidence.iter().any(is_restricted)
+                || silence.is_some_and(|one| one.detected_at <= ack.at)
         };
         data.acknowledgements = acknowledgements.into_iter().filter(has_effect).collect();
         data.read_unacknowledged(ledger, names).await?;

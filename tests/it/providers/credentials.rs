@@ -245,3 +245,66 @@ fn one_worker_claims_each_hours_test_and_only_recent_sends_replace_it() {
         assert!(!h.ledger.has_recent_sends("spare", HOUR).await.unwrap());
     });
 }
+
+#[tokio::test]
+async fn a_restricted_account_is_a_warning_that_an_acknowledgement_ends_until_it_changes() {
+    let world = World::new().await;
+    let execute = async |statement: &'static str| {
+        sqlx::query(statement)
+            .execute(&world.database.pool)
+            .await
+            .unwrap();
+    };
+    execute("alter table credentials_test alter tested_at set default '-infinity'").await;
+    let mut config = config(&world);
+    let stage = Arc::new(AtomicUsize::new(0));
+    let shared = stage.clone();
+    let ses = Fake::serve(move |_, _| {
+        let stage = shared.load(SeqCst);
+        Reply::json(
+            200,
+            json!({ "ProductionAccessEnabled": stage > 0, "SendingEnabled": stage != 1 }),
+        )
+    });
+    add_provider(&mut config, "ses", SES, &ses.await);
+    let stuck = async || {
+        findings(
+            &world
+                .nuncio(&config, &["list", "--stuck", "--json"])
+                .await
+                .stdout,
+        )
+    };
+    let test_until = async |expected: &[&str]| {
+        execute("update credentials_test set tested_at = '-infinity'").await;
+        let worker = world.start(&config).await;
+        wait_until("the account is tested", async || {
+            (stuck().await == expected).then_some(())
+        })
+        .await;
+        worker.stop().await;
+    };
+    let warning = ["warning account_restricted - 0"];
+    test_until(&warning).await;
+
+    let ack = [
+        "ack",
+        "account_restricted",
+        "--provider",
+        "ses",
+        "--reason",
+        "staging",
+        "--by",
+        "ann",
+    ];
+    assert_eq!(world.nuncio(&config, &ack).await.code, Some(0));
+    execute("update credentials_test set restricted_since = restricted_since - interval '1 year'")
+        .await;
+    execute("update acknowledgement set at = at - interval '1 year'").await;
+    assert_eq!(stuck().await, [""; 0]);
+
+    stage.store(1, SeqCst);
+    test_until(&warning).await;
+    stage.store(2, SeqCst);
+    test_until(&[]).await;
+}
