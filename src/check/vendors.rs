@@ -4,37 +4,42 @@ use std::collections::BTreeMap;
 
 use super::CheckReport;
 use crate::config::Config;
+use crate::domain::message::notification::Kind;
 use crate::domain::recipient::mailbox::sender_key;
+use crate::provider::facts::SuppressionScope;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
-    let mut brevo_channels: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    let mut by_sender: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for channel in &config.channels {
         for provider in &channel.providers {
             // `shared_senders` warns of the others.
             let from = channel
                 .sender_at(provider)
                 .filter(|_| !channel.ignores_suppression);
-            if let (Some("brevo"), Some(from)) = (provider.kind(), from) {
-                let channels = brevo_channels.entry(sender_key(from)).or_default();
+            let blocks_sender = channel.kind == Kind::Email
+                && provider.facts.suppression == SuppressionScope::Sender;
+            if let Some(from) = from.filter(|_| blocks_sender) {
+                let channels = by_sender
+                    .entry((provider.kind().unwrap_or_default(), sender_key(from)))
+                    .or_default();
                 channels.push(&channel.name);
             }
-            if provider.kind() == Some("sendgrid") && channel.consent.unsubscribe_url.is_some() {
+            if let Some(caveat) = provider.facts.one_click_caveat
+                && channel.consent.unsubscribe_url.is_some()
+            {
                 warnings.push(format!(
-                    "channel {} sends one-click links through {}, and SendGrid is reported to encode a \
-                     List-Unsubscribe header of 78 bytes or more, which Gmail and Outlook then ignore: look for \
-                     \"=?\" in that header of a downloaded test email, and if it is there, give the channel another \
-                     provider",
+                    "channel {} sends one-click links through {}, and {caveat}",
                     channel.name, provider.name
                 ));
             }
         }
     }
-    for (sender, mut channels) in brevo_channels {
+    for ((vendor, sender), mut channels) in by_sender {
         channels.dedup();
         if channels.len() > 1 {
             warnings.push(format!(
-                "channels {} send as {sender} through Brevo, which blocks that sender for a recipient who \
+                "channels {} send as {sender} through {vendor}, which blocks that sender for a recipient who \
                  unsubscribes, so an opt-out from one stops them all: give each channel its own `from`",
                 channels.join(", ")
             ));

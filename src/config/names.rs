@@ -14,7 +14,7 @@ use crate::domain::gate::quota::Quota;
 use crate::domain::limit::rate::Rate;
 use crate::domain::recipient::DefaultRegion;
 use crate::domain::recipient::regions::Regions;
-use crate::provider::listing::LISTABLE;
+use crate::provider::SERVICES;
 use crate::section::Section;
 
 /// The names in a configuration, and how they relate.
@@ -92,7 +92,11 @@ impl ConfiguredNames {
             let text = |path| provider.pointer(path).and_then(Value::as_str);
             let kind = text("/kind").unwrap_or_default();
             names.kinds.insert(name.to_owned(), kind.to_owned());
-            if LISTABLE.contains(&kind) || provider.pointer("/listing").is_some() {
+            if SERVICES
+                .iter()
+                .any(|(name, it)| *name == kind && it.facts.is_listable)
+                || provider.pointer("/listing").is_some()
+            {
                 names.listable.push(name.to_owned());
             }
             if kind == "smtp" {

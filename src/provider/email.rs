@@ -19,11 +19,9 @@ const MAX_SIMPLE_HEADERS: usize = 15;
 const PRIVATE_COPIES: &str = "it can only send private copies, which do not show the other recipients: set \
     `private_copies = true` on the channel, or add a provider of kind smtp, ses or mailgun";
 
-/// What an API may be able to express. [`Provider::check_content`] refuses content that needs a missing one.
+/// What an API without MIME may be able to express. [`Provider::check_content`] refuses content that needs a missing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EmailFeature {
-    /// Extended content can be sent as MIME, with a separate envelope. Implies all the others.
-    Mime,
     SeveralReplyTo,
     Sender,
     /// The application's Message-ID, which is otherwise omitted. Not for a service that uses it as its own id, which
@@ -47,7 +45,7 @@ impl Provider {
         }
         match content.extended.as_deref() {
             None => self.check_attachments(&content.attachments)?,
-            Some(_) if self.adapter.supports(EmailFeature::Mime) => {}
+            Some(_) if self.facts.sends_mime => {}
             Some(extended) => {
                 self.check_features(content, extended)?;
                 self.check_attachments(&named_files(content))?;
@@ -67,7 +65,7 @@ impl Provider {
     /// Whether it may send an email that has further recipients.
     #[must_use]
     pub fn carries_copies(&self) -> bool {
-        self.private_copies || self.adapter.supports(EmailFeature::Mime)
+        self.private_copies || self.facts.sends_mime
     }
 
     fn check_features(
@@ -109,7 +107,7 @@ impl Provider {
     /// every API has.
     pub(super) fn adapt<'c>(&self, content: &'c Content) -> Result<Cow<'c, Content>, RenderError> {
         let extended = content.extended.as_deref();
-        let Some(extended) = extended.filter(|_| !self.adapter.supports(EmailFeature::Mime)) else {
+        let Some(extended) = extended.filter(|_| !self.facts.sends_mime) else {
             return Ok(Cow::Borrowed(content));
         };
         let mut flat = Content {

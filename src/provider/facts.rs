@@ -7,6 +7,18 @@ use super::extra::ExtraField;
 
 /// The facts about one vendor, which its adapter states.
 pub struct VendorFacts {
+    /// The required keys of its table, as `nuncio init` writes them.
+    pub example: &'static str,
+    /// Whether its adapter has a [`super::listing::LogListing`]. A command that lacks the secrets has no adapter to ask.
+    pub is_listable: bool,
+    /// Whether the key `settle` sets the delay of its log.
+    pub has_settle_key: bool,
+    /// The key that turns on deduplication, if that is optional.
+    pub dedupe_key: Option<&'static str>,
+    /// It takes MIME with a separate envelope, and so has every [`super::email::EmailFeature`].
+    pub sends_mime: bool,
+    /// Why one-click unsubscribe links may not work, and the remedy.
+    pub one_click_caveat: Option<&'static str>,
     /// `None` if a request cannot limit how long the vendor tries to deliver.
     pub validity: Option<ValidityLimits>,
     /// The error codes with which a receipt reports that the validity ran out.
@@ -24,6 +36,12 @@ pub struct VendorFacts {
 impl VendorFacts {
     /// Nothing is known.
     pub const NONE: Self = Self {
+        example: "",
+        is_listable: false,
+        has_settle_key: true,
+        dedupe_key: None,
+        sends_mime: false,
+        one_click_caveat: None,
         validity: None,
         expiry_codes: &[],
         suppression: SuppressionScope::Unknown,

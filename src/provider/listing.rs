@@ -9,19 +9,6 @@ use super::{Request, Response};
 use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::gate::consent::InboundText;
 
-/// The services that have a [`LogListing`], for commands that lack a provider's secret and so have no adapter.
-pub const LISTABLE: [&str; 9] = [
-    "bird",
-    "brevo",
-    "infobip",
-    "mailgun",
-    "postmark",
-    "resend",
-    "sendgrid",
-    "twilio",
-    "vonage-sms",
-];
-
 /// The protocol for listing a log. Like [`super::Adapter`], it does no I/O.
 pub trait LogListing: Send + Sync {
     /// The properties of this log.

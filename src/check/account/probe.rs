@@ -425,6 +425,7 @@ impl Probe<'_> {
         Judge {
             provider: &message.provider.name,
             kind: message.provider_kind(),
+            facts: message.provider.facts,
             channel: &message.channel.name,
             dedupe: message.provider.adapter.capability().dedupe,
             receipts: message.provider.adapter.capability().receipts,

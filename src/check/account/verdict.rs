@@ -7,6 +7,7 @@ use super::watch::Observation;
 use crate::domain::evidence::capability::{Dedupe, ReceiptSupport};
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::send::outcome::{Doubt, NotSent, Outcome, describe, label};
+use crate::provider::facts::VendorFacts;
 use crate::section::values::format_duration;
 
 /// The error of a listing that could be read, but not to its end.
@@ -25,6 +26,7 @@ pub(super) enum Copies {
 pub(super) struct Judge<'a> {
     pub provider: &'a str,
     pub kind: &'a str,
+    pub facts: &'a VendorFacts,
     pub channel: &'a str,
     pub dedupe: Dedupe,
     pub receipts: ReceiptSupport,
@@ -105,10 +107,12 @@ impl Judge<'_> {
             true => "lookup",
             false => "listing",
         };
-        let settle = match self.kind {
-            "mailgun" | "resend" | "vonage-sms" => Vec::new(),
-            _ => self.keys(&[&format!("{table}.settle")], &["settle"]),
+        let own: &[&str] = if self.facts.has_settle_key {
+            &["settle"]
+        } else {
+            &[]
         };
+        let settle = self.keys(&[&format!("{table}.settle")], own);
         let scope = match self.kind {
             "http" => self.keys(&[table], &[]),
             _ => vec![self.table()],
@@ -182,10 +186,7 @@ impl Judge<'_> {
         copies: Copies,
     ) -> Assessment {
         let it = Assumption::RepeatedKey;
-        let settings = match self.kind {
-            "brevo" => self.keys(&[], &["idempotency_key"]),
-            _ => self.keys(&["dedupe", "send"], &[]),
-        };
+        let settings = self.keys(&["dedupe", "send"], self.facts.dedupe_key.as_slice());
         let (summary, quote) = summarize(repeat);
         let replays = matches!(self.dedupe, Dedupe::Replay { .. });
         let (id, already) = match (repeat, &copies) {
@@ -321,6 +322,7 @@ mod tests {
         Judge {
             provider: "p",
             kind: "http",
+            facts: &VendorFacts::NONE,
             channel: "c",
             dedupe: Dedupe::None,
             receipts: ReceiptSupport::ById,

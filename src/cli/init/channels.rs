@@ -73,9 +73,6 @@ send_window = { hours = "09:00-20:00", time_zone = "TIME_ZONE" }    # check the 
     },
 ];
 
-/// The providers whose envelope is separate from To and Cc.
-const SHOW_RECIPIENTS: [&str; 3] = ["mailgun", "ses", "smtp"];
-
 const PRIVATE_COPIES: &str = "private_copies = true           # several recipients need it here; each then sees only their own address\n";
 
 /// A channel of the file.
@@ -134,7 +131,7 @@ impl InitChannel {
         };
         let specific = match kind {
             Kind::Sms => sms.replace("TIME_ZONE", args.time_zone.name()) + &regions(args),
-            Kind::Email if providers.iter().all(|name| SHOW_RECIPIENTS.contains(name)) => {
+            Kind::Email if self.providers.iter().all(|it| it.facts().sends_mime) => {
                 (*email).to_owned()
             }
             Kind::Email if *purpose == "transactional" => format!("{email}{PRIVATE_COPIES}"),

@@ -1,13 +1,12 @@
 //! The provider tables that `nuncio init` writes: only the required keys.
 
+use std::sync::LazyLock;
+
 use crate::domain::message::notification::Kind;
 use crate::provider::SERVICES;
 use crate::provider::facts::VendorFacts;
 
 pub(super) const SANDBOX: &str = "sandbox";
-
-const SMS: &[Kind] = &[Kind::Sms];
-const EMAIL: &[Kind] = &[Kind::Email];
 
 const AUTO_SUBMITTED: &str = "# auto_submitted = false    # with [intake.smtp]: help desks hold back contact forms that are marked as automated\n";
 
@@ -21,14 +20,6 @@ pub(super) struct ProviderTemplate {
 }
 
 impl ProviderTemplate {
-    const fn new(name: &'static str, kinds: &'static [Kind], settings: &'static str) -> Self {
-        Self {
-            name,
-            kinds,
-            settings,
-        }
-    }
-
     pub(super) fn facts(&self) -> &'static VendorFacts {
         let service = SERVICES.iter().find(|(name, _)| *name == self.name);
         service.map_or(&VendorFacts::NONE, |(_, service)| &service.facts)
@@ -37,7 +28,7 @@ impl ProviderTemplate {
     pub(super) fn render(&self) -> String {
         let Self { name, settings, .. } = self;
         let kind = if *name == SANDBOX { "http" } else { *name };
-        let for_smtp = if self.kinds == EMAIL {
+        let for_smtp = if self.kinds == [Kind::Email] {
             AUTO_SUBMITTED
         } else {
             ""
@@ -56,22 +47,6 @@ pub(super) fn find(name: &str) -> Result<&'static ProviderTemplate, &'static str
     let found = PROVIDERS.iter().find(|provider| provider.name == name);
     found.ok_or("unknown kind of provider")
 }
-
-const AWS: &str = r#"
-region = "eu-west-1"    # EDIT
-access_key_id = "env:AWS_ACCESS_KEY_ID"    # or replace both keys with credentials = "role"
-secret_access_key = "env:AWS_SECRET_ACCESS_KEY"
-"#;
-
-const HTTP: &str = r#"
-auth = { bearer = "env:GATEWAY_TOKEN" }
-
-# Describe your gateway's request and responses: docs/guides/http-provider.md.
-[providers.http.send]
-url = "https://gateway.example.com/send"    # EDIT
-json = { from = "{{ from }}", to = "{{ to }}", text = "{{ text }}" }    # EDIT
-answers = [{ id = "$.id", means = "accepted" }]    # EDIT
-"#;
 
 const SANDBOX_SETTINGS: &str = r#"
 dedupe = { kind = "replay", window = "24h" }
@@ -142,69 +117,19 @@ settle = "2s"
 retention = "30d"
 "#;
 
-pub(super) const PROVIDERS: &[ProviderTemplate] = &[
-    ProviderTemplate::new("aws-sms", SMS, AWS),
-    ProviderTemplate::new(
-        "bird",
-        SMS,
-        r#"
-api_key = "env:BIRD_API_KEY"
-category = "transactional"    # Bird's category for every SMS: campaigns need a second provider with "marketing"
-"#,
-    ),
-    ProviderTemplate::new("brevo", EMAIL, "\napi_key = \"env:BREVO_API_KEY\"\n"),
-    ProviderTemplate::new("http", SMS, HTTP),
-    ProviderTemplate::new(
-        "infobip",
-        SMS,
-        r#"
-host = "abc12.api.infobip.com"    # EDIT
-api_key = "env:INFOBIP_API_KEY"
-"#,
-    ),
-    ProviderTemplate::new(
-        "mailgun",
-        EMAIL,
-        r#"
-domain = "mg.example.com"    # EDIT
-region = "us"    # or "eu"
-api_key = "env:MAILGUN_API_KEY"    # a sending key cannot read the log
-"#,
-    ),
-    ProviderTemplate::new(
-        "postmark",
-        EMAIL,
-        r#"
-server_token = "env:POSTMARK_SERVER_TOKEN"
-# Campaigns need a second provider with message_stream = "broadcast".
-"#,
-    ),
-    ProviderTemplate::new("resend", EMAIL, "\napi_key = \"env:RESEND_API_KEY\"\n"),
-    ProviderTemplate::new(SANDBOX, &[Kind::Sms, Kind::Email], SANDBOX_SETTINGS),
-    ProviderTemplate::new("sendgrid", EMAIL, "\napi_key = \"env:SENDGRID_API_KEY\"\n"),
-    ProviderTemplate::new("ses", EMAIL, AWS),
-    ProviderTemplate::new(
-        "smtp",
-        EMAIL,
-        r#"
-url = "smtp://relay.example.com:587"    # EDIT
-auth = { user = "env:SMTP_USER", password = "env:SMTP_PASSWORD" }    # for OAuth, see docs/reference/providers.md
-"#,
-    ),
-    ProviderTemplate::new(
-        "twilio",
-        SMS,
-        r#"
-account_sid = "AC0123456789abcdef0123456789abcdef"    # EDIT
-secret = "env:TWILIO_AUTH_TOKEN"
-"#,
-    ),
-    ProviderTemplate::new(
-        "vonage-sms",
-        SMS,
-        r#"
-api_key = "env:VONAGE_API_KEY"
-api_secret = "env:VONAGE_API_SECRET"
-"#,
-    ),
-];
+/// In alphabetical order. The example of a service for several kinds of channel is for the first.
+pub(super) static PROVIDERS: LazyLock<Vec<ProviderTemplate>> = LazyLock::new(|| {
+    let services = SERVICES.iter().map(|(name, service)| ProviderTemplate {
+        name,
+        kinds: &service.carries[..1],
+        settings: service.facts.example,
+    });
+    let sandbox = ProviderTemplate {
+        name: SANDBOX,
+        kinds: &[Kind::Sms, Kind::Email],
+        settings: SANDBOX_SETTINGS,
+    };
+    let mut all: Vec<_> = services.chain([sandbox]).collect();
+    all.sort_by_key(|it| it.name);
+    all
+});

@@ -47,6 +47,7 @@ const FACTS: VendorFacts = VendorFacts {
             ValueRule::Text(800),
         ),
     ],
+    example: super::aws::EXAMPLE,
     ..VendorFacts::NONE
 };
 

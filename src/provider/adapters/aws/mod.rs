@@ -26,6 +26,13 @@ use crate::provider::token::TokenSource;
 use crate::provider::{Credentials, Request, Response};
 use crate::section::{RequiredSecrets, Section, values};
 
+/// The keys that `nuncio init` writes for an AWS service.
+pub(super) const EXAMPLE: &str = r#"
+region = "eu-west-1"    # EDIT
+access_key_id = "env:AWS_ACCESS_KEY_ID"    # or replace both keys with credentials = "role"
+secret_access_key = "env:AWS_SECRET_ACCESS_KEY"
+"#;
+
 /// The endpoint and credentials of one AWS service in one region.
 pub struct Aws {
     pub base: BaseUrl,

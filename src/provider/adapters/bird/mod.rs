@@ -47,6 +47,11 @@ const FACTS: VendorFacts = VendorFacts {
         },
         ValueRule::Word(64),
     )],
+    example: r#"
+api_key = "env:BIRD_API_KEY"
+category = "transactional"    # Bird's category for every SMS: campaigns need a second provider with "marketing"
+"#,
+    is_listable: true,
     ..VendorFacts::NONE
 };
 

@@ -60,6 +60,9 @@ const FACTS: VendorFacts = VendorFacts {
         FieldShape::List(9),
         ValueRule::WithoutUuid(255),
     )],
+    example: "\napi_key = \"env:BREVO_API_KEY\"\n",
+    is_listable: true,
+    dedupe_key: Some("idempotency_key"),
     ..VendorFacts::NONE
 };
 

@@ -63,7 +63,18 @@ pub(crate) const SERVICE: Service = Service {
     carries: &[Kind::Sms, Kind::Email],
     capability: None,
     remark: "any HTTP API, described in the configuration",
-    facts: VendorFacts::NONE,
+    facts: VendorFacts {
+        example: r#"
+auth = { bearer = "env:GATEWAY_TOKEN" }
+
+# Describe your gateway's request and responses: docs/guides/http-provider.md.
+[providers.http.send]
+url = "https://gateway.example.com/send"    # EDIT
+json = { from = "{{ from }}", to = "{{ to }}", text = "{{ text }}" }    # EDIT
+answers = [{ id = "$.id", means = "accepted" }]    # EDIT
+"#,
+        ..VendorFacts::NONE
+    },
     read,
 };
 
@@ -98,7 +109,7 @@ impl Adapter for HttpProvider {
 
     fn supports(&self, feature: EmailFeature) -> bool {
         match feature {
-            EmailFeature::Mime | EmailFeature::MessageId => false,
+            EmailFeature::MessageId => false,
             EmailFeature::SeveralReplyTo => self.call.reads(&["reply_to"]),
             EmailFeature::Sender => self.call.reads(&["headers"]),
             EmailFeature::Calendar => self.call.reads(&["attachments"]),

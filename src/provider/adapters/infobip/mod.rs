@@ -60,6 +60,11 @@ const FACTS: VendorFacts = VendorFacts {
             ValueRule::Text(255),
         ),
     ],
+    example: r#"
+host = "abc12.api.infobip.com"    # EDIT
+api_key = "env:INFOBIP_API_KEY"
+"#,
+    is_listable: true,
     ..VendorFacts::NONE
 };
 

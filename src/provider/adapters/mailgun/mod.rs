@@ -53,6 +53,14 @@ const FACTS: VendorFacts = VendorFacts {
         FieldShape::List(3),
         ValueRule::Ascii(128),
     )],
+    example: r#"
+domain = "mg.example.com"    # EDIT
+region = "us"    # or "eu"
+api_key = "env:MAILGUN_API_KEY"    # a sending key cannot read the log
+"#,
+    is_listable: true,
+    has_settle_key: false,
+    sends_mime: true,
     ..VendorFacts::NONE
 };
 
@@ -225,10 +233,6 @@ impl Adapter for Mailgun {
             false => Request::multipart(url, fields, &files),
         };
         Ok(request.with_credentials(&self.sending))
-    }
-
-    fn supports(&self, feature: EmailFeature) -> bool {
-        feature == EmailFeature::Mime
     }
 
     fn remaining_tracking(&self) -> Option<&'static str> {

@@ -56,6 +56,11 @@ const FACTS: VendorFacts = VendorFacts {
             ValueRule::Text(80),
         ),
     ],
+    example: r#"
+server_token = "env:POSTMARK_SERVER_TOKEN"
+# Campaigns need a second provider with message_stream = "broadcast".
+"#,
+    is_listable: true,
     ..VendorFacts::NONE
 };
 

@@ -41,6 +41,9 @@ const FACTS: VendorFacts = VendorFacts {
         },
         ValueRule::Word(256),
     )],
+    example: "\napi_key = \"env:RESEND_API_KEY\"\n",
+    is_listable: true,
+    has_settle_key: false,
     ..VendorFacts::NONE
 };
 

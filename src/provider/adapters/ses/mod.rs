@@ -38,6 +38,8 @@ const FACTS: VendorFacts = VendorFacts {
         },
         ValueRule::Word(256),
     )],
+    example: super::aws::EXAMPLE,
+    sends_mime: true,
     ..VendorFacts::NONE
 };
 
@@ -183,10 +185,6 @@ impl Adapter for Ses {
         };
         let url = self.aws.base.at("v2/email/outbound-emails");
         Ok(self.aws.signed(Request::json(url, &mail)))
-    }
-
-    fn supports(&self, feature: EmailFeature) -> bool {
-        feature == EmailFeature::Mime
     }
 
     fn remaining_tracking(&self) -> Option<&'static str> {

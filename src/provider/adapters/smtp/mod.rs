@@ -27,7 +27,6 @@ use crate::domain::send::error_code::TOO_LARGE;
 use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::provider::attachments::AttachmentLimits;
 use crate::provider::base_url::{PLAIN_HTTP_ERROR, is_transport_allowed};
-use crate::provider::email::EmailFeature;
 use crate::provider::facts::VendorFacts;
 use crate::provider::service::Service;
 use crate::provider::settings::{AdapterSetup, CommonSettings};
@@ -54,7 +53,14 @@ pub(crate) const SERVICE: Service = Service {
     remark: "A relay may take minutes to confirm an email that it has accepted (RFC 5321 allows ten). A longer \
              `request_timeout` leaves fewer messages in doubt. Postfix's log settles them, with `nuncio reconcile \
              --full --file`. A relay with an HTTP search can be given a `lookup`.",
-    facts: VendorFacts::NONE,
+    facts: VendorFacts {
+        example: r#"
+url = "smtp://relay.example.com:587"    # EDIT
+auth = { user = "env:SMTP_USER", password = "env:SMTP_PASSWORD" }    # for OAuth, see docs/reference/providers.md
+"#,
+        sends_mime: true,
+        ..VendorFacts::NONE
+    },
     read,
 };
 
@@ -138,10 +144,6 @@ impl Adapter for Smtp {
 
     fn keeps_return_path(&self) -> bool {
         self.relay.return_path == ReturnPath::Submitted
-    }
-
-    fn supports(&self, feature: EmailFeature) -> bool {
-        feature == EmailFeature::Mime
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {

@@ -66,6 +66,11 @@ const FACTS: VendorFacts = VendorFacts {
         "RiskCheck",
         ValueRule::OneOf(&["enable", "disable"]),
     )],
+    example: r#"
+account_sid = "AC0123456789abcdef0123456789abcdef"    # EDIT
+secret = "env:TWILIO_AUTH_TOKEN"
+"#,
+    is_listable: true,
     ..VendorFacts::NONE
 };
 

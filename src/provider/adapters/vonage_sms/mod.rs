@@ -48,6 +48,12 @@ const FACTS: VendorFacts = VendorFacts {
         ExtraField::single("content-id", ValueRule::Word(64)),
         ExtraField::single("account-ref", ValueRule::Text(255)),
     ],
+    example: r#"
+api_key = "env:VONAGE_API_KEY"
+api_secret = "env:VONAGE_API_SECRET"
+"#,
+    is_listable: true,
+    has_settle_key: false,
     ..VendorFacts::NONE
 };
 

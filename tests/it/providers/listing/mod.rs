@@ -10,7 +10,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::evidence::log_record::Cost;
 use nuncio::provider::client::Client;
-use nuncio::provider::listing::{LISTABLE, LogPage, PageQuery};
+use nuncio::provider::listing::{LogPage, PageQuery};
 
 use super::account::Account;
 
@@ -38,7 +38,7 @@ async fn list(
     period: &Range<DateTime<Utc>>,
 ) -> Result<(LogPage, Vec<String>), String> {
     let listing = account.provider().adapter.listing().expect("a listing");
-    assert!(LISTABLE.contains(&account.provider().kind().expect("a kind")));
+    assert!(account.provider().facts.is_listable);
     let client = Client::new().expect("TLS is available");
     let (mut all, mut cursors) = (LogPage::default(), Vec::new());
     while cursors.len() < 200 {
