@@ -310,6 +310,14 @@ groups:
           summary: "The rate of {{ $labels.code }} endangers the account at provider {{ $labels.provider }}"
           runbook_url: runbook.md#task-bounces-or-complaints-are-high
 
+      - alert: NuncioResendsWaiting
+        expr: max by (cluster, namespace, job, code, level, channel) (nuncio_health_finding{code="resends_waiting"}) > 0
+        for: 2m
+        labels: { severity: '{{ if eq $labels.level "critical" }}page{{- else }}ticket{{- end }}' }
+        annotations:
+          summary: "Undelivered messages on channel {{ $labels.channel }} wait to be resent"
+          runbook_url: runbook.md#task-resends-are-waiting
+
       - alert: NuncioLateDelivery
         expr: max by (cluster, namespace, job, code, level, provider, country) (nuncio_health_finding{code="late_delivery"}) > 0
         for: 5m

@@ -31,7 +31,7 @@
 //! - The [`resolver`] takes over rows whose lease has expired, gathers evidence, and decides with [`domain::evidence::resolve`].
 //!   Its replays take the step "send". [`resolver::reconcile`] compares a provider's whole log with the ledger.
 //! - [`receipts`] records delivery reports, which are evidence too. [`events`] reports results to the application.
-//! - A message that was accepted and did not arrive enters at "render" once more, for a spare ([`worker::delivery_resend`]).
+//! - A message that was accepted and did not arrive enters at "render" once more, usually for a spare ([`worker::delivery_resend`]).
 //!   [`domain::request`] keeps the requests of a notification apart.
 //! - Operators decide the rest through [`ops`], from the [`cli`] or the [`console`]. [`import`] reads their files.
 //!

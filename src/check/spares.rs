@@ -31,12 +31,14 @@ pub(super) fn limitations(channel: &Channel) -> Vec<String> {
         (false, Some(_)) => "`resend.undelivered_after` does",
         (true, Some(_)) => "`resend.undelivered` and `resend.undelivered_after` do",
     };
-    if !has_spare {
-        lines.push(format!("{keys} nothing without a spare"));
-    } else if !silent.is_empty() {
+    if !silent.is_empty() {
         lines.push(format!(
             "{keys} nothing without receipts, for messages sent through {silent}"
         ));
+    } else if !has_spare && channel.resends.undelivered {
+        lines.push("without a spare, it resends only what fails because of the account".to_owned());
+    } else if !has_spare {
+        lines.push(format!("{keys} nothing without a spare"));
     }
     lines
 }

@@ -98,7 +98,7 @@ async fn a_channel_lists_what_it_lacks_and_which_resends_then_do_nothing() {
     #[rustfmt::skip]
     let table: [(_, &[&str]); 4] = [
         ("['twilio']", &["no spare", "no receipts from twilio"]),
-        ("['hooked']\nresend.undelivered = true", &["no spare", "`resend.undelivered` does nothing without a spare"]),
+        ("['hooked']\nresend.undelivered = true", &["no spare", "resends only what fails because of the account"]),
         ("['twilio', 'vonage']\nresend.undelivered_after = '45s'", &["from twilio:", "_after` does nothing without receipts"]),
         ("['hooked', 'vonage']\nresend.undelivered = true", &[]),
     ];

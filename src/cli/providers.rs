@@ -36,7 +36,7 @@ pub enum ProvidersCommand {
 /// Test an unavailable provider now, with one message, instead of up to a minute later, and stop avoiding it.
 ///
 /// Use it after fixing credentials, the account or the network. If a secret has changed, restart the workers first: they
-/// test with the secret they have loaded.
+/// test with the secret they have loaded. If resends wait for the account, one of them may be the test.
 ///
 /// Exit codes: 0 available; 1 still unavailable; 3 not tested, and the output says why.
 #[derive(Clone, Debug, Args)]
@@ -65,7 +65,9 @@ pub(super) async fn try_now(
 ) -> Result<u8, OpsError> {
     let test = providers::test(ledger, names, &args.name, START_TIMEOUT).await?;
     let (result, code, closed) = match &test {
-        ProviderTest::Available | ProviderTest::Restored => ("open", DONE, None),
+        ProviderTest::Available | ProviderTest::Restored | ProviderTest::Released => {
+            ("open", DONE, None)
+        }
         ProviderTest::Accepted(provider) => ("accepted", DONE, Some(provider.into())),
         ProviderTest::Failed(provider) => ("closed", NOT_FOUND, Some(provider.into())),
         ProviderTest::Untested(_) => ("untested", NOT_CHANGED, None),

@@ -248,11 +248,18 @@ impl Channel {
     pub fn has_delivery_resends(&self) -> bool {
         let has_receipts =
             |provider: &Provider| provider.adapter.capability().receipts != ReceiptSupport::None;
-        (self.resends.undelivered || self.resends.undelivered_after.is_some())
+        let has_timer = self.resends.undelivered_after.is_some() && self.providers.len() > 1;
+        (self.resends.undelivered || has_timer)
             && self.policy == Policy::AtLeastOnce
             && !matches!(self.ordering, Some(Ordering::Strict { .. }))
-            && self.providers.len() > 1
             && self.providers.iter().any(has_receipts)
+    }
+
+    /// `resend.undelivered_after`, if it can act. Unlike `resend.undelivered`, it needs a spare.
+    #[must_use]
+    pub fn resend_timer(&self) -> Option<Duration> {
+        let can_act = self.has_delivery_resends() && self.providers.len() > 1;
+        self.resends.undelivered_after.filter(|_| can_act)
     }
 
     /// Whether SMTP clients can submit to it.

@@ -53,6 +53,8 @@ struct PlanPage<'a> {
     about: &'a str,
     reason: &'a str,
     count: usize,
+    /// Those of `count` that are sent, and only lose a future resend.
+    stopped_resends: usize,
     question: String,
     action_label: String,
     consequence: String,
@@ -125,7 +127,8 @@ async fn plan_page(console: &Console, form: &SubmittedForm) -> Result<ConsolePag
     };
     let plan = bulk::plan(&console.ledger, &console.names, &request).await?;
     plan.require_complete_file()?;
-    let (id, now, title) = match plan.changes.is_empty() {
+    let count = plan.items().count();
+    let (id, now, title) = match count == 0 {
         true => (
             None,
             console.ledger.now().await?,
@@ -137,10 +140,7 @@ async fn plan_page(console: &Console, form: &SubmittedForm) -> Result<ConsolePag
             plan.question(),
         ),
     };
-    let (samples, groups) = (
-        plan.changes.iter().take(SAMPLES),
-        plan.groups(describe_doubt),
-    );
+    let (samples, groups) = (plan.items().take(SAMPLES), plan.groups(describe_doubt));
     let page = PlanPage {
         id,
         now,
@@ -154,7 +154,8 @@ async fn plan_page(console: &Console, form: &SubmittedForm) -> Result<ConsolePag
         list: query.href(),
         about: &plan.about,
         reason: &plan.reason,
-        count: plan.changes.len(),
+        count,
+        stopped_resends: plan.future_resends.len(),
         question: plan.question(),
         action_label: plan.action_label(),
         consequence: plan.consequence(),

@@ -196,7 +196,7 @@ fn applies(row: &Row, decision: &Decision) -> bool {
         }
         // An attempt that was recorded as not sent may have been sent after all.
         (Phase::Queued, Decision::Sent { .. }) => row.attempt > 0,
-        (Phase::Sent, Decision::Resend) => row.not_delivered(),
+        (Phase::Sent, Decision::Resend) => row.has_failed_delivery(),
         (Phase::Failed | Phase::Suppressed, Decision::Resend) => {
             !row.has_no_recipient() && !row.is_same_text_copy()
         }

@@ -75,7 +75,7 @@ pub(crate) const FIELDS: &[FilterField] = &[
     FilterField {
         flag: "phase",
         value_name: "PHASE",
-        help: "Only these phases, separated by commas. Or one of: lost, refused, due, retrying, resolving, resent, sent_twice",
+        help: "Only these phases, separated by commas. Or one of: lost, refused, due, retrying, resolving, resent, sent_twice, resend_waiting, resendable",
         scope: NOTIFICATIONS,
         repeatable: true,
         set: |filter, text| text.split(',').try_for_each(|name| add_phase(filter, name)),

@@ -22,6 +22,8 @@ pub(crate) enum ProviderTest {
     Available,
     /// It was available but avoided, and channels use it again.
     Restored,
+    /// It is available, and one resend that waited for its account now tests that.
+    Released,
     /// It accepted a message, and becomes available unless receipts refuse the account again.
     Accepted(UnavailableProvider),
     Failed(UnavailableProvider),
@@ -36,6 +38,10 @@ impl ProviderTest {
             Self::Restored => {
                 let name = format::name(name);
                 format!("Provider {name} is no longer avoided. The next messages test it, and one failure is enough to leave again.").into()
+            }
+            Self::Released => {
+                let name = format::name(name);
+                format!("Provider {name} is available. One waiting message is resent now, and the others follow once it is delivered.").into()
             }
             Self::Accepted(one) => text!["The test message was accepted. ", describe_provider(one)],
             Self::Failed(one) => text!["The test failed. ", describe_provider(one)],
@@ -58,7 +64,9 @@ pub(crate) async fn test(
     }
     let was_avoided = ledger.end_avoidance(name).await?;
     let Some(before) = outages.provider(name) else {
-        return Ok(if was_avoided {
+        return Ok(if ledger.release_probe_resend(name).await? {
+            ProviderTest::Released
+        } else if was_avoided {
             ProviderTest::Restored
         } else {
             ProviderTest::Available
@@ -70,6 +78,7 @@ pub(crate) async fn test(
     }
     // `None` if the provider has just recovered; the first poll then reports that.
     let times = ledger.probe_now(name).await?.unwrap_or(before.times);
+    ledger.release_probe_resend(name).await?;
     let started = Instant::now();
     loop {
         sleep(POLL_INTERVAL).await;

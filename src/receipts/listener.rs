@@ -9,13 +9,14 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, RawQuery, State};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::parse::{ReceiptError, ReceiptParser};
+use super::uptime::ReceiptUptime;
 use super::writer::{ReceiptWriteError, ReceiptWriter};
 use crate::domain::evidence::receipt::ReceiptScope;
 use crate::http::limits::{BodyError, BodyReader, ClientRateLimit, timeout_layer};
@@ -48,6 +49,7 @@ pub(super) const MAX_PER_SECOND: NonZeroU32 = NonZeroU32::new(5000).unwrap();
 pub(super) struct ReceiptState {
     pub(super) parser: ReceiptParser,
     pub(super) writer: ReceiptWriter,
+    pub(super) uptime: Arc<ReceiptUptime>,
     pub(super) metrics: Arc<Metrics>,
     /// By provider.
     pub(super) permits: HashMap<Arc<str>, Permits>,
@@ -104,6 +106,7 @@ async fn receive(
     State(state): State<Arc<ReceiptState>>,
     Path(provider): Path<String>,
     RawQuery(query): RawQuery,
+    method: Method,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
@@ -113,7 +116,7 @@ async fn receive(
     };
     if let Err(error) = state.parser.check_headers(&provider, &headers) {
         let rejection = ReceiptRejection::from(error);
-        rejection.count(&state, &provider);
+        rejection.count(&state, &provider, &method);
         return rejection.into_response();
     }
     let (body, _permits) = match read_body(permits, body).await {
@@ -129,6 +132,9 @@ async fn receive(
     let rejection = match read.await {
         Ok(receipts) => {
             let response = acknowledgement(&receipts);
+            if !receipts.is_empty() {
+                state.uptime.record_receipt(&provider);
+            }
             match state.writer.write(receipts).await {
                 Ok(()) => return response,
                 Err(ReceiptWriteError) => ReceiptRejection::ledger(),
@@ -136,7 +142,7 @@ async fn receive(
         }
         Err(error) => ReceiptRejection::from(error),
     };
-    rejection.count(&state, &provider);
+    rejection.count(&state, &provider, &method);
     rejection.into_response()
 }
 
@@ -194,11 +200,15 @@ impl ReceiptRejection {
         }
     }
 
-    fn count(&self, state: &ReceiptState, provider: &str) {
+    fn count(&self, state: &ReceiptState, provider: &str, method: &Method) {
         // The provider is configured, but has no `receipts`.
         if self.status == StatusCode::NOT_FOUND {
             state.warn_throttled(provider, &self.text);
             return;
+        }
+        // Scanners and link previews send GET. One that only the ledger failed to store was a valid receipt.
+        if method == Method::POST || self.reason == "ledger" {
+            state.uptime.interrupt(provider);
         }
         let label = ByProviderReason {
             provider: LabelValue::Configured(provider.into()),

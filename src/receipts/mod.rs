@@ -44,7 +44,7 @@ use listener::{MAX_PER_SECOND, Permits, ReceiptState};
 use parse::ReceiptParser;
 use record::ReceiptRecorder;
 use rejections::RejectionReporter;
-use uptime::UptimeReporter;
+use uptime::ReceiptUptime;
 use writer::ReceiptWriter;
 
 /// How often unmatched receipts are retried, such as one that arrives before its row has the provider's id.
@@ -54,7 +54,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub struct ReceiptService {
     parser: ReceiptParser,
     recorder: ReceiptRecorder,
-    uptime: UptimeReporter,
+    uptime: Arc<ReceiptUptime>,
 }
 
 impl ReceiptService {
@@ -69,7 +69,7 @@ impl ReceiptService {
         let recorder = ReceiptRecorder { ledger, metrics };
         Some(Self {
             parser: ReceiptParser::new(config, client)?,
-            uptime: UptimeReporter::new(config, recorder.clone()),
+            uptime: Arc::new(ReceiptUptime::new(config)),
             recorder,
         })
     }
@@ -93,8 +93,9 @@ impl ReceiptService {
         let reporting = repeat(stop.clone(), Duration::ZERO, reporter, |reporter| {
             reporter.run_once().boxed()
         });
-        let uptime = repeat(stop.clone(), Duration::ZERO, self.uptime, |uptime| {
-            uptime.run_once().boxed()
+        let uptime = (self.uptime.clone(), self.recorder.ledger.clone());
+        let uptime = repeat(stop.clone(), Duration::ZERO, uptime, |(uptime, ledger)| {
+            uptime.run_once(ledger).boxed()
         });
         let state = ReceiptState {
             permits: self
@@ -104,6 +105,7 @@ impl ReceiptService {
                 .collect(),
             parser: self.parser,
             writer,
+            uptime: self.uptime,
             auth_failures: LogThrottle::default(),
             metrics: self.recorder.metrics.clone(),
         };

@@ -121,7 +121,7 @@ impl ReceiptRecorder {
         let matched = matched.filter_map(|(receipt, request)| request.delivery.and(Some(receipt)));
         self.track_routes(
             matched
-                .filter_map(|(of, id)| Some((of, subjects.get(id.as_ref()?)?)))
+                .filter_map(|(of, id)| Some((of, subjects.get_key_value(id.as_ref()?)?)))
                 .collect(),
         )
         .await?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, Utc};
+use uuid::Uuid;
 
 use super::record::ReceiptRecorder;
 use crate::domain::evidence::receipt::{Delivery, ReceiptScope};
@@ -65,14 +66,14 @@ impl ReceiptRecorder {
     }
 
     /// Counts the recipients that a provider cannot reach on a route. A delivery there restarts the count, and
-    /// outweighs the failures of its batch, whose order is arbitrary.
+    /// outweighs the failures of its batch, whose order is arbitrary. It may also show that an account works again.
     pub(super) async fn track_routes(
         &self,
-        matched: Vec<(&IncomingReceipt, &ReceiptTarget)>,
+        matched: Vec<(&IncomingReceipt, (&Uuid, &ReceiptTarget))>,
     ) -> Result<(), LedgerError> {
-        let mut delivered = BTreeSet::new();
+        let (mut delivered, mut delivered_ids) = (BTreeSet::new(), Vec::new());
         let mut failed = BTreeMap::<_, BTreeSet<&str>>::new();
-        for (IncomingReceipt { provider, receipt }, row) in matched {
+        for (IncomingReceipt { provider, receipt }, (id, row)) in matched {
             let route = || CountryRoute {
                 channel: row.channel.clone(),
                 provider: provider.to_string(),
@@ -80,6 +81,7 @@ impl ReceiptRecorder {
             };
             if receipt.delivery == Delivery::Delivered {
                 delivered.insert(route());
+                delivered_ids.push(*id);
             } else if receipt.delivery.is_failure() && receipt.beyond == ReceiptScope::Route {
                 failed.entry(route()).or_default().insert(&row.recipient);
             }
@@ -90,10 +92,10 @@ impl ReceiptRecorder {
                 self.ledger.record_route_failure(&route, recipient).await?;
             }
         }
-        match delivered.is_empty() {
-            true => Ok(()),
-            false => self.ledger.clear_route_failures(&delivered).await,
+        if !delivered.is_empty() && self.ledger.clear_route_failures(&delivered).await? {
+            self.ledger.end_account_refusals(&delivered_ids).await?;
         }
+        Ok(())
     }
 
     /// Applies STOP and START, and passes other texts to the application. The providers confirm keywords themselves.

@@ -1,67 +1,98 @@
 //! Records since when receipts could be taken. A missing receipt says nothing about its message otherwise.
+//!
+//! While the timer [rests](crate::ledger::receipt::uptime::TimerRest), receipts count as interrupted. So no worker resends
+//! a message of that time, even after the rest has ended.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use super::REJECTION_REASONS;
-use super::record::ReceiptRecorder;
 use crate::config::Config;
 use crate::domain::evidence::capability::ReceiptSupport;
-use crate::telemetry::metrics::ByProviderReason;
+use crate::domain::request::delivery_resend::REST_AFTER;
+use crate::ledger::receipt::uptime::UptimeReport;
+use crate::ledger::{Ledger, LedgerError};
+use crate::lock::Mutex;
 
 /// `resend.undelivered_after` may be this much late.
-const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) struct UptimeReporter {
-    recorder: ReceiptRecorder,
-    /// Each provider, with its rejected requests as of the last report.
-    providers: Vec<(Arc<str>, Option<u64>)>,
+/// What this process has received from each provider, since its last report.
+pub(super) struct ReceiptUptime(Mutex<BTreeMap<Arc<str>, Activity>>);
+
+#[derive(Clone, Copy)]
+struct Activity {
+    is_interrupted: bool,
+    last_receipt: Option<Instant>,
 }
 
-impl UptimeReporter {
+impl ReceiptUptime {
     /// Reports nothing unless a channel has `resend.undelivered_after`.
-    pub(super) fn new(config: &Config, recorder: ReceiptRecorder) -> Self {
-        let is_needed = config
-            .channels
-            .iter()
-            .any(|it| it.has_delivery_resends() && it.resends.undelivered_after.is_some());
+    pub(super) fn new(config: &Config) -> Self {
+        let is_needed = config.channels.iter().any(|it| it.resend_timer().is_some());
+        let at_start = Activity {
+            is_interrupted: true,
+            last_receipt: None,
+        };
         let providers = config
             .providers
             .iter()
             .filter(|it| is_needed && it.adapter.capability().receipts != ReceiptSupport::None)
-            .map(|it| (it.name.clone(), None))
-            .collect();
-        Self {
-            recorder,
-            providers,
+            .map(|it| (it.name.clone(), at_start));
+        Self(Mutex::new(providers.collect()))
+    }
+
+    pub(super) fn record_receipt(&self, provider: &str) {
+        if let Some(activity) = self.0.lock().get_mut(provider) {
+            activity.last_receipt = Some(Instant::now());
         }
     }
 
-    /// Returns the pause before the next pass.
-    pub(super) async fn run_once(&mut self) -> Duration {
-        let ReceiptRecorder { ledger, metrics } = &self.recorder;
-        let (mut all, mut interrupted) = (Vec::new(), Vec::new());
-        for (provider, reported) in &mut self.providers {
-            let rejected = REJECTION_REASONS.map(|reason| {
-                let (provider, reason) = ((&*provider).into(), reason.into());
-                metrics
-                    .receipts_refused
-                    .get_or_create_owned(&ByProviderReason { provider, reason })
-                    .get()
-            });
-            let rejected = rejected.iter().sum();
-            all.push(&**provider);
-            interrupted
-                .extend((reported.replace(rejected) != Some(rejected)).then_some(&**provider));
+    /// A receipt of this provider may have been missed.
+    pub(super) fn interrupt(&self, provider: &str) {
+        if let Some(activity) = self.0.lock().get_mut(provider) {
+            activity.is_interrupted = true;
         }
-        if !all.is_empty()
-            && let Err(error) = ledger.record_receipt_uptime(&all, &interrupted).await
-        {
+    }
+
+    /// Returns the pause before the next report.
+    pub(super) async fn run_once(&self, ledger: &Ledger) -> Duration {
+        if let Err(error) = self.report(ledger).await {
             tracing::warn!(%error, "cannot record that receipts are being taken");
-            self.providers
-                .iter_mut()
-                .for_each(|(_, reported)| *reported = None);
+            for activity in self.0.lock().values_mut() {
+                activity.is_interrupted = true;
+            }
         }
         INTERVAL
+    }
+
+    async fn report(&self, ledger: &Ledger) -> Result<(), LedgerError> {
+        // Receipts that are this recent came after any resend that could make the timer rest.
+        let is_silent = |provider: &str| {
+            let activity = self.0.lock().get(provider).copied();
+            activity.is_some_and(|it| it.last_receipt.is_none_or(|at| at.elapsed() > REST_AFTER))
+        };
+        let providers = Vec::from_iter(self.0.lock().keys().cloned());
+        if providers.is_empty() {
+            return Ok(());
+        }
+        if providers.iter().filter(|it| is_silent(it)).count() > 1 {
+            for rest in ledger.timer_rests().await? {
+                if is_silent(&rest.provider) && is_silent(&rest.spare) {
+                    self.interrupt(&rest.provider);
+                    self.interrupt(&rest.spare);
+                }
+            }
+        }
+        let reports: Vec<UptimeReport<'_>> = providers
+            .iter()
+            .zip(self.0.lock().values_mut())
+            .map(|(provider, activity)| UptimeReport {
+                provider,
+                is_interrupted: std::mem::take(&mut activity.is_interrupted),
+                silent_for: activity.last_receipt.map(|at| at.elapsed()),
+            })
+            .collect();
+        ledger.record_receipt_uptime(&reports).await
     }
 }

@@ -181,18 +181,9 @@ mod tests {
             sends: 1,
             provider: Some("p".into()),
             send_key: Some(key),
-            requested_at: None,
-            ended_at: None,
             outcome,
             provider_id: id.map(Into::into),
-            delivery: None,
-            delivery_at: None,
-            error_code: None,
-            cause: None,
-            recorded_at: None,
-            resend_reason: None,
-            attempt: 0,
-            due_at: None,
+            ..ProviderRequest::PENDING
         }
     }
 

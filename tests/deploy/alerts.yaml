@@ -321,6 +321,7 @@ tests:
       - { series: 'nuncio_health_finding{job="n",instance="a",code="deferred",level="warning",channel="news",provider="mail"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="pumping",level="critical",channel="sms",country="DE"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="complaints",level="warning",provider="gateway"}', values: "1x40" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="resends_waiting",level="critical",channel="sms",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="late_delivery",level="warning",provider="gateway",country="US"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="receipts_stopped",level="warning",provider="gateway"}', values: "1x40" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="broken_guarantee",level="critical",provider="gateway"}', values: "1x40" }
@@ -337,6 +338,7 @@ tests:
           - { labels: '{alertname="NuncioBacklogExpiring",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioBrokenGuarantee",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioBudget",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioResendsWaiting",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioLateDelivery",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioLogDiscrepancies",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioLogUnreliable",severity="page"}', value: 1 }

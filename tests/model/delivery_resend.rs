@@ -1,7 +1,8 @@
 //! The delivery resend, which begins where the main model ends: with a row that is `sent`.
 //!
 //! Each step is one transaction of the ledger, on the production type `Requests`. Two workers can be killed or frozen at
-//! any step. Receipts come late, repeatedly and in any order, and the row can be cancelled or restored.
+//! any step. Receipts come late, repeatedly and in any order, and the row can be cancelled or restored. The spare may be
+//! dead or take no receipts. Without one, the first provider's failure blames its account, which may recover.
 
 #[path = "../../src/domain/request/fixture_tests.rs"]
 mod fixture;
@@ -11,10 +12,12 @@ use std::time::Duration;
 use nuncio::domain;
 use nuncio::domain::evidence::receipt::Delivery::{self, Delivered, Undelivered};
 use nuncio::domain::evidence::receipt::FailureCause::{self, Refused, Route};
+use nuncio::domain::evidence::receipt::ReceiptScope;
 use nuncio::domain::gate::{self, Facts, Path};
 use nuncio::domain::message::identity::generation_of;
-use nuncio::domain::request::delivery_resend::{MAX_WAIT, RECEIPT_WAIT, ResendLease};
-use nuncio::domain::request::{ReportSource, RequestOutcome, Requests};
+use nuncio::domain::request::delivery_resend::{RECEIPT_WAIT, ResendLease};
+use nuncio::domain::request::resend_wait::MAX_WAIT;
+use nuncio::domain::request::{ProviderRequest, ReportSource, RequestOutcome, Requests};
 use nuncio::domain::send::outcome::{Doubt, NotSent, Outcome};
 use stateright::{Checker, Model, Property};
 
@@ -22,10 +25,13 @@ use stateright::{Checker, Model, Property};
 const FAULTS: u8 = 3;
 const LEASE: Duration = Duration::from_secs(60);
 
-const ONCE: &str = "the spare sends at most one copy";
+const ONCE: &str = "the resend sends at most one copy";
 const COUNTED: &str = "a copy is counted before it is sent, and once";
 const STOPPED: &str = "no claim follows a delivery, a refusal, a cancel or a restore";
-const REPORTED: &str = "the row ends with the higher delivery of both requests";
+const FUNDED: &str = "no claim uses an account that has not recovered";
+const REPORTED: &str =
+    "the row ends as delivered if any request is, and as undelivered if all have failed";
+const FINAL: &str = "no claim follows the row's `undelivered`";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutation {
@@ -39,6 +45,10 @@ enum Mutation {
     IgnoresGap,
     /// The ledger does not write an `undelivered` that was withheld.
     DoesNotRelease,
+    /// The ledger does not read that the account is still refused.
+    IgnoresAccount,
+    /// The claim does not record that the spare takes no receipts.
+    AlwaysExpectsReceipt,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -55,6 +65,7 @@ enum Response {
     /// With whether the message was sent.
     Lost(bool),
     Throttled,
+    Unreachable,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +78,8 @@ enum Action {
     Wait,
     Cancel,
     OptOut,
+    /// The first provider delivers a later message, or an operator releases this one.
+    Recover,
     /// With whether the backup has the pending resend.
     Restore(bool),
 }
@@ -76,14 +89,39 @@ struct State {
     ledger: Requests,
     workers: [Worker; 2],
     faults: u8,
-    /// The generations that the spare has sent.
+    /// The generations that the resend has sent.
     copies: Vec<u32>,
-    /// The highest delivery that the ledger has received.
-    reported: Option<Delivery>,
+    /// Whether the provider of the resend takes receipts.
+    takes_receipts: bool,
+    /// The highest delivery that the ledger has received, for the first request and for the resend.
+    reported: [Option<Delivery>; 2],
+    is_account_refused: bool,
+    is_claimed_without_credit: bool,
+    is_claimed_after_failure: bool,
     is_opted_out: bool,
     is_restored: bool,
     must_stop: bool,
     is_claimed_after_stop: bool,
+}
+
+impl State {
+    fn resend_provider(&self) -> &'static str {
+        if self.ledger.row.has_spare {
+            "spare"
+        } else {
+            "first"
+        }
+    }
+
+    /// The final delivery that the row must show once the resend is closed.
+    fn expected_delivery(&self) -> Option<Delivery> {
+        let outcome = self.ledger.resend().map(|it| it.outcome);
+        let may_have_arrived = !self.takes_receipts && outcome == Some(RequestOutcome::Accepted);
+        match self.reported {
+            [Some(Delivered), _] | [_, Some(Delivered)] => Some(Delivered),
+            [first, _] => first.filter(|_| !may_have_arrived),
+        }
+    }
 }
 
 struct DeliveryResend(Option<Mutation>);
@@ -94,6 +132,9 @@ impl DeliveryResend {
             suppressed: state.is_opted_out,
             ..Facts::default()
         };
+        let provider = state.resend_provider();
+        let expects_receipt =
+            state.takes_receipts || self.0 == Some(Mutation::AlwaysExpectsReceipt);
         let ledger = &mut state.ledger;
         let (lease, outcome) = match (worker, gate::evaluate(Path::Resend, &facts)) {
             (Worker::Idle, _) => {
@@ -107,8 +148,12 @@ impl DeliveryResend {
                 (lease, blocked.into())
             }
             (Worker::Leased(lease), Ok(())) => {
-                if ledger.claim_resend(&lease, "spare") || self.0 == Some(Mutation::IgnoresClaim) {
+                if ledger.claim_resend(&lease, provider, expects_receipt)
+                    || self.0 == Some(Mutation::IgnoresClaim)
+                {
                     state.is_claimed_after_stop |= state.must_stop;
+                    state.is_claimed_without_credit |= state.is_account_refused;
+                    state.is_claimed_after_failure |= ledger.row.delivery == Some(Undelivered);
                     return Some(Worker::Claimed(lease));
                 }
                 (
@@ -145,6 +190,10 @@ impl DeliveryResend {
                     },
                 )
             }
+            (Worker::Responded(lease, Response::Unreachable), _) => (
+                lease,
+                Outcome::not_sent(NotSent::Unreachable, String::new()),
+            ),
             (Worker::Responded(lease, _), _) => {
                 (lease, Outcome::not_sent(NotSent::Throttled, String::new()))
             }
@@ -177,21 +226,38 @@ impl Model for DeliveryResend {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State {
-            ledger: fixture::sent(),
-            workers: [Worker::Idle, Worker::Idle],
-            faults: FAULTS,
-            copies: Vec::new(),
-            reported: None,
-            is_opted_out: false,
-            is_restored: false,
-            must_stop: false,
-            is_claimed_after_stop: false,
-        }]
+        let state = |(has_spare, takes_receipts): (bool, bool)| {
+            let mut ledger = fixture::sent();
+            ledger.row.has_spare = has_spare;
+            ledger.row.late_since = ledger.row.late_since.filter(|_| has_spare);
+            State {
+                ledger,
+                workers: [Worker::Idle, Worker::Idle],
+                faults: FAULTS,
+                copies: Vec::new(),
+                takes_receipts,
+                reported: [None, None],
+                is_account_refused: false,
+                is_claimed_without_credit: false,
+                is_claimed_after_failure: false,
+                is_opted_out: false,
+                is_restored: false,
+                must_stop: false,
+                is_claimed_after_stop: false,
+            }
+        };
+        [(true, true), (true, false), (false, true)]
+            .map(state)
+            .into()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        for generation in state.copies.iter().chain(&[1]) {
+        for generation in state
+            .copies
+            .iter()
+            .filter(|_| state.takes_receipts)
+            .chain(&[1])
+        {
             let reports = [
                 (Delivered, None),
                 (Undelivered, Some(Route)),
@@ -209,18 +275,29 @@ impl Model for DeliveryResend {
                     Response::Lost(true),
                     Response::Lost(false),
                     Response::Throttled,
+                    Response::Unreachable,
                 ];
                 actions.extend(failures.map(|response| Action::Work(index, response)));
             }
         }
         actions.extend([Action::Timer, Action::Wait, Action::Cancel, Action::OptOut]);
+        actions.extend(state.is_account_refused.then_some(Action::Recover));
         actions.extend([true, false].map(Action::Restore));
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = last.clone();
         let is_fault = match action {
-            Action::Receipt(..) | Action::Timer | Action::Work(..) => false,
+            // It can fence a lease.
+            Action::Recover => {
+                last.workers != [Worker::Idle, Worker::Idle]
+                    || last.ledger.resend().is_some_and(|it| it.attempt > 0)
+            }
+            Action::Receipt(..) | Action::Timer => false,
+            // A claim that the account prevents.
+            Action::Work(index, _) => {
+                last.is_account_refused && matches!(last.workers[index], Worker::Leased(_))
+            }
             Action::Wait => last.workers != [Worker::Idle, Worker::Idle],
             Action::Kill(_) | Action::Cancel | Action::OptOut | Action::Restore(_) => true,
         };
@@ -228,11 +305,21 @@ impl Model for DeliveryResend {
         let ledger = &mut state.ledger;
         match action {
             Action::Receipt(generation, delivery, cause) => {
-                let provider = if generation == 1 { "first" } else { "spare" };
-                let receipt = fixture::receipt(generation, None, delivery, cause);
+                let provider = if generation == 1 {
+                    "first"
+                } else {
+                    last.resend_provider()
+                };
+                let mut receipt = fixture::receipt(generation, None, delivery, cause);
+                if !ledger.row.has_spare && cause == Some(Route) {
+                    receipt.beyond = ReceiptScope::Account;
+                    state.is_account_refused = true;
+                    ledger.row.awaits_credit = self.0 != Some(Mutation::IgnoresAccount);
+                }
                 let found = ledger.record_receipt(provider, &receipt, ReportSource::Webhook);
                 ledger.row.delivery = ledger.row.delivery.max(found.delivery);
-                state.reported = state.reported.max(Some(delivery));
+                let reported = &mut state.reported[usize::from(generation > 1)];
+                *reported = Some(delivery).max(*reported);
                 state.must_stop |= cause != Some(Route);
             }
             Action::Timer => ledger.queue_late_resend(),
@@ -244,15 +331,21 @@ impl Model for DeliveryResend {
             Action::Wait => ledger.now = ledger.now.max(ledger.resend()?.due_at?),
             Action::Cancel => (ledger.row.is_pinned, state.must_stop) = (true, true),
             Action::OptOut => state.is_opted_out = true,
+            Action::Recover => {
+                (state.is_account_refused, ledger.row.awaits_credit) = (false, false);
+                ledger.wake_resend();
+            }
             Action::Restore(is_pending) => {
                 *ledger = fixture::sent();
+                (ledger.row.has_spare, ledger.row.late_since) =
+                    (last.ledger.row.has_spare, last.ledger.row.late_since);
                 if is_pending {
                     ledger.queue_late_resend();
                 }
                 ledger.now = last.ledger.now;
                 ledger.row.gap_noticed_at =
                     (self.0 != Some(Mutation::IgnoresGap)).then_some(ledger.now);
-                (state.is_restored, state.must_stop, state.reported) = (true, true, None);
+                (state.is_restored, state.must_stop, state.reported) = (true, true, [None, None]);
             }
         }
         self.commit(&mut state.ledger);
@@ -273,7 +366,21 @@ impl Model for DeliveryResend {
                 ledger.now += MAX_WAIT + RECEIPT_WAIT;
                 let lease = ledger.lease_resend(1, LEASE);
                 model.commit(&mut ledger);
-                lease.is_none() && ledger.row.delivery == state.reported
+                let delivery = ledger.row.delivery.filter(|it| *it >= Undelivered);
+                // After a restore, no request explains the receipts of a resend.
+                let is_unexplained = state.is_restored && state.reported[1].is_some();
+                lease.is_none() && (delivery == state.expected_delivery() || is_unexplained)
+            }),
+            Property::always(FUNDED, |_, state: &State| !state.is_claimed_without_credit),
+            Property::always(FINAL, |_, state: &State| !state.is_claimed_after_failure),
+            Property::sometimes("the first provider delivers it", |_, state: &State| {
+                !state.ledger.row.has_spare && state.reported[1] == Some(Delivered)
+            }),
+            Property::sometimes("a dead spare ends the resend", |_, state: &State| {
+                let is_dropped = |it: &ProviderRequest| it.outcome == RequestOutcome::NotSent;
+                !state.must_stop
+                    && !state.is_opted_out
+                    && state.ledger.resend().is_some_and(is_dropped)
             }),
             Property::always("the record of the resend is true", |_, state: &State| {
                 let (outcome, is_sent) = (
@@ -309,6 +416,8 @@ fn each_mutation_of_the_delivery_resend_violates_a_property() {
         (Mutation::DoesNotCount, COUNTED),
         (Mutation::IgnoresGap, ONCE),
         (Mutation::DoesNotRelease, REPORTED),
+        (Mutation::IgnoresAccount, FUNDED),
+        (Mutation::AlwaysExpectsReceipt, REPORTED),
     ] {
         let until = stateright::HasDiscoveries::AnyOf([property].into());
         let checker = DeliveryResend(Some(mutation))

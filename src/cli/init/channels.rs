@@ -48,7 +48,7 @@ ignores_suppression = true      # an opt-out must not lock anyone out
         comment: "Orders, invoices and warnings. A rare duplicate is better than a loss.",
         settings: r#"policy = "at-least-once"
 resend.within = "1m"
-resend.undelivered = true       # with receipts and a spare: resend there after a failed delivery
+resend.undelivered = true       # with receipts: resend a failed delivery through a spare, or once credit is back
 # per_recipient = "500/h"       # stops a producer's loop, but drops the excess for good
 "#,
         sms: "budget = \"5000/d\"\n",

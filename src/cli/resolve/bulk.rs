@@ -1,6 +1,6 @@
 //! `nuncio resolve` without a key: shows the plan, has its size confirmed, and applies exactly that plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use serde::Serialize;
 use uuid::Uuid;
@@ -31,6 +31,9 @@ struct BulkReport<'a> {
     decision: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     remaining: Option<Remaining>,
+    /// For a cancel: the sent notifications that can no longer get a delivery resend. No other field counts them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stopped_resends: Option<u32>,
     /// The emails from SMTP whose later recipients are now cancelled too.
     #[serde(skip_serializing_if = "Option::is_none")]
     closed_keys: Option<usize>,
@@ -69,7 +72,8 @@ pub(super) async fn run(
     let (request, keys) = request(ledger, names, args, terminal).await?;
     let warnings = Vec::from_iter(keys.warning.clone());
     let (plan, filter) = (bulk::plan(ledger, names, &request).await?, &request.filter);
-    let is_empty = plan.changes.is_empty() && plan.refused.is_empty();
+    let has_items = plan.items().next().is_some();
+    let is_empty = !has_items && plan.refused.is_empty();
     if is_empty {
         names::require_exist(
             ledger,
@@ -88,7 +92,10 @@ pub(super) async fn run(
         plan.require_complete_file()?;
     }
     let mut decision = None;
-    if !plan.changes.is_empty() && !dry_run {
+    // A plan that only stops future resends is no error without a terminal, or with another `--expect`.
+    let may_confirm =
+        args.shared.expect.unwrap_or(0) == 0 && (args.shared.yes || terminal.is_interactive(json));
+    if (!plan.changes.is_empty() || has_items && may_confirm) && !dry_run {
         if !confirm(&args.shared, &plan, terminal)? {
             terminal.print("Nothing was changed.\n")?;
             return Ok(NOT_CHANGED);
@@ -125,24 +132,34 @@ pub(super) async fn run(
         remaining = Some(found.await?);
     }
     let decision = decision.as_ref();
-    if json {
-        let mut skipped = Vec::new();
-        if let Some(decision) = decision {
-            for result in [ItemResult::Moved, ItemResult::Refused] {
-                let items = ledger.skipped_items(decision.id, result, bulk::MAX_NOTIFICATIONS);
-                skipped.extend(items.await?.into_iter().map(|item| SkippedKey {
-                    id: item.id,
-                    key: item.key,
-                }));
-            }
+    let mut skipped = Vec::new();
+    if let Some(decision) = decision {
+        for result in [ItemResult::Moved, ItemResult::Refused] {
+            let items = ledger.skipped_items(decision.id, result, 2 * bulk::MAX_NOTIFICATIONS);
+            skipped.extend(items.await?.into_iter().map(|item| SkippedKey {
+                id: item.id,
+                key: item.key,
+            }));
         }
+    }
+    let mut stopped: HashSet<Uuid> = plan.future_resends.iter().map(|it| it.row.id).collect();
+    skipped.retain(|item| !stopped.remove(&item.id));
+    let stopped = u32::try_from(stopped.len()).unwrap_or(u32::MAX);
+    let stopped = if decision.is_some() || dry_run {
+        stopped
+    } else {
+        0
+    };
+    let changed = decision.map_or(0, |decision| decision.done.saturating_sub(stopped));
+    if json {
         terminal.print_json(&BulkReport {
             fit: plan.changes.len(),
-            changed: decision.map_or(0, |decision| decision.done),
+            changed,
             moved_meanwhile: skipped,
             refused: plan.refusals(Remedy::flag),
             decision: decision.map(|decision| decision.id),
             remaining,
+            stopped_resends: args.action.cancel.then_some(stopped),
             closed_keys,
             warning: (plan.resends_failed().then_some(FAILED_RESEND_WARNING))
                 .or(plan.is_list_unread.then_some(LIST_UNREAD)),
@@ -157,6 +174,18 @@ pub(super) async fn run(
     } else {
         if let Some(decision) = decision {
             terminal.print(&decisions::render_outcome(ledger, decision).await?)?;
+            if stopped > 0 {
+                terminal.print(&format!(
+                    "{stopped} of them are already sent, and will not be resent.\n"
+                ))?;
+            }
+        } else if has_items && !dry_run {
+            terminal
+                .print("Nothing was changed. To stop those resends, give --yes --expect 0.\n")?;
+        }
+        if plan.items().count() >= bulk::MAX_NOTIFICATIONS as usize && stopped > 0 {
+            terminal
+                .print("Older sent notifications may still be resent: repeat this command.\n")?;
         }
         if let Some(remaining) = remaining {
             terminal.print(&remaining.render())?;
@@ -165,7 +194,7 @@ pub(super) async fn run(
             }
         }
     }
-    let is_complete = decision.is_some_and(|decision| decision.done == decision.total);
+    let is_complete = changed > 0 && changed as usize == plan.changes.len();
     Ok(if is_complete || dry_run {
         DONE
     } else {
@@ -213,7 +242,7 @@ fn confirm(
         Some(expected) if expected != count => Err(OpsError::Usage(format!(
             "{count} notifications match, not {expected}: nothing was changed"
         ))),
-        None if args.yes => Err(OpsError::Usage(format!(
+        None if args.yes && count > 0 => Err(OpsError::Usage(format!(
             "{count} notifications match: confirm that number with --expect {count}"
         ))),
         Some(_) | None => terminal.confirm(&Confirmation {

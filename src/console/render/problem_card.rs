@@ -90,7 +90,9 @@ fn button(finding: &HealthFinding) -> Option<ProblemButton> {
     let cause = finding.cause.as_deref().and_then(TripCause::from_name);
     let (label, path) = match (finding.code, cause.is_some_and(TripCause::needs_probe)) {
         (FindingCode::Paused, _) => ("Resume", "/resume"),
-        (FindingCode::ProviderUnavailable, true) => ("Test now", "/test"),
+        (FindingCode::ProviderUnavailable, true) | (FindingCode::ResendsWaiting, _) => {
+            ("Test now", "/test")
+        }
         (FindingCode::ProviderAvoided, _) => ("Use again", "/test"),
         (_, _) => return None,
     };
@@ -140,6 +142,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
     let page = |path: &str, name: &Option<String>| Some(format!("{path}/{}", name.as_ref()?));
     match finding.code {
         FindingCode::Undelivered => ended(&[("delivery", "undelivered")]),
+        FindingCode::ResendsWaiting => ("View", filtered(&[("phase", "resend_waiting")])),
         FindingCode::Deferred => list(("delivery", "forwarded")),
         FindingCode::Pumping => list(("phase", "any")),
         FindingCode::Refusals => ended(&[("phase", "refused")]),

@@ -99,6 +99,7 @@ const fn title(code: FindingCode) -> &'static str {
         FindingCode::OutboxUnreadable => "An outbox cannot be read",
         FindingCode::OutboxDelayed => "An outbox is delayed",
         FindingCode::Undelivered => "Messages are undelivered",
+        FindingCode::ResendsWaiting => "Undelivered messages wait to be resent",
         FindingCode::LateDelivery => "Delivery is late",
         FindingCode::Deferred => "Emails are deferred",
         FindingCode::Pumping => "SMS pumping is likely",

@@ -60,6 +60,8 @@ codes! {
         OutboxDelayed = "outbox_delayed",
         /// A high share of sent messages is reported undelivered.
         Undelivered = "undelivered",
+        /// Delivery resends wait for an account, a pause or a limit.
+        ResendsWaiting = "resends_waiting",
         /// A route that usually confirms deliveries promptly does not.
         LateDelivery = "late_delivery",
         /// Mail servers keep deferring a high share of emails.

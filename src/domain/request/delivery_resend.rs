@@ -1,4 +1,5 @@
-//! The delivery resend: one more copy, through a spare, of a message that was accepted and did not arrive.
+//! The delivery resend: one more copy of a message that was accepted and did not arrive. It goes through a spare, or
+//! through the same provider once an account that a receipt blamed works again.
 //!
 //! The row stays `sent`, and the resend is a record beside it:
 //!
@@ -16,63 +17,24 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use super::resend_wait::MAX_WAIT;
 use super::{ProviderRequest, RequestOutcome, Requests, ResendReason};
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::gate::final_phase;
-use crate::domain::gate::quota::Quota;
 use crate::domain::message::identity::{GENERATIONS, generation_of, of_generation};
 use crate::domain::phase::Phase;
-use crate::domain::send::breaker::Availability;
-use crate::domain::send::choice::Candidate;
 use crate::domain::send::outcome::{NotSent, Outcome, describe};
 use crate::domain::send::settle::Source;
-
-/// How long a resend waits for a healthy spare, the budget, or the end of a pause.
-pub const MAX_WAIT: Duration = Duration::from_secs(86_400);
 
 /// How long the row's `undelivered` waits for the resend's final receipt.
 pub const RECEIPT_WAIT: Duration = Duration::from_secs(600);
 
-/// The bounds of the pause before a waiting resend is tried again, which is an eighth of its age.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+/// The timer rests once this many of its resends in a row have had no receipt for [`REST_AFTER`], while none came from
+/// either provider. It is then more likely that receipts are lost than that both providers are late.
+pub const REST_RESENDS: u32 = 3;
 
-/// The part of a budget that resends may use. The last fifth is for messages that have had no request.
-#[must_use]
-pub const fn usable_budget(budget: Quota) -> Quota {
-    Quota {
-        limit: budget.limit - budget.limit.div_ceil(5),
-        ..budget
-    }
-}
-
-/// The providers that can take a resend now, best first, or why it waits or is dropped. One whose breaker awaits a probe
-/// comes last: a spare may get no other message to probe with.
-pub fn spares(candidates: &[Candidate]) -> Result<Vec<usize>, Outcome> {
-    let mut spares: Vec<usize> = (0..candidates.len()).collect();
-    spares.retain(|index| candidates[*index].serves && !candidates[*index].has_refused);
-    if spares.is_empty() {
-        return Err(Outcome::not_sent(
-            NotSent::ProviderLeft,
-            "no other provider can send it".to_owned(),
-        ));
-    }
-    spares.retain(|index| {
-        let spare = candidates[*index];
-        let if_available = Candidate {
-            availability: Availability::Available,
-            ..spare
-        };
-        spare.availability != Availability::Unavailable && if_available.is_healthy()
-    });
-    if spares.is_empty() {
-        return Err(Outcome::not_sent(
-            NotSent::NoRoute,
-            "each spare is paused, failing or avoided".to_owned(),
-        ));
-    }
-    spares.sort_by_key(|index| !candidates[*index].is_healthy());
-    Ok(spares)
-}
+/// A healthy provider reports a message within seconds.
+pub const REST_AFTER: Duration = Duration::from_secs(15);
 
 /// A worker's exclusive right to claim a resend.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -82,6 +44,10 @@ pub struct ResendLease {
     pub send_key: Uuid,
     /// The providers that have accepted or refused the message.
     pub excluded: Vec<String>,
+    /// The row's provider, while it must first show that its account works again.
+    pub awaited: Option<String>,
+    /// The provider of an earlier claim, which sent nothing.
+    pub tried: Option<String>,
     /// An earlier claim has counted the possible duplicate.
     pub is_counted: bool,
 }
@@ -106,7 +72,9 @@ impl Requests {
         let request = &self.list[index];
         let applies = match reason {
             ResendReason::Undelivered => {
-                request.delivery == Some(Delivery::Undelivered) && request.cause.is_some()
+                request.delivery == Some(Delivery::Undelivered)
+                    && request.cause.is_some()
+                    && (self.row.has_spare || request.blames_account)
             }
             ResendReason::Late => !request.has_final_receipt(),
         };
@@ -160,6 +128,11 @@ impl Requests {
                 .filter(|it| it.outcome == RequestOutcome::Accepted);
             let mut excluded: Vec<String> = accepted.filter_map(|it| it.provider.clone()).collect();
             excluded.push(self.row.provider.clone());
+            let mut awaited = None;
+            if self.is_account_blamed() {
+                excluded.retain(|name| *name != self.row.provider);
+                awaited = self.row.awaits_credit.then(|| self.row.provider.clone());
+            }
             excluded.extend_from_slice(&self.row.refused_by);
             let id = self.row.id;
             let resend = self.resend_mut()?;
@@ -172,6 +145,8 @@ impl Requests {
                 attempt: resend.attempt,
                 send_key: of_generation(id, generation),
                 excluded,
+                awaited,
+                tried: resend.provider.clone(),
                 is_counted,
             });
         }
@@ -180,8 +155,16 @@ impl Requests {
 
     /// Claims a leased resend for one request to `provider`, and counts it. No request may be made on `false`.
     #[must_use]
-    pub fn claim_resend(&mut self, lease: &ResendLease, provider: &str) -> bool {
+    pub fn claim_resend(
+        &mut self,
+        lease: &ResendLease,
+        provider: &str,
+        expects_receipt: bool,
+    ) -> bool {
         self.close_needless_resend();
+        if provider == self.row.provider && (self.row.awaits_credit || !self.is_account_blamed()) {
+            return false;
+        }
         let now = self.now;
         let Some(resend) = self.resend_mut().filter(|it| {
             it.attempt == lease.attempt
@@ -193,6 +176,7 @@ impl Requests {
         resend.outcome = RequestOutcome::Unknown;
         resend.provider = Some(provider.to_owned());
         resend.send_key = Some(lease.send_key);
+        resend.expects_receipt = expects_receipt;
         (resend.requested_at, resend.ended_at) = (Some(now), resend.due_at);
         resend.due_at = resend.due_at.map(|end| end + RECEIPT_WAIT);
         if !lease.is_counted {
@@ -221,7 +205,12 @@ impl Requests {
         let is_open = resend.due_at.is_some();
         let description = describe(outcome).1;
         match outcome {
-            Outcome::Accepted { provider_id, .. } => resend.accept(provider_id.as_deref()),
+            Outcome::Accepted { provider_id, .. } => {
+                resend.accept(provider_id.as_deref());
+                if !resend.expects_receipt {
+                    resend.due_at = None;
+                }
+            }
             Outcome::Unknown { .. } => {}
             // A receipt outweighs the response.
             Outcome::Refused { .. } | Outcome::NotSent { .. }
@@ -233,10 +222,17 @@ impl Requests {
                 cause, retry_after, ..
             } if is_open && *cause != NotSent::ProviderLeft && final_phase(*cause).is_none() => {
                 resend.outcome = RequestOutcome::Pending;
+                if !self.record_wait(*cause) {
+                    return self.close_resend("it has found no healthy spare for a minute");
+                }
                 self.postpone_resend(*retry_after);
                 // It may be tried hundreds of times.
                 if lease.attempt == 1 || was_claimed && !lease.is_counted {
-                    self.notes.push(format!("the resend waits, {description}"));
+                    let wait = self.resend().and_then(|it| it.wait);
+                    let wait = wait.map_or("its next try", |(wait, _)| wait.describe());
+                    let mut note = format!("the resend waits for {wait}");
+                    note.extend(was_claimed.then(|| format!(", {description}")));
+                    self.notes.push(note);
                 }
                 return;
             }
@@ -248,9 +244,9 @@ impl Requests {
         self.notes.push(format!("the resend is {description}"));
     }
 
-    /// Closes the resend if it is open, and no longer withholds `undelivered`. `why` explains it if nothing was sent.
+    /// Closes the resend if it is open, which may release the row's `undelivered`. `why` explains it if nothing was sent.
     pub fn close_resend(&mut self, why: &str) {
-        let is_awaited = self.awaits_resend();
+        let was_withheld = self.withholds_failure();
         let Some(resend) = self.resend_mut().filter(|it| it.due_at.is_some()) else {
             return;
         };
@@ -259,15 +255,9 @@ impl Requests {
             resend.outcome = RequestOutcome::NotSent;
             self.notes.push(format!("the resend is dropped, {why}"));
         }
-        self.released = self
-            .list
-            .iter()
-            .filter(|it| {
-                it.resend_reason.is_some() || it.provider.as_ref() == Some(&self.row.provider)
-            })
-            .max_by_key(|it| it.delivery)
-            .filter(|it| is_awaited && it.delivery == Some(Delivery::Undelivered))
-            .cloned();
+        if was_withheld {
+            self.release_failure();
+        }
     }
 
     /// Closes a resend that has its final receipt, or must not be made after all.
@@ -287,12 +277,6 @@ impl Requests {
         if let Some(why) = why {
             self.close_resend(why);
         }
-    }
-
-    /// Whether the row's `undelivered` is withheld.
-    pub(super) fn awaits_resend(&self) -> bool {
-        self.resend()
-            .is_some_and(|it| it.due_at.is_some() && !self.is_replaced(it))
     }
 
     /// Why the message must not be resent, whatever the settings. The send gate has further reasons.
@@ -360,25 +344,6 @@ impl Requests {
             .find_map(|(applies, why)| applies.then_some(why))
     }
 
-    fn postpone_resend(&mut self, retry_after: Option<Duration>) {
-        let age = self.resend_age();
-        let pause = (age / 8)
-            .clamp(PAUSES.0, PAUSES.1)
-            .max(retry_after.unwrap_or_default());
-        let due = self.now + pause.min(MAX_WAIT.saturating_sub(age));
-        let due = self.row.expires_at.map_or(due, |end| end.min(due));
-        if let Some(resend) = self.resend_mut() {
-            resend.due_at = Some(due);
-        }
-    }
-
-    fn resend_age(&self) -> Duration {
-        let queued_at = self.resend().and_then(|it| it.recorded_at);
-        queued_at
-            .and_then(|at| (self.now - at).to_std().ok())
-            .unwrap_or_default()
-    }
-
     const fn enabled_since(&self, reason: ResendReason) -> Option<DateTime<Utc>> {
         match reason {
             ResendReason::Undelivered => self.row.undelivered_since,
@@ -393,7 +358,7 @@ impl Requests {
         })
     }
 
-    fn resend_mut(&mut self) -> Option<&mut ProviderRequest> {
+    pub(super) fn resend_mut(&mut self) -> Option<&mut ProviderRequest> {
         self.list.iter_mut().find(|it| it.resend_reason.is_some())
     }
 }

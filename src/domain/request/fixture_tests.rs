@@ -30,6 +30,8 @@ pub fn sent() -> Requests {
         gap_noticed_at: None,
         undelivered_since: Some(now),
         late_since: Some(now),
+        has_spare: true,
+        awaits_credit: false,
     };
     let request = ProviderRequest {
         sends: 1,

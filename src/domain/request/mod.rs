@@ -6,14 +6,18 @@
 pub mod delivery_resend;
 #[cfg(test)]
 mod fixture_tests;
+pub mod resend_wait;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod wait_tests;
 
 use std::fmt;
 
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use self::resend_wait::ResendWait;
 #[cfg(test)]
 use crate::domain;
 use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
@@ -64,6 +68,8 @@ pub struct ProviderRequest {
     pub delivery_at: Option<DateTime<Utc>>,
     pub error_code: Option<String>,
     pub cause: Option<FailureCause>,
+    /// Its failure is the account's, as when credit has run out.
+    pub blames_account: bool,
     /// `None` while only the row describes it.
     pub recorded_at: Option<DateTime<Utc>>,
     /// Set exactly for a delivery resend.
@@ -72,6 +78,10 @@ pub struct ProviderRequest {
     pub attempt: u32,
     /// When a worker next acts on a delivery resend. `None` once it is closed.
     pub due_at: Option<DateTime<Utc>>,
+    /// What a delivery resend last waited for, and since when.
+    pub wait: Option<(ResendWait, DateTime<Utc>)>,
+    /// `false` for a delivery resend at a provider that takes no receipts.
+    pub expects_receipt: bool,
 }
 
 impl ProviderRequest {
@@ -88,10 +98,13 @@ impl ProviderRequest {
         delivery_at: None,
         error_code: None,
         cause: None,
+        blames_account: false,
         recorded_at: None,
         resend_reason: None,
         attempt: 0,
         due_at: None,
+        wait: None,
+        expects_receipt: true,
     };
 
     /// Whether a receipt has said what became of it.
@@ -106,6 +119,13 @@ impl ProviderRequest {
         resent_generation.is_some()
             && (self.resend_reason.is_some()
                 || self.send_key.map(generation_of) < resent_generation)
+    }
+
+    /// Whether it may still bring the message. A resend whose receipt is overdue counts as failed.
+    fn may_arrive(&self) -> bool {
+        let is_unreported = self.outcome == RequestOutcome::Accepted && !self.has_final_receipt();
+        let has_deadline = self.resend_reason.is_some() && self.expects_receipt;
+        self.due_at.is_some() || is_unreported && !has_deadline
     }
 
     fn accept(&mut self, provider_id: Option<&str>) {
@@ -142,6 +162,10 @@ pub struct RequestOwner {
     pub undelivered_since: Option<DateTime<Utc>>,
     /// Since when its channel has `resend.undelivered_after`.
     pub late_since: Option<DateTime<Utc>>,
+    /// Its channel has more than one provider.
+    pub has_spare: bool,
+    /// Its provider has delivered nothing since a receipt last blamed the account, and it is not the probe.
+    pub awaits_credit: bool,
 }
 
 /// A notification and its requests. The ledger stores what the methods change.
@@ -216,6 +240,7 @@ impl Requests {
             self.store_all();
         }
         if let Some(index) = index {
+            let was_withheld = self.withholds_failure();
             self.record_delivery(index, receipt);
             let is_current =
                 self.row.phase == Phase::Sent || self.list[index].sends == self.row.sends;
@@ -227,9 +252,18 @@ impl Requests {
                 self.queue_resend(index, ResendReason::Undelivered);
             }
             self.close_needless_resend();
+            if was_withheld {
+                self.release_failure();
+            }
         }
-        let is_withheld =
-            index.is_some() && receipt.delivery == Delivery::Undelivered && self.awaits_resend();
+        // The ledger ignores the failure of a provider that the row has left.
+        let has_left = |request: &ProviderRequest| {
+            provider != self.row.provider
+                && request.send_key.map(generation_of) < Some(generation_of(self.row.send_key))
+        };
+        let is_withheld = index.is_some_and(|index| !has_left(&self.list[index]))
+            && receipt.delivery == Delivery::Undelivered
+            && self.may_arrive();
         let delivery = if is_withheld {
             Delivery::Accepted
         } else {
@@ -241,10 +275,39 @@ impl Requests {
         }
     }
 
+    /// The requests that an operator has not replaced.
+    fn current(&self) -> impl Iterator<Item = &ProviderRequest> {
+        self.list.iter().filter(|it| !self.is_replaced(it))
+    }
+
+    /// The row is not `undelivered` while any request may still bring the message.
+    fn may_arrive(&self) -> bool {
+        self.current().any(ProviderRequest::may_arrive)
+    }
+
+    fn withholds_failure(&self) -> bool {
+        let has_failed = |it: &ProviderRequest| it.delivery == Some(Delivery::Undelivered);
+        self.may_arrive() && self.current().any(has_failed)
+    }
+
+    /// Gives the row the failure that was withheld, if every request has now failed.
+    fn release_failure(&mut self) {
+        self.released = self
+            .current()
+            .filter(|it| {
+                it.resend_reason.is_some() || it.provider.as_ref() == Some(&self.row.provider)
+            })
+            .max_by_key(|it| it.delivery)
+            .filter(|it| it.delivery == Some(Delivery::Undelivered) && !self.may_arrive())
+            .cloned();
+    }
+
     fn record_delivery(&mut self, index: usize, receipt: &Receipt) {
         let request = &mut self.list[index];
         request.recorded_at.get_or_insert(self.now);
         request.accept(receipt.provider_id.as_deref());
+        request.blames_account |=
+            receipt.delivery == Delivery::Undelivered && receipt.beyond == ReceiptScope::Account;
         let cause = if receipt.opted_out {
             Some(FailureCause::Refused)
         } else {

@@ -1,8 +1,9 @@
 use std::time::Duration;
 
 use super::RequestOutcome::{Accepted, NotSent as Dropped, Pending, Unknown};
-use super::delivery_resend::{MAX_WAIT, RECEIPT_WAIT, ResendLease, spares, usable_budget};
+use super::delivery_resend::{RECEIPT_WAIT, ResendLease};
 use super::fixture_tests::{receipt, sent};
+use super::resend_wait::{MAX_WAIT, spares, usable_budget};
 use super::{ProviderRequest, ReportSource, RequestOutcome, Requests};
 use crate::domain::evidence::receipt::Delivery::{
     self, Bounced, Delivered, Forwarded, Undelivered,
@@ -16,10 +17,10 @@ use crate::domain::send::choice::Candidate;
 use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 use crate::domain::send::settle::Source;
 
-const LEASE: Duration = Duration::from_secs(60);
+pub(super) const LEASE: Duration = Duration::from_secs(60);
 
 /// Requests in doubt, each with its provider and generation.
-fn in_doubt(made: &[(&str, u32)]) -> Requests {
+pub(super) fn in_doubt(made: &[(&str, u32)]) -> Requests {
     let mut all = sent();
     let first = all.list.remove(0);
     for (sends, (provider, generation)) in (1..).zip(made) {
@@ -39,7 +40,11 @@ fn in_doubt(made: &[(&str, u32)]) -> Requests {
 }
 
 /// The status that the first provider's receipt gives the row.
-fn report(all: &mut Requests, delivery: Delivery, cause: Option<FailureCause>) -> Option<Delivery> {
+pub(super) fn report(
+    all: &mut Requests,
+    delivery: Delivery,
+    cause: Option<FailureCause>,
+) -> Option<Delivery> {
     all.record_receipt(
         "first",
         &receipt(1, Some("A"), delivery, cause),
@@ -48,11 +53,11 @@ fn report(all: &mut Requests, delivery: Delivery, cause: Option<FailureCause>) -
     .delivery
 }
 
-fn resend(all: &Requests) -> Option<RequestOutcome> {
+pub(super) fn resend(all: &Requests) -> Option<RequestOutcome> {
     all.resend().map(|it| it.outcome)
 }
 
-fn leased() -> (Requests, ResendLease) {
+pub(super) fn leased() -> (Requests, ResendLease) {
     let mut all = sent();
     report(&mut all, Undelivered, Some(Route));
     let lease = all.lease_resend(1, LEASE).unwrap();
@@ -168,7 +173,7 @@ fn each_obstacle_prevents_both_the_queueing_and_the_claim() {
         assert_eq!(resend(&all), None, "{index}");
         let (mut all, lease) = leased();
         obstacle(&mut all);
-        assert!(!all.claim_resend(&lease, "spare"), "{index}");
+        assert!(!all.claim_resend(&lease, "spare", true), "{index}");
         assert_eq!(
             (resend(&all), all.row.possible_duplicates),
             (Some(Dropped), 0)
@@ -213,7 +218,7 @@ fn a_resend_is_retried_only_if_it_sent_nothing_and_is_counted_once() {
         (Some(not_sent(NotSent::Throttled)), Pending),
     ] {
         let (mut all, lease) = leased();
-        assert!(all.claim_resend(&lease, "spare"));
+        assert!(all.claim_resend(&lease, "spare", true));
         outcome
             .iter()
             .for_each(|outcome| all.finish_resend(&lease, outcome));
@@ -227,11 +232,9 @@ fn a_resend_is_retried_only_if_it_sent_nothing_and_is_counted_once() {
             (next.is_some(), all.released.is_none()),
             (expected == Pending, expected == Pending)
         );
-        assert!(
-            next.is_none_or(
-                |next| next.send_key != lease.send_key && all.claim_resend(&next, "spare")
-            )
-        );
+        assert!(next.is_none_or(
+            |next| next.send_key != lease.send_key && all.claim_resend(&next, "spare", true)
+        ));
         assert_eq!(all.row.possible_duplicates, 1);
     }
 }
@@ -239,7 +242,7 @@ fn a_resend_is_retried_only_if_it_sent_nothing_and_is_counted_once() {
 #[test]
 fn undelivered_reaches_the_row_with_the_resends_own_failure_and_queues_no_other() {
     let (mut all, lease) = leased();
-    assert!(all.claim_resend(&lease, "spare"));
+    assert!(all.claim_resend(&lease, "spare", true));
     assert_eq!(
         report(&mut all, Undelivered, Some(Route)),
         Some(Delivery::Accepted)
@@ -265,9 +268,13 @@ fn a_resend_takes_a_healthy_spare_and_waits_while_there_may_be_one() {
         ..healthy
     };
     assert_eq!(
-        spares(&[own, with(Availability::ProbeDue), healthy]),
+        spares(&[own, with(Availability::ProbeDue), healthy], |_| None),
         Ok(vec![2, 1])
     );
+    let paused = spares(&[own, with(Availability::Unavailable)], |_| {
+        Some(NotSent::Paused)
+    });
+    assert!(matches!(paused, Err(Outcome::NotSent { cause, .. }) if cause == NotSent::Paused));
     for (spare, expected) in [
         (with(Availability::Unavailable), NotSent::NoRoute),
         (
@@ -286,7 +293,7 @@ fn a_resend_takes_a_healthy_spare_and_waits_while_there_may_be_one() {
         ),
     ] {
         assert!(
-            matches!(spares(&[own, spare]), Err(Outcome::NotSent { cause, .. }) if cause == expected)
+            matches!(spares(&[own, spare], |_| None), Err(Outcome::NotSent { cause, .. }) if cause == expected)
         );
     }
 }

@@ -33,6 +33,7 @@ fn row(n: u32) -> Row {
         sends: 1,
         generation: 1,
         was_resent: false,
+        resend: Default::default(),
         provider: "gateway".into(),
         due_at: None,
         first_request_at: Some(at),

@@ -160,12 +160,16 @@ impl Ledger {
         Ok(self.execute(query).await? == 1)
     }
 
-    /// Marks a provider unavailable whose receipts refuse the account. Returns `false` and changes nothing if it is
-    /// already unavailable for that cause.
+    /// Marks a provider unavailable whose receipts refuse the account, and holds its delivery resends. Returns `false`
+    /// if it is already unavailable for that cause.
     /// Safe to retry after an error.
     pub async fn mark_unavailable_by_receipt(&self, provider: &str) -> Result<bool, LedgerError> {
         let query = sqlx::query!(
-            "insert into closed_provider as c (provider, cause, detail, opens_at, times)
+            "with refused as (
+                insert into account_refusal (provider) values ($1)
+                on conflict (provider) do update set refused_at = now(), probe = null
+             )
+             insert into closed_provider as c (provider, cause, detail, opens_at, times)
              values ($1, $2, $3, now() + make_interval(secs => $4), 1)
              on conflict (provider) do update set
                 cause = excluded.cause,

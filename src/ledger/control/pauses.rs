@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
+use crate::domain::request::resend_wait::ResendWait;
 use crate::domain::send::outcome::codes;
 use crate::domain::stored_text::PAUSED_DETAIL;
 use crate::ledger::{Ledger, LedgerError, seconds};
@@ -113,7 +114,9 @@ impl Ledger {
             reason,
             PAUSED_DETAIL,
         );
-        Ok(self.fetch_one(query).await? > 0)
+        let was_paused = self.fetch_one(query).await? > 0;
+        self.wake_waiting_resends(ResendWait::Pause).await?;
+        Ok(was_paused)
     }
 
     /// Whether an unregistered process claims messages of a channel: a worker of a release that ignores pauses.

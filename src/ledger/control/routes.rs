@@ -169,28 +169,29 @@ impl Ledger {
     }
 
     /// Ends the runs of routes that have delivered. One that is avoided stays so, since the delivery may be an old one.
+    /// Returns whether receipts have blamed the account of any of these providers.
     /// Safe to retry after an error.
     pub async fn clear_route_failures(
         &self,
         routes: &BTreeSet<CountryRoute>,
-    ) -> Result<(), LedgerError> {
+    ) -> Result<bool, LedgerError> {
         let column =
             |field: fn(&CountryRoute) -> &str| routes.iter().map(field).collect::<Vec<_>>();
         let channels = column(|route| &route.channel);
         let providers = column(|route| &route.provider);
         let countries = column(|route| &route.country);
-        let query = sqlx::query!(
-            "update failing_route set recipients = '{}' where (channel, provider, country) in (
+        let query = sqlx::query_scalar!(
+            r#"with cleared as (update failing_route set recipients = '{}' where (channel, provider, country) in (
                 select channel, provider, country
                 -- Subqueries keep the plan cached: see `schema::session`.
                 from unnest((select $1::text[]), (select $2::text[]), (select $3::text[])) as u(channel, provider, country)
                 join failing_route using (channel, provider, country)
-                where recipients <> '{}' order by 1, 2, 3 for update of failing_route)",
+                where recipients <> '{}' order by 1, 2, 3 for update of failing_route))
+             select exists (select from account_refusal where provider = any((select $2)::text[])) as "is_blamed!""#,
             &channels as &[&str],
             &providers as &[&str],
             &countries as &[&str],
         );
-        self.execute(query).await?;
-        Ok(())
+        self.fetch_one(query).await
     }
 }

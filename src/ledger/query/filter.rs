@@ -54,6 +54,10 @@ codes! {
         Resent = "resent",
         /// Providers have confirmed at least two of its messages, not counting those that did not arrive.
         SentTwice = "sent_twice",
+        /// Sent, and its delivery resend waits for its claim.
+        ResendWaiting = "resend_waiting",
+        /// Sent, and a delivery resend waits or may still follow.
+        Resendable = "resendable",
     }
 }
 
@@ -67,7 +71,7 @@ impl Subset {
             Self::Due | Self::Retrying => &[Phase::Queued],
             Self::Resolving => &[Phase::Sending],
             Self::Resent => &Phase::ALL,
-            Self::SentTwice => &[Phase::Sent],
+            Self::SentTwice | Self::ResendWaiting | Self::Resendable => &[Phase::Sent],
         }
     }
 }

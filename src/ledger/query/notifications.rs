@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use uuid::Uuid;
 
 use super::filter::{Filter, SortKey, Subset, moment_params};
-use super::row::{HistoryEntry, Row};
+use super::row::{HistoryEntry, ResendSummary, Row};
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::health::balance;
 use crate::domain::message::notification::Content;
@@ -112,6 +112,15 @@ macro_rules! matching {
                     when 'sent_twice' then (possible_duplicates > 0 or generation > 1) and (
                         select count(*) > 1 from notification_requests(n.id) r
                         where r.outcome = 'accepted' and coalesce(r.delivery, '') not in ('undelivered', 'bounced'))
+                    when 'resend_waiting' then
+                        (select r.outcome = 'pending' from provider_request r where r.notification_id = n.id and r.sends = 0)
+                    when 'resendable' then coalesce(delivery in ('accepted', 'forwarded'), true)
+                        and coalesce(expires_at > now(), true) and recipient <> no_recipient()
+                        and n.channel = any(array(select c.channel from resending_channel c
+                            where coalesce(undelivered_since, late_since) is not null))
+                        and (select true from pinned_resend p where p.notification_id = n.id) is null
+                        and (select r.outcome in ('pending', 'unknown') from provider_request r
+                            where r.notification_id = n.id and r.sends = 0) is not false
                     when 'refused' then error.reason <> 'attempts_exhausted'
                     when 'lost' then case phase
                         when 'suppressed' then n.channel = any($31) and error.reason = any($32)
@@ -183,6 +192,8 @@ impl Ledger {
                 is_content_erased(content) as "content_erased!",
                 (select message_key from message_copy where notification_id = n.id limit 1) as "message_key?",
                 turn.turn_key as "turn_of?", turn.turn_phase as "turn_phase?: Phase",
+                is_waiting is true as "is_waiting!", follows_failure is true as "follows_failure!",
+                is_counted_unsent is true as "is_counted_unsent!",
                 now() as "now!", s.seq as "newest?",
                 is_behind_stream(n.seq, id, s.seq, s.taken_by) is true as "behind!"
             from notification n
@@ -191,6 +202,13 @@ impl Ledger {
                 select key as turn_key, phase as turn_phase from notification t
                 where t.id = s.taken_by and n.waits_since is not null
             ) turn on true
+            left join lateral (
+                select r.outcome = 'pending' as is_waiting,
+                    r.outcome in ('pending', 'not_sent') and r.requested_at is not null as is_counted_unsent,
+                    (select true from provider_request f
+                        where f.notification_id = n.id and f.delivery = 'undelivered' limit 1) as follows_failure
+                from provider_request r where r.notification_id = n.id and r.sends = 0 and n.phase = 'sent' offset 0
+            ) resend on true
             left join lateral notification_error(id, attempt, phase::text, settled_at, delivery::text, delivery_at)
                 error on true"#
         );
@@ -223,6 +241,11 @@ impl Ledger {
                 sends: count(row.sends),
                 generation: count(row.generation),
                 was_resent: row.was_resent,
+                resend: ResendSummary {
+                    is_waiting: row.is_waiting,
+                    follows_failure: row.follows_failure,
+                    is_counted_unsent: row.is_counted_unsent,
+                },
                 provider: row.provider,
                 due_at: row.due_at,
                 first_request_at: row.first_request_at,

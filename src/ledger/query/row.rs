@@ -50,6 +50,7 @@ pub struct Row {
     pub generation: u32,
     /// An operator has resent it after the provider accepted it and reported that it did not arrive.
     pub was_resent: bool,
+    pub resend: ResendSummary,
     /// The provider of the last attempt, or of the first to come.
     pub provider: String,
     /// When it is next processed: its due time, or the end of its lease.
@@ -88,6 +89,17 @@ pub struct Row {
     pub content_erased: bool,
     /// The database's clock at the time of the query. Every age is counted from here.
     pub now: DateTime<Utc>,
+}
+
+/// The state of a sent notification's delivery resend. All false if it has none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ResendSummary {
+    /// It waits for its claim.
+    pub is_waiting: bool,
+    /// A receipt has reported a request as undelivered.
+    pub follows_failure: bool,
+    /// It counts as a possible duplicate, although it has certainly sent nothing.
+    pub is_counted_unsent: bool,
 }
 
 impl Row {
@@ -160,6 +172,13 @@ impl Row {
             Some(Delivery::Undelivered | Delivery::Bounced)
         );
         self.phase == Phase::Sent && failed && !self.has_no_recipient()
+    }
+
+    /// [`Row::not_delivered`], or that status is withheld for a resend that waits. An operator's resend replaces that one.
+    #[must_use]
+    pub fn has_failed_delivery(&self) -> bool {
+        let is_withheld = self.resend.is_waiting && self.resend.follows_failure;
+        self.not_delivered() || is_withheld && !self.has_no_recipient()
     }
 
     /// `same_text_within` has suppressed it. Older versions recorded only the guard's text.

@@ -216,6 +216,9 @@ impl Ledger {
         if let (Some(Subset::Due), Some(channel)) = (filter.subset, &filter.channel) {
             return self.due_ids(channel).await;
         }
+        if filter.subset == Some(Subset::ResendWaiting) {
+            return self.pending_resends(None).await.map(Some);
+        }
         let needed = [
             (BY_RECIPIENT, filter.to.is_some()),
             (BY_STREAM, filter.stream.is_some()),

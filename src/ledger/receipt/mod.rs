@@ -2,6 +2,7 @@
 
 mod delivery;
 pub mod unmatched;
+pub mod uptime;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -36,6 +36,9 @@ impl Ledger {
         let causes: Vec<Option<&str>> = each()
             .map(|of| of.receipt.cause.map(FailureCause::as_str))
             .collect();
+        let blames_account: Vec<bool> = each()
+            .map(|of| of.receipt.beyond == ReceiptScope::Account)
+            .collect();
         let query = sqlx::query!(
             "with explained as (
                 insert into receipt_error (provider, message, delivery, code)
@@ -44,10 +47,10 @@ impl Ledger {
                     as u(id, provider, provider_id, delivery, code)
                 where code is not null
              ), caused as (
-                insert into receipt_cause (provider, message, cause)
-                select provider, coalesce(id::text, provider_id), cause
-                from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[], $9::text[])
-                    as u(id, provider, provider_id, delivery, cause)
+                insert into receipt_cause (provider, message, cause, blames_account)
+                select provider, coalesce(id::text, provider_id), cause, blames_account
+                from unnest($1::uuid[], $2::text[], $3::text[], $4::delivery[], $9::text[], $10::bool[])
+                    as u(id, provider, provider_id, delivery, cause, blames_account)
                 where cause is not null and delivery = 'undelivered'
              )
              insert into receipt
@@ -63,6 +66,7 @@ impl Ledger {
             &texts as &[&str],
             &codes as &[Option<&str>],
             &causes as &[Option<&str>],
+            &blames_account,
         );
         self.execute(query).await?;
         Ok(())
@@ -95,7 +99,10 @@ impl Ledger {
                     -- The causes that forbid a resend sort first.
                     select min(cause) from receipt_cause c
                     where message = coalesce(r.notification_id::text, r.provider_id)
-                        and c.provider = r.provider) as "cause: FailureCause"
+                        and c.provider = r.provider) as "cause: FailureCause", (
+                    select bool_or(blames_account) from receipt_cause c
+                    where message = coalesce(r.notification_id::text, r.provider_id)
+                        and c.provider = r.provider) is true as "blames_account!"
             "#,
             i64::from(limit),
             seconds(max_age),
@@ -111,7 +118,11 @@ impl Ledger {
                 text: row.said,
                 error_code: row.code,
                 cause: FailureCause::of(row.delivery, row.cause),
-                beyond: ReceiptScope::Nothing,
+                beyond: if row.blames_account {
+                    ReceiptScope::Account
+                } else {
+                    ReceiptScope::Nothing
+                },
             };
             let provider = Arc::from(row.provider);
             (row.id, IncomingReceipt { provider, receipt })

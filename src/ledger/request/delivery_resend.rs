@@ -10,16 +10,15 @@ use uuid::Uuid;
 use super::LockedRequests;
 use crate::domain::message::notification::Notification;
 use crate::domain::request::Requests;
-use crate::domain::request::delivery_resend::{MAX_WAIT, ResendLease};
+use crate::domain::request::delivery_resend::ResendLease;
+use crate::domain::request::resend_wait::MAX_WAIT;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
 use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::receipt::uptime::MAX_UPTIME_GAP;
 use crate::ledger::{Ledger, LedgerError, seconds, to_deadline, to_usize};
 
 /// Rows per statement.
-const PAGE: i64 = 1000;
-
-/// A longer time between two reports of the receipt listeners is an interruption.
-const MAX_UPTIME_GAP: Duration = Duration::from_secs(10);
+pub(super) const PAGE: i64 = 1000;
 
 /// How far back a worker that has just started looks for overdue receipts.
 const LOOKBACK: Duration = Duration::from_secs(600);
@@ -30,6 +29,7 @@ pub struct ResendingChannel<'a> {
     pub name: &'a str,
     pub undelivered: bool,
     pub late: bool,
+    pub has_spare: bool,
 }
 
 /// Accepted messages without a final receipt.
@@ -58,47 +58,36 @@ impl Ledger {
     ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
             "with wanted as (
-                select * from unnest($1::text[], $2::bool[], $3::bool[]) w(channel, undelivered, late)
+                select * from unnest($1::text[], $2::bool[], $3::bool[], $4::bool[]) w(channel, undelivered, late, has_spare)
              ), changed as (
                 update resending_channel c set
                     undelivered_since = case when undelivered then coalesce(undelivered_since, now()) end,
-                    late_since = case when late then coalesce(late_since, now()) end
+                    late_since = case when late then coalesce(late_since, now()) end,
+                    has_spare = w.has_spare
                 from wanted w where w.channel = c.channel
-                    and (undelivered, late) <> (undelivered_since is not null, late_since is not null)
+                    and (undelivered, late, w.has_spare)
+                        is distinct from (undelivered_since is not null, late_since is not null, c.has_spare)
              )
-             insert into resending_channel
-             select channel, case when undelivered then now() end, case when late then now() end from wanted w
+             insert into resending_channel (channel, undelivered_since, late_since, has_spare)
+             select channel, case when undelivered then now() end, case when late then now() end, has_spare from wanted w
              where (undelivered or late) and not exists (select from resending_channel where channel = w.channel)",
             &channels.iter().map(|it| it.name).collect::<Vec<_>>() as &[&str],
             &channels.iter().map(|it| it.undelivered).collect::<Vec<_>>(),
             &channels.iter().map(|it| it.late).collect::<Vec<_>>(),
+            &channels.iter().map(|it| it.has_spare).collect::<Vec<_>>(),
         );
         self.execute(query).await?;
         Ok(())
     }
 
-    /// Records that receipts of these providers can be taken now. Those of the `interrupted` may have been missed since
-    /// the last call.
-    pub async fn record_receipt_uptime(
-        &self,
-        providers: &[&str],
-        interrupted: &[&str],
-    ) -> Result<(), LedgerError> {
-        let query = sqlx::query!(
-            "with extended as (
-                update receipt_uptime set until = now(), since = case
-                    when provider = any($2) or until < now() - make_interval(secs => $3) then now() else since end
-                -- One process at a time, because they would lock the rows in any order.
-                where provider = any($1) and (select pg_advisory_xact_lock(4850196)::text) = ''
-                returning provider
-             )
-             insert into receipt_uptime (provider) select unnest($1) except select provider from extended",
-            providers as &[&str],
-            interrupted as &[&str],
-            seconds(MAX_UPTIME_GAP),
+    /// Whether this channel, or any, makes delivery resends.
+    pub async fn has_resending_channel(&self, channel: Option<&str>) -> Result<bool, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select exists (select from resending_channel
+                where coalesce(channel = $1, true) and coalesce(undelivered_since, late_since) is not null) as "found!""#,
+            channel,
         );
-        self.execute(query).await?;
-        Ok(())
+        self.fetch_one(query).await
     }
 
     /// The messages of these channels that were accepted after `position`, and have had no final receipt for `wait`
@@ -232,6 +221,7 @@ impl Ledger {
         id: Uuid,
         lease: &ResendLease,
         provider: &str,
+        expects_receipt: bool,
     ) -> Result<bool, LedgerError> {
         let known = self.verified().await?;
         self.run(async |connection| {
@@ -240,21 +230,13 @@ impl Ledger {
             let is_known = is_known.fetch_one(&mut *transaction).await? == Some(true);
             let mut locked = LockedRequests::lock(&mut transaction, &[id]).await?;
             let requests = locked.edited.get_mut(&id).filter(|_| is_known);
-            let is_claimed =
-                requests.is_some_and(|requests| requests.claim_resend(lease, provider));
+            let is_claimed = requests
+                .is_some_and(|requests| requests.claim_resend(lease, provider, expects_receipt));
             locked.store(&mut transaction).await?;
             transaction.commit().await?;
             Ok(is_claimed)
         })
         .await
-    }
-
-    /// The notifications whose resend waits for its claim.
-    pub async fn pending_resends(&self) -> Result<Vec<Uuid>, LedgerError> {
-        let query = sqlx::query_scalar!(
-            "select notification_id from provider_request where due_at is not null and outcome = 'pending'"
-        );
-        self.fetch_all(query).await
     }
 
     /// Prevents any further claim of a resend for these sent notifications. Returns those that could have had one.

@@ -4,6 +4,7 @@
 //! [`Ledger::edit_requests`], under the lock of the notification's row.
 
 pub mod delivery_resend;
+pub mod waiting;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -16,6 +17,7 @@ use super::{Ledger, LedgerError, count};
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::message::identity::of_generation;
 use crate::domain::phase::Phase;
+use crate::domain::request::resend_wait::ResendWait;
 use crate::domain::request::{
     ProviderRequest, RequestOutcome, RequestOwner, Requests, ResendReason,
 };
@@ -57,13 +59,7 @@ pub(super) struct LockedRequests {
 
 impl LockedRequests {
     pub async fn lock(connection: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Self> {
-        // A statement of its own, so that the next ones see all that the previous holder of the lock wrote.
-        let ids = sqlx::query_scalar!(
-            "select id from entry where id = any((select $1::uuid[])::uuid[]) order by id for update",
-            ids,
-        )
-        .fetch_all(&mut *connection)
-        .await?;
+        let ids = lock_rows(connection, ids).await?;
         let mut lists = read(connection, &ids).await?;
         let rows = sqlx::query!(
             r#"select n.id as "id!", phase as "phase!: Phase", sends as "sends!", generation as "generation!",
@@ -76,9 +72,13 @@ impl LockedRequests {
                     and (event = 'person' and detail ~ $2) is true limit 1) is true as "follows_operator!",
                 array(select r.provider from refusal r where notification_id = n.id
                     and (not names_account or strikes > 0)) as "refused_by!",
-                (select max(noticed_at) from gap) as gap_noticed_at, undelivered_since, late_since
+                (select max(noticed_at) from gap) as gap_noticed_at, undelivered_since, late_since,
+                has_spare is not false as "has_spare!",
+                (select probe is distinct from n.id from account_refusal a where a.provider = n.provider) is true
+                    as "awaits_credit!"
              from notification n cross join lateral (
-                select max(undelivered_since) as undelivered_since, max(late_since) as late_since
+                select max(undelivered_since) as undelivered_since, max(late_since) as late_since,
+                    bool_or(has_spare) as has_spare
                 from resending_channel where channel = n.channel) settings
              where n.id = any((select $1::uuid[])::uuid[])"#,
             &ids,
@@ -107,6 +107,8 @@ impl LockedRequests {
                 gap_noticed_at: row.gap_noticed_at,
                 undelivered_since: row.undelivered_since,
                 late_since: row.late_since,
+                has_spare: row.has_spare,
+                awaits_credit: row.awaits_credit,
             };
             let requests = Requests {
                 row: owner,
@@ -154,16 +156,20 @@ impl LockedRequests {
         sqlx::query!(
             "with stored as (
                 insert into provider_request (notification_id, sends, provider, send_key, requested_at, ended_at, outcome,
-                    provider_id, delivery, delivery_at, error_code, cause, resend_reason, attempt, due_at, channel)
+                    provider_id, delivery, delivery_at, error_code, cause, resend_reason, attempt, due_at,
+                    blames_account, expects_receipt, wait, waiting_since, channel)
                 select notification_id, sends, provider, send_key, requested_at, ended_at, outcome,
                     provider_id, delivery, delivery_at, error_code, cause, resend_reason, attempt, due_at,
+                    blames_account, expects_receipt, wait, waiting_since,
                     (select channel from entry where id = notification_id and resend_reason is not null)
                 from json_populate_recordset(null::provider_request, $1::text::json)
                 on conflict (notification_id, sends) do update set
                     provider = excluded.provider, send_key = excluded.send_key, requested_at = excluded.requested_at,
                     ended_at = excluded.ended_at, outcome = excluded.outcome, provider_id = excluded.provider_id,
                     delivery = excluded.delivery, delivery_at = excluded.delivery_at, error_code = excluded.error_code,
-                    cause = excluded.cause, attempt = excluded.attempt, due_at = excluded.due_at
+                    cause = excluded.cause, attempt = excluded.attempt, due_at = excluded.due_at,
+                    blames_account = excluded.blames_account, expects_receipt = excluded.expects_receipt,
+                    wait = excluded.wait, waiting_since = excluded.waiting_since
                 returning notification_id
              ), counted as (
                 -- The statistics follow updates of the row, so one that was resent is updated in any case.
@@ -188,6 +194,20 @@ impl LockedRequests {
     }
 }
 
+/// Returns the rows that exist. A statement of its own, so that the next ones see all that the previous holder of the
+/// lock wrote.
+pub(super) async fn lock_rows(
+    connection: &mut PgConnection,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<Uuid>> {
+    sqlx::query_scalar!(
+        "select id from entry where id = any((select $1::uuid[])::uuid[]) order by id for update",
+        ids,
+    )
+    .fetch_all(connection)
+    .await
+}
+
 async fn read(
     connection: &mut PgConnection,
     ids: &[Uuid],
@@ -195,9 +215,15 @@ async fn read(
     let rows = sqlx::query!(
         r#"select id as "id!", sends as "sends!", provider, send_key, requested_at, ended_at, outcome as "outcome!",
             provider_id, delivery::delivery as "delivery: Delivery", delivery_at, error_code, cause, recorded_at, resend_reason,
-            attempt as "attempt!", due_at
-         from (select distinct id from unnest((select $1::uuid[])) id) listed,
-            lateral (select * from notification_requests(id) offset 0) request
+            attempt as "attempt!", due_at, blames_account is true as "blames_account!",
+            expects_receipt is not false as "expects_receipt!", wait as "wait?", waiting_since as "waiting_since?"
+         from (select distinct id from unnest((select $1::uuid[])) id) listed
+            cross join lateral (select * from notification_requests(id) offset 0) request
+            -- The function keeps the columns that earlier releases know.
+            left join lateral (
+                select blames_account, expects_receipt, wait, waiting_since from provider_request r
+                where r.notification_id = id and r.sends = request.sends and request.recorded_at is not null
+                offset 0) record on true
          order by coalesce(requested_at, recorded_at), sends = 0, sends"#,
         ids,
     );
@@ -215,6 +241,7 @@ async fn read(
             delivery_at: row.delivery_at,
             error_code: row.error_code,
             cause: row.cause.as_deref().and_then(FailureCause::from_name),
+            blames_account: row.blames_account,
             recorded_at: row.recorded_at,
             resend_reason: row
                 .resend_reason
@@ -222,6 +249,12 @@ async fn read(
                 .and_then(ResendReason::from_name),
             attempt: count(row.attempt),
             due_at: row.due_at,
+            wait: row
+                .wait
+                .as_deref()
+                .and_then(ResendWait::from_name)
+                .zip(row.waiting_since),
+            expects_receipt: row.expects_receipt,
         });
     }
     Ok(requests)
@@ -244,5 +277,9 @@ fn to_json(id: Uuid, request: &ProviderRequest) -> serde_json::Value {
         "resend_reason": request.resend_reason.map(ResendReason::as_str),
         "attempt": request.attempt,
         "due_at": request.due_at,
+        "blames_account": request.blames_account,
+        "expects_receipt": request.resend_reason.and(Some(request.expects_receipt)),
+        "wait": request.wait.map(|(wait, _)| wait.as_str()),
+        "waiting_since": request.wait.map(|(_, since)| since),
     })
 }

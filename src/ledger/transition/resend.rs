@@ -2,12 +2,14 @@
 
 use std::collections::{HashMap, HashSet};
 
+use sqlx::Connection as _;
 use uuid::Uuid;
 
 use crate::domain::message::notification::Content;
 use crate::domain::phase::{Phase, transition};
 use crate::ledger::claim::content::read_for_sending;
 use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::request::lock_rows;
 use crate::ledger::{Ledger, LedgerError, count};
 
 /// A notification to resend.
@@ -24,7 +26,8 @@ impl Ledger {
     /// Requeues notifications under their next send keys and returns their ids. Skips those that have expired,
     /// changed concurrently, or were reported as delivered.
     ///
-    /// Their delivery status is cleared, and receipts for earlier send keys no longer count.
+    /// Their delivery status is cleared, and receipts for earlier send keys no longer count. A delivery resend that
+    /// waits after a failure is dropped.
     pub async fn requeue_undelivered(
         &self,
         resends: &[OperatorResend<'_>],
@@ -59,7 +62,9 @@ impl Ledger {
                 from notification n join unnest($1::uuid[], $2::int[], $3::text[]) as u(id, attempt, provider)
                     on u.id = n.id
                 where e.id = any($1) and n.id = e.id and e.attempt = u.attempt and n.phase = 'sent'
-                    and e.delivery in ('undelivered', 'bounced')
+                    and (e.delivery in ('undelivered', 'bounced') or e.delivery in ('accepted', 'forwarded') and (
+                        select bool_or(r.outcome = 'pending') and bool_or(r.delivery = 'undelivered')
+                        from provider_request r where r.notification_id = e.id))
                     and coalesce(e.expires_at > now(), true)
                     and e.recipient <> no_recipient() and not is_content_erased(e.content)
                 returning e.id, e.attempt, e.generation, n.provider_id as was
@@ -70,6 +75,9 @@ impl Ledger {
                 select id, sends, provider, send_key, requested_at, ended_at, outcome, provider_id, delivery, delivery_at
                 from again, lateral (select * from notification_requests(again.id) offset 0) r where recorded_at is null
                 on conflict do nothing
+             ), replaced as (
+                update provider_request set outcome = 'not_sent', due_at = null
+                where notification_id = any(array(select id from again)) and outcome = 'pending'
              ), unnamed as (
                 delete from provider_message m using again
                 where m.provider_id = again.was and m.notification_id = again.id
@@ -96,8 +104,15 @@ impl Ledger {
             transition!(Sent => Queued) as Phase,
             action.map(BulkAction::param),
         );
-        let again = self.fetch_all(query).await?;
-        Ok(again.into_iter().collect())
+        self.run(async |connection| {
+            let mut transaction = connection.begin().await?;
+            // First, so that the statement sees a delivery resend that was claimed meanwhile.
+            lock_rows(&mut transaction, &ids).await?;
+            let again = query.fetch_all(&mut *transaction).await?;
+            transaction.commit().await?;
+            Ok(again.into_iter().collect())
+        })
+        .await
     }
 
     /// A notification's content, for a check of the gate. Empty if it cannot be decoded.

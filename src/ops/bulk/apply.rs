@@ -26,7 +26,7 @@ pub(super) const PAGE_SIZE: u32 = 500;
 /// Stores a plan exactly as it was shown, and returns its id. No notification changes.
 pub(crate) async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsError> {
     let items = (1..)
-        .zip(&plan.changes)
+        .zip(plan.items())
         .map(|(position, change)| DecisionItem {
             position,
             id: change.row.id,

@@ -44,6 +44,8 @@ pub(crate) enum BulkAction {
 
 pub(crate) struct BulkPlan {
     pub changes: Vec<PlannedChange>,
+    /// For a cancel: sent notifications that have no delivery resend yet, and must get none. `--expect` does not count them.
+    pub future_resends: Vec<PlannedChange>,
     /// Matching notifications that are skipped, counted by reason.
     pub refused: BTreeMap<Declined, usize>,
     /// The resends could not be checked against the suppression list.
@@ -67,6 +69,11 @@ pub(crate) struct PlannedChange {
 }
 
 impl BulkPlan {
+    /// What a stored decision consists of.
+    pub(crate) fn items(&self) -> impl Iterator<Item = &PlannedChange> {
+        self.changes.iter().chain(&self.future_resends)
+    }
+
     /// Whether any failed or suppressed notification is resent.
     pub(crate) fn resends_failed(&self) -> bool {
         (self.changes.iter())

@@ -13,7 +13,7 @@ use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::decisions::Action;
-use crate::ledger::query::filter::Filter;
+use crate::ledger::query::filter::{Filter, Subset};
 use crate::ledger::query::row::Row;
 use crate::ops::decision::{Decision, Declined, Remedy, decide_checked};
 use crate::ops::resend::ResendCheck;
@@ -33,6 +33,7 @@ pub(crate) async fn plan(
     require_recorded(ledger).await?;
     let mut plan = BulkPlan {
         changes: Vec::new(),
+        future_resends: Vec::new(),
         refused: BTreeMap::new(),
         is_list_unread: false,
         file: None,
@@ -45,11 +46,16 @@ pub(crate) async fn plan(
     match &request.action {
         BulkAction::All(Decision::LiftBounces) => plan.add_bounces(ledger, request).await?,
         BulkAction::All(decision) => {
-            for row in rows(ledger, &request.filter, phases(decision.action(), request)).await? {
+            let mut selected =
+                rows(ledger, &request.filter, phases(decision.action(), request)).await?;
+            if *decision == Decision::Resend {
+                add_withheld_failures(ledger, &request.filter, &mut selected).await?;
+            }
+            for row in selected {
                 plan.add(names, request, row, decision.clone());
             }
             if *decision == Decision::Cancel && request.filter.phases.is_empty() {
-                plan.add_pending_resends(ledger, &request.filter).await?;
+                plan.add_resendable(ledger, &request.filter).await?;
             }
         }
         BulkAction::ByFile(file) => {
@@ -84,7 +90,8 @@ impl BulkPlan {
         // Skipping earlier resends makes an interrupted command safe to repeat. An undelivered notification gets a new
         // send key when it is resent, and so does one that failed over to another provider.
         let has_new_key = row.phase == Phase::Sent && row.generation > 1;
-        let was_resent = has_new_key || row.possible_duplicates > 0;
+        let was_resent =
+            has_new_key || row.possible_duplicates > u32::from(row.resend.is_counted_unsent);
         let checked = match action == Action::Resend && was_resent && !request.again {
             true => Err(Declined::new(
                 "They may have been sent more than once already.",
@@ -109,27 +116,28 @@ impl BulkPlan {
         }
     }
 
-    /// Adds the matching notifications that are sent, and whose delivery resend is waiting.
-    async fn add_pending_resends(
-        &mut self,
-        ledger: &Ledger,
-        filter: &Filter,
-    ) -> Result<(), OpsError> {
-        let mut ids = ledger.pending_resends().await?;
-        if let Some(selected) = &filter.ids {
-            let selected: HashSet<&Uuid> = selected.iter().collect();
-            ids.retain(|id| selected.contains(id));
-        }
-        if ids.is_empty() {
+    /// Adds the matching notifications that are sent, and whose delivery resend waits or may follow. Of very many it
+    /// takes the newest, since their number must not prevent a cancel.
+    async fn add_resendable(&mut self, ledger: &Ledger, filter: &Filter) -> Result<(), OpsError> {
+        if !ledger
+            .has_resending_channel(filter.channel.as_deref())
+            .await?
+        {
             return Ok(());
         }
         let filter = Filter {
-            ids: Some(ids),
+            phases: vec![Phase::Sent],
+            subset: Some(Subset::Resendable),
             ..filter.clone()
         };
-        for row in rows(ledger, &filter, &[Phase::Sent]).await? {
+        for row in ledger.rows(&filter, MAX_NOTIFICATIONS).await? {
             self.now = row.now;
-            self.changes.push(PlannedChange {
+            let list = if row.resend.is_waiting {
+                &mut self.changes
+            } else {
+                &mut self.future_resends
+            };
+            list.push(PlannedChange {
                 row,
                 action: Action::Cancel,
                 proof: None,
@@ -193,6 +201,36 @@ impl BulkPlan {
     }
 }
 
+/// Adds the notifications that would match a filter for failed deliveries if no resend were waiting for them.
+async fn add_withheld_failures(
+    ledger: &Ledger,
+    filter: &Filter,
+    selected: &mut Vec<Row>,
+) -> Result<(), OpsError> {
+    let is_for_failures = filter.deliveries.contains(&Delivery::Undelivered)
+        || filter.deliveries.is_empty() && filter.error.is_some();
+    if !is_for_failures || !(filter.phases.is_empty() || filter.phases.contains(&Phase::Sent)) {
+        return Ok(());
+    }
+    let mut ids: HashSet<Uuid> =
+        HashSet::from_iter(ledger.pending_resends(filter.error.as_deref()).await?);
+    if let Some(named) = &filter.ids {
+        ids = &ids & &named.iter().copied().collect();
+    }
+    for row in &*selected {
+        ids.remove(&row.id);
+    }
+    let waiting = Filter {
+        ids: Some(Vec::from_iter(ids)),
+        deliveries: Vec::new(),
+        error: None,
+        ..filter.clone()
+    };
+    let waiting = rows(ledger, &waiting, &[Phase::Sent]).await?;
+    selected.extend(waiting.into_iter().filter(Row::has_failed_delivery));
+    Ok(())
+}
+
 /// "channel sms, cause timeout: send again".
 fn describe(request: &BulkRequest) -> String {
     let action = match &request.action {
@@ -226,7 +264,11 @@ fn phases(action: Action, request: &BulkRequest) -> &'static [Phase] {
         {
             &[Phase::Suppressed]
         }
-        Action::Resend if !filter.deliveries.is_empty() => &[Phase::Sent],
+        Action::Resend
+            if !filter.deliveries.is_empty() || filter.subset == Some(Subset::ResendWaiting) =>
+        {
+            &[Phase::Sent]
+        }
         // Only on request, and never together with rows in doubt.
         Action::Resend
             if filter.phases.contains(&Phase::Failed)

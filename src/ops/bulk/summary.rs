@@ -38,9 +38,9 @@ impl BulkPlan {
         for (reason, count) in self.refusals(Remedy::flag) {
             text += &format!("Skipping {count}: {reason}\n");
         }
-        if self.changes.is_empty() {
+        if self.items().next().is_none() {
             text += "No notifications to change.\n";
-        } else {
+        } else if !self.changes.is_empty() {
             text += &indented(&self.group_table());
             text += "\nFor example:\n";
             // Resends and closes first: they carry the risk.
@@ -59,7 +59,7 @@ impl BulkPlan {
             let provider = format::name(provider);
             text += &format!("\nEvidence available from {provider}: {evidence}.");
         }
-        if !self.changes.is_empty() {
+        if self.items().next().is_some() {
             text += &format!("\n{}\n", self.consequence());
         }
         text
@@ -138,10 +138,14 @@ impl BulkPlan {
 
     /// The effect on recipients, and what could not be checked.
     pub(crate) fn consequence(&self) -> String {
-        match self.is_list_unread {
-            true => format!("{} {LIST_UNREAD}", self.effect()),
-            false => self.effect(),
+        let mut parts = vec![self.effect()];
+        if let count @ 1.. = self.future_resends.len() {
+            parts.push(format!(
+                "{count} that are already sent have no final receipt. They will not be resent if their delivery fails."
+            ));
         }
+        parts.extend(self.is_list_unread.then(|| LIST_UNREAD.to_owned()));
+        parts.join(" ").trim_start().to_owned()
     }
 
     fn effect(&self) -> String {
@@ -203,6 +207,12 @@ impl BulkPlan {
             count(Action::Close).map(|count| format!("close {count} notifications")),
             count(Action::Cancel).map(|count| format!("cancel {count} notifications")),
             count(Action::LiftBounces).map(|count| format!("lift {count} bounces")),
+            (!self.future_resends.is_empty()).then(|| {
+                format!(
+                    "stop the resends of {} sent notifications",
+                    self.future_resends.len()
+                )
+            }),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         let mut label = parts.join(" and ");

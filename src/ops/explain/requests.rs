@@ -124,6 +124,7 @@ fn describe(request: &ProviderRequest, now: DateTime<Utc>) -> RichText {
         RequestOutcome::Unknown => ": outcome unknown",
         RequestOutcome::Accepted => ": accepted",
     };
+    line.extend(describe_wait(request).map(|wait| format!(" for {wait}")));
     line.extend(
         request
             .provider_id
@@ -149,6 +150,11 @@ fn describe(request: &ProviderRequest, now: DateTime<Utc>) -> RichText {
     );
     let at = request.requested_at.or(request.recorded_at).unwrap_or(now);
     text![RichText::time(at, now), " ", line]
+}
+
+fn describe_wait(request: &ProviderRequest) -> Option<&'static str> {
+    let (wait, _) = request.wait?;
+    (request.outcome == RequestOutcome::Pending).then_some(wait.describe())
 }
 
 const fn describe_reason(reason: ResendReason) -> &'static str {

@@ -312,10 +312,12 @@ pub(crate) fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
             action("sent", "If you now have proof that it was sent:"),
             advice("To send it after all, publish it under a new key."),
         ],
-        Phase::Sent if explanation.requests.has_pending() => vec![advice(
-            "It is not reported as delivered, and its resend is waiting for a healthy spare, the budget or the end of a \
-             pause. `nuncio cancel KEY` stops the resend.",
-        )],
+        Phase::Sent if explanation.requests.has_pending() => {
+            let waiting = "It is not reported as delivered, and its resend is waiting. `nuncio cancel KEY` stops the resend.";
+            let replace = (can_resend && row.has_failed_delivery())
+                .then(|| action("resend", "To replace that resend with your own:"));
+            [advice(waiting)].into_iter().chain(replace).collect()
+        }
         Phase::Sent if can_resend && row.not_delivered() => vec![action(
             "resend",
             "The provider accepted it, and reports that it did not arrive. To send it again:",

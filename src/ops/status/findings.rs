@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use super::{
-    StatusSnapshot, database, evidence, intake_refusals, losses, outboxes, pumping, routes,
+    StatusSnapshot, database, evidence, intake_refusals, losses, outboxes, pumping, resends, routes,
 };
 use crate::config::ConfiguredNames;
 use crate::domain::evidence::capability::ReceiptSupport;
@@ -118,6 +118,7 @@ const fn runbook(code: FindingCode) -> &'static str {
             "runbook.md#task-an-outbox-is-not-relayed"
         }
         FindingCode::Deferred => "runbook.md#task-a-mailbox-provider-defers-or-bounces-email",
+        FindingCode::ResendsWaiting => "runbook.md#task-resends-are-waiting",
         FindingCode::LateDelivery => "runbook.md#task-delivery-is-late",
         FindingCode::Pumping => "runbook.md#task-sms-pumping",
         FindingCode::Refusals | FindingCode::AccountRestricted => {
@@ -214,6 +215,9 @@ impl StatusSnapshot {
                 all.extend(evidence::missing_receipts(status, &self.health, now));
             }
         }
+        resends::add_rests(&mut all, &self.health, now);
+        let waiting = self.health.waiting_resends.iter();
+        all.extend(waiting.filter_map(|one| resends::waiting(one, now)));
         for provider in &names.providers {
             for (code, level, run) in self.health.history_of(names, provider).evaluate(now) {
                 let acknowledged_at = self.health.acknowledged_at(code, None, Some(provider));

@@ -22,6 +22,8 @@ use crate::domain::health::runs::ReconciliationHistory;
 use crate::domain::health::silence::{SendHistory, Silence};
 use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::control::log_controls::MissingControl;
+use crate::ledger::receipt::uptime::TimerRest;
+use crate::ledger::request::waiting::WaitingResends;
 use crate::ledger::restore::gaps::ByChannel;
 use crate::ledger::status::broker_incidents::BrokerIncident;
 use crate::ledger::status::evidence::EvidenceStatus;
@@ -51,6 +53,8 @@ pub(crate) struct HealthData {
     unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
     pub evidence: Vec<EvidenceStatus>,
+    pub waiting_resends: Vec<WaitingResends>,
+    pub timer_rests: Vec<TimerRest>,
     /// Of each configured channel, since `day_start`.
     pub outcomes: Vec<ChannelOutcomes>,
     pub day_start: DateTime<Utc>,
@@ -93,11 +97,15 @@ impl HealthData {
         let budgets = names.budgets.iter().zip(usages);
         let budgets = budgets.map(|((channel, budget), usage)| (channel.clone(), *budget, usage));
         let day_start = day_start(recent.now);
+        let mut timer_rests = ledger.timer_rests().await?;
+        timer_rests.retain(|rest| names.providers.contains(&rest.provider));
         let mut data = Self {
             budgets: budgets.collect(),
             evidence: ledger.evidence_statuses(&names.providers).await?,
             outcomes: ledger.outcomes_since(names, day_start).await?,
             day_start,
+            waiting_resends: ledger.waiting_resends(&names.channels).await?,
+            timer_rests,
             learned_rates: ledger.learned_rates(&names.providers).await?,
             failed_requests: ledger
                 .failed_requests(

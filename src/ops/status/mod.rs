@@ -22,6 +22,7 @@ mod outboxes;
 pub(crate) mod overdue;
 mod pumping;
 pub mod queues;
+mod resends;
 mod routes;
 mod silence;
 mod stalls;

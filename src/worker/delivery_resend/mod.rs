@@ -90,10 +90,12 @@ impl Scheduler {
     async fn apply_settings(&mut self) -> Result<(), LedgerError> {
         let settings = self.lanes.iter().map(|lane| {
             let (channel, applies) = (&lane.channel, lane.channel.has_delivery_resends());
+            let has_spare = channel.providers.len() > 1;
             ResendingChannel {
                 name: &channel.name,
                 undelivered: applies && channel.resends.undelivered,
-                late: applies && channel.resends.undelivered_after.is_some(),
+                late: channel.resend_timer().is_some(),
+                has_spare,
             }
         });
         let settings: Vec<_> = settings.collect();
@@ -112,7 +114,7 @@ impl Scheduler {
     async fn queue_late_resends(&mut self) -> Result<bool, LedgerError> {
         let mut timers: BTreeMap<Duration, Vec<&str>> = BTreeMap::new();
         for lane in &self.resending {
-            if let Some(wait) = lane.channel.resends.undelivered_after {
+            if let Some(wait) = lane.channel.resend_timer() {
                 timers.entry(wait).or_default().push(&lane.channel.name);
             }
         }

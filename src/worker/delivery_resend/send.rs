@@ -8,18 +8,21 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::config::{Channel, LEASE_MARGIN};
+use crate::domain::evidence::capability::ReceiptSupport;
 use crate::domain::gate::Path;
 use crate::domain::gate::quota::budget_units;
 use crate::domain::message::attachment::total_size;
 use crate::domain::message::identity::generation_of;
 use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::request::Requests;
-use crate::domain::request::delivery_resend::{ResendLease, spares, usable_budget};
+use crate::domain::request::delivery_resend::ResendLease;
+use crate::domain::request::resend_wait::{spares, usable_budget};
+use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::{NotSent, Outcome, label};
 use crate::ledger::claim::gate::Snapshot;
 use crate::ledger::request::delivery_resend::SentNotification;
 use crate::ledger::{LedgerError, SegmentCounter as _};
-use crate::provider::{Message, Request};
+use crate::provider::{Message, Provider, Request};
 use crate::reconnect::retry;
 use crate::telemetry::metrics::{channel, result};
 use crate::worker::attachments::run_blocking;
@@ -97,15 +100,23 @@ impl ResendLane {
             .sent_notification(&channel.name, id)
             .await
             .map_err(unchecked)?;
-        let (index, request) = self.render(&mut row, lease, leased_at).await?;
-        self.check_budget(&row.notification).await?;
+        let rendered = match self.render(&mut row, lease, leased_at).await {
+            Err(
+                last @ Outcome::NotSent {
+                    cause: NotSent::ProviderLeft,
+                    ..
+                },
+            ) => return Err(last),
+            other => other,
+        };
+        let index = rendered.as_ref().ok().map(|(index, _)| *index);
         let mut gate = Gate {
             ledger: &lane.ledger,
             breakers: &lane.breakers,
             metrics: &lane.metrics,
             stop: &self.stop,
             channel,
-            provider: Some(&channel.providers[index]),
+            provider: index.map(|index| &channel.providers[index]),
             notification: &row.notification,
             path: Path::Resend,
             is_bound_resend: false,
@@ -115,6 +126,14 @@ impl ResendLane {
             expires: row.expires,
             snapshot: Snapshot::of_claim(leased_at),
         };
+        gate.read_facts().await.map_err(unchecked)?;
+        if index.is_none() {
+            gate.inspect().await.map_err(unchecked)?;
+        }
+        // These come first: a resend that could not start anyway does not wait for a spare.
+        gate.check()?;
+        self.check_budget(&row.notification).await?;
+        let (index, request) = rendered?;
         let outcome = self.send(&mut gate, index, request, lease).await;
         gate.refund_unused_budget().await;
         outcome
@@ -132,10 +151,23 @@ impl ResendLane {
             return Err(Outcome::not_sent(NotSent::Undecodable, error.to_string()));
         }
         let mut candidates = lane.candidates(Some(notification));
-        for (candidate, provider) in candidates.iter_mut().zip(&channel.providers) {
+        let is = |name: &Option<String>, index: usize| {
+            name.as_deref() == Some(&*channel.providers[index].name)
+        };
+        for (index, provider) in channel.providers.iter().enumerate() {
+            let candidate = &mut candidates[index];
             candidate.has_refused = lease.excluded.iter().any(|name| **name == *provider.name);
+            if is(&lease.awaited, index) {
+                candidate.availability = Availability::Unavailable;
+            }
         }
-        let mut usable = spares(&candidates)?;
+        let hold = |index: usize| {
+            self.hold(&channel.providers[index])
+                .filter(|_| !is(&lease.awaited, index))
+        };
+        let mut usable = spares(&candidates, hold)?;
+        // One spare that fails must not use up the wait while another is healthy.
+        usable.sort_by_key(|index| is(&lease.tried, *index));
         let attachments = &mut notification.content.attachments;
         let size = total_size(attachments);
         let memory = lane
@@ -155,8 +187,18 @@ impl ResendLane {
                 }
                 candidates[index].serves = false;
             }
-            usable = spares(&candidates)?;
+            usable = spares(&candidates, hold)?;
         }
+    }
+
+    /// Why a provider is unavailable, unless it fails.
+    fn hold(&self, provider: &Provider) -> Option<NotSent> {
+        let breakers = &self.lane.breakers;
+        if breakers.is_paused(provider) {
+            return Some(NotSent::Paused);
+        }
+        let is_unavailable = breakers.availability(provider).0 == Availability::Unavailable;
+        (is_unavailable && !breakers.needs_recovery(provider)).then_some(NotSent::Throttled)
     }
 
     /// The gate decides this too, but the charge that it rejects could make the whole budget look exhausted.
@@ -193,15 +235,15 @@ impl ResendLane {
     ) -> Result<Outcome, Outcome> {
         let (lane, name, notification) = (&self.lane, &self.channel.name, gate.notification);
         let (provider, limiter) = (&self.channel.providers[index], &lane.limiters[index]);
-        gate.read_facts().await.map_err(unchecked)?;
         let upload = limiter.upload(request.body.len(), self.channel.priority, None);
         let admission = gate
             .admit(provider, limiter, None, upload, gate.lease_ends)
             .await?;
+        let expects_receipt = provider.adapter.capability().receipts != ReceiptSupport::None;
         // After all waits, so that a late receipt can still stop it, and a crash rarely wastes it.
         if !lane
             .ledger
-            .claim_resend(notification.id, lease, &provider.name)
+            .claim_resend(notification.id, lease, &provider.name, expects_receipt)
             .await
             .map_err(unchecked)?
         {

@@ -154,9 +154,16 @@ impl Operator<'_> {
         journal.record_each(&members, &Fact::MayEnd(Cancelled));
         members.retain(|index| journal.timeline(*index).first(&Fact::Submitted).is_some());
         let command = format!("cancel --channel {channel} {filter}");
+        let sent = format!("--channel {channel} --phase sent {filter}");
+        let sent = self.stage.list(&sent, "id").await;
         let Some(result) = self.change_many(&command).await else {
             return;
         };
+        if !result["decision"].is_null() {
+            let mut stopped = members.clone();
+            stopped.retain(|index| sent.contains(&self.workload.id(*index).to_string()));
+            journal.record_each(&stopped, &Fact::Concluded);
+        }
         let remaining = &result["remaining"];
         let mut left = vec![
             &result["moved_meanwhile"],

@@ -21,14 +21,8 @@ fn resent(key: &str, phase: Phase, requests: &[(&str, Option<&str>)]) -> Compare
             ended_at: Some(minute(30)),
             outcome: id.map_or(RequestOutcome::Unknown, |_| RequestOutcome::Accepted),
             provider_id: id.map(Into::into),
-            delivery: None,
-            delivery_at: None,
-            error_code: None,
-            cause: None,
             recorded_at: Some(minute(30)),
-            resend_reason: None,
-            attempt: 0,
-            due_at: None,
+            ..ProviderRequest::PENDING
         });
     }
     row.is_in_doubt = phase != Sent;

@@ -1,7 +1,7 @@
 //! The one resend through a spare after a failed or late delivery. `domain::request::tests` has the rules' cases.
 
 use nuncio::domain::evidence::receipt::Delivery::{self, Bounced, Delivered, Undelivered};
-use nuncio::domain::evidence::receipt::FailureCause;
+use nuncio::domain::evidence::receipt::{FailureCause, ReceiptScope};
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::domain::request::ProviderRequest;
@@ -20,23 +20,31 @@ use crate::receipts::phases::receipt;
 
 const ROLES: &str = "worker,resolver,receipts";
 
-struct Shop {
-    world: World,
-    spare: Sandbox,
-    config: Config,
-    worker: Worker,
+pub(super) struct Shop {
+    pub world: World,
+    pub spare: Sandbox,
+    pub config: Config,
+    pub worker: Worker,
     publisher: Publisher,
 }
 
+fn channel() -> Channel {
+    Channel::new("sms", AtLeastOnce, Supports::Lookup).setting("resend.undelivered = true")
+}
+
 impl Shop {
-    async fn start(settings: &str) -> Self {
-        let channel = Channel::new("sms", AtLeastOnce, Supports::Lookup);
-        let (world, spare, config) = with_spare(
-            channel
-                .setting("resend.undelivered = true")
-                .setting(settings),
-        )
-        .await;
+    pub async fn start(settings: &str) -> Self {
+        let (world, spare, config) = with_spare(channel().setting(settings)).await;
+        Self::run(world, spare, config).await
+    }
+
+    pub async fn without_spare() -> Self {
+        let (world, unused, _) = with_spare(channel()).await;
+        let config = world.config().channel(channel());
+        Self::run(world, unused, config).await
+    }
+
+    async fn run(world: World, spare: Sandbox, config: Config) -> Self {
         let config = config.receipts().pool(1);
         let worker = world.start_with_roles(&config, ROLES).await;
         let publisher = world.publisher(&config).await;
@@ -51,7 +59,7 @@ impl Shop {
         shop
     }
 
-    async fn wait_for_rows(&self, query: &'static str) {
+    pub async fn wait_for_rows(&self, query: &'static str) {
         let pool = &self.world.database.pool;
         wait_until(query, async || {
             sqlx::query(query).fetch_optional(pool).await.unwrap()
@@ -59,17 +67,29 @@ impl Shop {
         .await;
     }
 
-    async fn send(&self, key: &str, to: &str) {
+    pub async fn send(&self, key: &str, to: &str) {
         let row = send(&self.world, &self.publisher, "sms", message(key, to)).await;
         assert_eq!((row.phase, &*row.provider), (Sent, "sms"));
     }
 
     /// Posts a receipt for the request with this index. `Undelivered` blames the route.
-    async fn report(&self, key: &str, index: usize, delivery: Delivery) {
+    pub async fn report(&self, key: &str, index: usize, delivery: Delivery) {
+        self.report_about(key, index, delivery, ReceiptScope::Nothing)
+            .await;
+    }
+
+    pub async fn report_about(
+        &self,
+        key: &str,
+        index: usize,
+        delivery: Delivery,
+        scope: ReceiptScope,
+    ) {
         let request = requests(&self.world, key).await.remove(index);
         let mut incoming = receipt(request.send_key, request.provider_id.as_deref(), delivery);
         incoming.provider = request.provider.unwrap().into();
         incoming.receipt = incoming.receipt.caused_by(Some(FailureCause::Route));
+        incoming.receipt.beyond = scope;
         let recorder = ReceiptRecorder {
             ledger: ledger(&self.world),
             metrics: Metrics::new().into(),
@@ -78,16 +98,17 @@ impl Shop {
     }
 
     /// A pending resend counts once a worker has postponed it.
-    async fn wait_for_resend(&self, key: &str, outcome: RequestOutcome) -> ProviderRequest {
+    pub async fn wait_for_resend(&self, key: &str, outcome: RequestOutcome) -> ProviderRequest {
         wait_until(&format!("the resend of {key} is {outcome}"), async || {
-            let resend = requests(&self.world, key).await.into_iter().nth(1);
+            let mut made = requests(&self.world, key).await.into_iter();
+            let resend = made.find(|it| it.resend_reason.is_some());
             resend.filter(|it| it.outcome == outcome && (outcome != Pending || it.attempt > 1))
         })
         .await
     }
 
     /// Sends these messages, each to its own recipient, and leaves their resends waiting for the paused spare.
-    async fn fail_during_pause(&mut self, keys: &[&str]) {
+    pub async fn fail_during_pause(&mut self, keys: &[&str]) {
         operate(&self.world, &self.config, &["pause", "--provider", "spare"]).await;
         self.worker.wait_for_log("paused by an operator").await;
         for (index, key) in (0..).zip(keys) {
@@ -99,7 +120,7 @@ impl Shop {
         }
     }
 
-    async fn status(&self, key: &str) -> (Option<Delivery>, i32) {
+    pub async fn status(&self, key: &str) -> (Option<Delivery>, i32) {
         let row = self.world.row("sms", key).await;
         assert_eq!((row.phase, &*row.provider, row.sends), (Sent, "sms", 1));
         (row.delivery, row.possible_duplicates)

@@ -8,6 +8,7 @@ mod recovery;
 mod refusals;
 mod replays;
 mod requests;
+mod resend_waits;
 mod resends;
 mod routes;
 mod routing;

@@ -1,0 +1,254 @@
+//! Delivery resends that wait: for a dead spare, a pause or credit. And the timer, when receipts are lost.
+
+use chrono::{DateTime, Utc};
+use nuncio::domain::evidence::receipt::Delivery::{self, Delivered, Undelivered};
+use nuncio::domain::evidence::receipt::ReceiptScope;
+use nuncio::domain::request::RequestOutcome::{Accepted, NotSent, Pending};
+use nuncio::simulation::sandbox::Fault;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::breaker::always;
+use super::delivery_resends::Shop;
+use super::requests::requests;
+use super::resends::operate;
+use super::routes::{american, execute};
+use super::routing::sent;
+use crate::harness::{HttpClient, wait_until};
+use crate::receipts::postmark::receipts_url;
+
+const WAIT_A_MINUTE: &str = "update provider_request set waiting_since = now() - interval '1 min',
+    recorded_at = recorded_at - interval '1 min', due_at = now() where outcome = 'pending'";
+
+impl Shop {
+    async fn json(&self, command: &str) -> Value {
+        let arguments = Vec::from_iter(command.split(' ').chain(["--json"]));
+        let exit = self.world.nuncio(&self.config, &arguments).await;
+        serde_json::from_str(&exit.stdout).unwrap_or_else(|_| panic!("{exit:?}"))
+    }
+
+    /// The level, cause and count of each finding with this code.
+    async fn findings(&self, code: &str) -> Value {
+        let status = self.json("list --stuck").await;
+        let all = status["health"].as_array().unwrap().iter();
+        all.filter(|it| it["code"] == code)
+            .map(|it| json!([it["level"], it["cause"], it["count"]]))
+            .collect()
+    }
+
+    /// Waits for the listener's next report, and returns since when it has taken all receipts of the first provider.
+    async fn next_uptime(&self) -> DateTime<Utc> {
+        let pool = &self.world.database.pool;
+        let now = sqlx::query_scalar("select now()").fetch_one(pool);
+        let now: DateTime<Utc> = now.await.unwrap();
+        wait_until("the listener reports", async || {
+            sqlx::query_scalar(
+                "select since from receipt_uptime where provider = 'sms' and until > $1",
+            )
+            .bind(now)
+            .fetch_optional(pool)
+            .await
+            .unwrap()
+        })
+        .await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_is_dropped_after_a_minute_without_a_healthy_spare_and_an_operator_can_then_resend()
+ {
+    let shop = Shop::start("").await;
+    shop.spare.plan(always(Fault::Refuse503)).await;
+    shop.send("k", &american(0)).await;
+    shop.report("k", 0, Undelivered).await;
+    shop.wait_for_resend("k", Pending).await;
+    wait_until("the resend is dropped", async || {
+        execute(&shop.world, WAIT_A_MINUTE).await;
+        (shop.status("k").await == (Some(Undelivered), 1)).then_some(())
+    })
+    .await;
+    let resend = [
+        "resolve",
+        "--channel",
+        "sms",
+        "--delivery",
+        "undelivered",
+        "--resend",
+        "--expect",
+        "1",
+    ];
+    operate(&shop.world, &shop.config, &resend).await;
+    shop.wait_for_rows("select from notification where phase = 'sent' and generation = 2")
+        .await;
+    assert_eq!(
+        (sent(&shop.world.sandbox).await, sent(&shop.spare).await),
+        (2, 0)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resends_outlast_a_pause_as_a_finding_unless_an_operator_replaces_them() {
+    let mut shop = Shop::start("").await;
+    shop.fail_during_pause(&["kept", "replaced"]).await;
+    execute(&shop.world, WAIT_A_MINUTE).await;
+    assert_eq!(
+        shop.findings("resends_waiting").await,
+        json!([["warning", "pause", 2]])
+    );
+    let listed = shop.json("list --phase resend_waiting").await;
+    assert_eq!(listed["rows"].as_array().unwrap().len(), 2);
+
+    let resend =
+        "resolve --channel sms --delivery undelivered --key-prefix rep --resend --expect 1";
+    operate(
+        &shop.world,
+        &shop.config,
+        &Vec::from_iter(resend.split(' ')),
+    )
+    .await;
+    shop.wait_for_resend("replaced", NotSent).await;
+    shop.wait_for_rows("select from notification where phase = 'sent' and generation = 2")
+        .await;
+
+    // Only `resume` can end this wait within the test.
+    let postpone =
+        "update provider_request set due_at = now() + interval '5 min', attempt = attempt + 1
+        where outcome = 'pending'";
+    execute(&shop.world, postpone).await;
+    operate(
+        &shop.world,
+        &shop.config,
+        &["resume", "--provider", "spare"],
+    )
+    .await;
+    shop.wait_for_resend("kept", Accepted).await;
+    assert_eq!(
+        (sent(&shop.world.sandbox).await, sent(&shop.spare).await),
+        (3, 1)
+    );
+    assert_eq!(shop.findings("resends_waiting").await, json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_credit_resends_wait_until_the_provider_delivers_a_later_message() {
+    let shop = Shop::without_spare().await;
+    for (index, key) in (0..).zip(["network", "earlier", "first", "probe"]) {
+        shop.send(key, &american(index)).await;
+    }
+    shop.report("network", 0, Undelivered).await;
+    assert_eq!(shop.status("network").await, (Some(Undelivered), 0));
+    for key in ["first", "probe"] {
+        shop.report_about(key, 0, Undelivered, ReceiptScope::Account)
+            .await;
+        shop.wait_for_resend(key, Pending).await;
+    }
+    shop.report("earlier", 0, Delivered).await;
+    shop.wait_for_rows("select from account_refusal").await;
+    assert_eq!(
+        shop.findings("resends_waiting").await,
+        json!([["critical", "credit", 2]])
+    );
+
+    assert_eq!(shop.json("providers try sms").await["result"], "accepted");
+    shop.wait_for_resend("probe", Accepted).await;
+    // The provider's wait for a receipt that refuses the probe is over.
+    execute(&shop.world, "delete from closed_provider").await;
+    shop.send("unconfirmed", &american(4)).await;
+    assert_eq!(requests(&shop.world, "first").await[1].outcome, Pending);
+
+    shop.report("probe", 1, Delivered).await;
+    shop.wait_for_resend("first", Accepted).await;
+    assert_eq!(shop.status("probe").await, (Some(Delivered), 1));
+    assert_eq!(shop.status("first").await, (Some(Delivery::Accepted), 1));
+    assert_eq!(sent(&shop.world.sandbox).await, 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bulk_cancel_stops_the_future_resends_of_sent_messages() {
+    let shop = Shop::start("").await;
+    for (index, key) in (0..).zip(["wrong/open", "wrong/delivered", "right"]) {
+        shop.send(key, &american(index)).await;
+    }
+    shop.report("wrong/delivered", 0, Delivered).await;
+    let cancel = "cancel --channel sms --key-prefix wrong/ --reason wrong --by ann --yes --expect";
+    for (expect, stopped) in [(5, 0), (0, 1), (0, 0)] {
+        let report = shop.json(&format!("{cancel} {expect}")).await;
+        let counts = json!([report["fit"], report["changed"], report["stopped_resends"]]);
+        assert_eq!(counts, json!([0, 0, stopped]), "{report}");
+    }
+    for key in ["wrong/open", "right"] {
+        shop.report(key, 0, Undelivered).await;
+    }
+    shop.wait_for_resend("right", Accepted).await;
+    assert_eq!(shop.status("wrong/open").await, (Some(Undelivered), 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_rejected_requests_only_a_post_interrupts_the_receipts() {
+    let mut shop = Shop::start("resend.undelivered_after = \"5m\"").await;
+    let url = receipts_url(&mut shop.worker)
+        .await
+        .replace("/mail", "/sms");
+    shop.wait_for_rows("select from receipt_uptime").await;
+    execute(&shop.world, "update receipt_uptime set since = 'epoch'").await;
+    let http = HttpClient::new();
+    assert_eq!(http.get(&url).await.status, 401);
+    assert_eq!(shop.next_uptime().await, DateTime::UNIX_EPOCH);
+    assert_eq!(
+        http.request(Method::POST, &url, "{}".into()).await.status,
+        401
+    );
+    shop.wait_for_rows("select from receipt_uptime where provider = 'sms' and since > 'epoch'")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_timer_rests_after_three_resends_without_any_receipt_until_the_next_one() {
+    let mut shop = Shop::start("resend.undelivered_after = \"5m\"").await;
+    shop.wait_for_rows("select from receipt_uptime").await;
+    let profile = r#"insert into route_profile (provider, destination, record)
+        values ('sms', 'US', '{"lateness": {"usual": {"total": 100}}}')"#;
+    execute(&shop.world, profile).await;
+    for (index, key) in (0..).zip(["a", "b", "c"]) {
+        shop.send(key, &american(index)).await;
+    }
+    execute(
+        &shop.world,
+        "update provider_message set at = now() - interval '5 min 10 s'",
+    )
+    .await;
+    for key in ["a", "b", "c"] {
+        shop.wait_for_resend(key, Accepted).await;
+    }
+    // The first two have waited for their receipts, and then the third.
+    let age = "update provider_request set ended_at = now() + interval '1 hour' where sends = 0;
+        update provider_request set ended_at = now() - interval '15 s'
+        where sends = 0 and notification_id in (select id from entry where key <> 'c')";
+    sqlx::raw_sql(age)
+        .execute(&shop.world.database.pool)
+        .await
+        .unwrap();
+    assert_eq!(shop.findings("receipts_stopped").await, json!([]));
+    execute(&shop.world, "update receipt_uptime set since = 'epoch'").await;
+    execute(
+        &shop.world,
+        "update provider_request set ended_at = now() - interval '15 s' where sends = 0",
+    )
+    .await;
+    assert_eq!(
+        shop.findings("receipts_stopped").await,
+        json!([["warning", null, 3]])
+    );
+    // The timer skips whatever was sent before `since`.
+    shop.wait_for_rows("select from receipt_uptime where provider = 'sms' and since > 'epoch'")
+        .await;
+
+    shop.world
+        .sandbox
+        .post_receipts_to(&mut shop.worker, "sms")
+        .await;
+    shop.send("reported", &american(3)).await;
+    shop.wait_for_rows("select from receipt_uptime where last_receipt_at is not null")
+        .await;
+    assert_eq!(shop.findings("receipts_stopped").await, json!([]));
+}
