@@ -21,6 +21,8 @@ pub(super) enum Workload {
     Limited,
     /// That channel at 100 messages/s, with receipts, webhook events and keep_content.
     LimitedSteady,
+    /// The channel for login codes that `nuncio init` writes, at 100 messages/s, with a spare and receipts.
+    CodesSteady,
     /// `backlog` with a rule that renders each message, compared with this build's rate without one.
     Rules,
     /// 200 messages/s, without and with three receipts each.
@@ -72,7 +74,11 @@ impl Workload {
     fn size(self) -> u32 {
         match self {
             Self::Backlog | Self::Limited | Self::Rules | Self::Outbox | Self::FullLedger => 50_000,
-            Self::Steady | Self::LimitedSteady | Self::Mail | Self::SerialSmtp => 2_000,
+            Self::Steady
+            | Self::LimitedSteady
+            | Self::CodesSteady
+            | Self::Mail
+            | Self::SerialSmtp => 2_000,
             Self::SlowBacklog | Self::Failover | Self::ParallelSmtp => 10_000,
             Self::Idle => 10,
             Self::LongTransaction => 100_000,
@@ -86,7 +92,10 @@ impl Workload {
         subject: &Subject,
     ) -> anyhow::Result<Sample> {
         let size = (f64::from(self.size()) * args.scale).ceil() as u64;
-        let latency = match matches!(self, Self::SlowBacklog | Self::Steady | Self::LimitedSteady) {
+        let latency = match matches!(
+            self,
+            Self::SlowBacklog | Self::Steady | Self::LimitedSteady | Self::CodesSteady
+        ) {
             true => Latency::Realistic,
             false => Latency::None,
         };
@@ -104,6 +113,7 @@ impl Workload {
             Self::Limited => backlog::limited(&setup, size).await,
             Self::Rules => backlog::with_rule(&setup, size).await,
             Self::LimitedSteady => steady::limited(&setup, size).await,
+            Self::CodesSteady => steady::codes(&setup, size).await,
             Self::Steady => steady::measure(&setup, size).await,
             Self::Failover => waiting::failover(&setup, size).await,
             Self::Outbox => outbox::measure(&setup, size).await,
@@ -143,8 +153,12 @@ impl Workload {
                 (Figure::RateShare, Min(0.7)),
                 (Figure::Commits, Max(0.3)),
             ],
-            (Self::LimitedSteady, _) => {
-                vec![(Figure::Commits, SAME), (Figure::DelayP50, SAME)]
+            (Self::LimitedSteady | Self::CodesSteady, _) => {
+                vec![
+                    (Figure::PostgresCpu, MaxRatio(0.75)),
+                    (Figure::Commits, SAME),
+                    (Figure::DelayP50, SAME),
+                ]
             }
             (Self::Rules, _) => vec![(Figure::RateShare, Min(0.85))],
             (Self::Failover, _) => vec![(Figure::Commits, Max(0.2))],

@@ -88,9 +88,14 @@ impl<'a> Run<'a> {
 
     /// Runs a command of the measured build.
     pub(super) async fn nuncio(&self, args: &[&str]) -> anyhow::Result<()> {
+        self.nuncio_output(args).await.map(drop)
+    }
+
+    pub(super) async fn nuncio_output(&self, args: &[&str]) -> anyhow::Result<String> {
         let output = self
             .nuncio_command(free_address()?)?
             .args(args)
+            .stdout(Stdio::piped())
             .output()
             .await?;
         let error = String::from_utf8_lossy(&output.stderr);
@@ -99,7 +104,7 @@ impl<'a> Run<'a> {
             "nuncio {}: {error}",
             args.join(" ")
         );
-        Ok(())
+        Ok(String::from_utf8(output.stdout)?)
     }
 
     fn nuncio_command(&self, listen: SocketAddr) -> anyhow::Result<Command> {

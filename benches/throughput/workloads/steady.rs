@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::backlog::limits;
@@ -36,12 +37,36 @@ pub(super) async fn limited(setup: &Setup<'_>, messages: u64) -> anyhow::Result<
     measure_once(setup, messages, Features::All).await
 }
 
+pub(super) async fn codes(setup: &Setup<'_>, messages: u64) -> anyhow::Result<Sample> {
+    measure_once(setup, messages, Features::Codes).await
+}
+
+/// The settings of the channel for codes that the measured build's `init` writes, with a budget that suffices.
+async fn codes_settings(run: &Run<'_>) -> anyhow::Result<String> {
+    let file = run
+        .nuncio_output(&["init", "--print", "--provider", "twilio"])
+        .await?;
+    let (_, section) = file
+        .split_once("[channels.sms-codes]\n")
+        .context("`init` has no channel for codes")?;
+    let is_replaced = |line: &&str| {
+        ["kind ", "providers ", "from ", "budget "]
+            .iter()
+            .any(|key| line.starts_with(key))
+    };
+    let lines = section.lines().take_while(|line| !line.starts_with('['));
+    let lines: Vec<&str> = lines.filter(|line| !is_replaced(line)).collect();
+    Ok(lines.join("\n") + "\nbudget = \"100000000/d\"")
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Features {
     None,
     Receipts,
     /// Also limits, webhook events and `keep_content`, at half the rate.
     All,
+    /// The channel for login codes, with a spare and receipts, at half the rate.
+    Codes,
 }
 
 async fn measure_once(
@@ -66,9 +91,15 @@ async fn measure_once(
         );
         rate /= 2;
     }
+    let mut channel = channel_section(CHANNEL, "sms", &["twilio"], &settings);
+    if features == Features::Codes {
+        channel = channel_section(CHANNEL, "sms", &["twilio", "spare"], &settings)
+            .replace("policy = \"at-most-once\"", &codes_settings(&run).await?);
+        channel += &format!("[providers.spare]\n{}", twilio.settings);
+        rate /= 2;
+    }
     run.config = format!(
-        "{events}{}[providers.twilio]\n{}[receipts]\nlisten = \"{listen}\"\nurl = \"http://{listen}\"\n",
-        channel_section(CHANNEL, "sms", &["twilio"], &settings),
+        "{events}{channel}[providers.twilio]\n{}[receipts]\nlisten = \"{listen}\"\nurl = \"http://{listen}\"\n",
         twilio.settings
     );
     let total = WARM_UP + messages;
