@@ -21,6 +21,7 @@ pub(super) async fn record(
     next: Next,
 ) -> Response {
     let is_post = request.method() == Method::POST;
+    let is_delete = request.method() == Method::DELETE;
     // Without tokens, any web page can make a browser post here.
     let is_browser = request.headers().contains_key(ORIGIN);
     let mut response = next.run(request).await;
@@ -28,6 +29,8 @@ pub(super) async fn record(
     let problems = match response.extensions_mut().remove::<Problems>() {
         // The normal response to a query for an unknown key.
         _ if status == StatusCode::NOT_FOUND && !is_post => Vec::new(),
+        // And to the cancellation of a login code that was typed.
+        _ if status == StatusCode::CONFLICT && is_delete => Vec::new(),
         Some(Problems(problems)) => problems,
         None if status.is_client_error() => {
             let detail = "the path, the method or the query is invalid";
