@@ -59,6 +59,13 @@ impl RunningProcess {
                 find_expired_content(ledger, expiring).boxed()
             });
         }
+        let latest_only = self.config.channels.iter().filter(|it| it.latest_only);
+        let latest_only = Vec::from_iter(latest_only.map(|it| it.name.to_string()));
+        if !latest_only.is_empty() {
+            self.spawn_periodic((self.ledger.clone(), latest_only), |(ledger, channels)| {
+                close_overtaken_parked(ledger, channels).boxed()
+            });
+        }
         self.spawn_periodic(self.ledger.clone(), |ledger| scrub(ledger).boxed());
         let has_counters = self.config.channels.iter().any(|channel| {
             let limits = &channel.limits;
@@ -107,6 +114,15 @@ async fn close_expired_parked(ledger: &Ledger, channels: &[String]) -> Duration 
     let result = ledger.close_expired_parked(channels).await;
     pause_after(
         "close expired parked notifications",
+        result,
+        PARKED_INTERVAL,
+    )
+}
+
+async fn close_overtaken_parked(ledger: &Ledger, channels: &[String]) -> Duration {
+    let result = ledger.close_overtaken_parked(channels).await;
+    pause_after(
+        "close overtaken parked notifications",
         result,
         PARKED_INTERVAL,
     )

@@ -162,7 +162,10 @@ fn read(
     let schedule = schedule(&mut section);
     let ordering = ordering(&mut section);
     let expires_after = section.optional("expires_after", duration);
-    let resends = resends(&mut section, policy, max_sends, expires_after);
+    let mut resends = resends(&mut section, policy, max_sends, expires_after);
+    let expires = section.is_specified("expires_after");
+    let latest_only = latest_only(&mut section, expires);
+    resends.latest_only |= latest_only;
     let from = section.optional("from", line);
     let from = sender(&section, kind, &listed, from);
     if let Some(from) = &from {
@@ -211,6 +214,7 @@ fn read(
         regions: limits.regions.clone(),
         provider_regions: listed.iter().map(|it| it.regions.clone()).collect(),
         per_recipient: limits.per_recipient,
+        latest_only,
         checks_same_text: same_text_within.is_some(),
     };
     names.gates.insert(name.clone(), gate);
@@ -234,6 +238,7 @@ fn read(
         ordering,
         resolve_within,
         expires_after,
+        latest_only,
         default_region,
         max_segments,
         limits,
@@ -449,6 +454,18 @@ fn schedule(section: &mut Section<'_, '_>) -> Schedule {
     schedule
 }
 
+/// Reads the key of a channel, or of its `resend`.
+fn latest_only(section: &mut Section<'_, '_>, expires: bool) -> bool {
+    let is_on = section.optional("latest_only", boolean).unwrap_or_default();
+    if is_on && !expires {
+        section.error(
+            "latest_only",
+            "needs `expires_after`: it drops older messages, which suits only short-lived ones such as login codes",
+        );
+    }
+    is_on
+}
+
 fn resends(
     section: &mut Section<'_, '_>,
     policy: Option<Policy>,
@@ -478,13 +495,7 @@ fn resends(
             "must be shorter than `expires_after`, since an expired message is never resent",
         );
     }
-    resends.latest_only = pauses.optional("latest_only", boolean).unwrap_or_default();
-    if resends.latest_only && !expires {
-        pauses.error(
-            "latest_only",
-            "needs `expires_after`: it drops older messages, which suits only short-lived ones such as login codes",
-        );
-    }
+    resends.latest_only = latest_only(&mut pauses, expires);
     let obstacle = if policy == Some(Policy::AtMostOnce) {
         Some("policy = \"at-most-once\"")
     } else if resends.max == 0 {

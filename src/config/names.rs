@@ -76,6 +76,7 @@ pub struct GateSettings {
     /// The `regions` of its providers, if all of them have some.
     pub provider_regions: Option<Vec<Regions>>,
     pub per_recipient: Option<Quota>,
+    pub latest_only: bool,
     pub checks_same_text: bool,
 }
 

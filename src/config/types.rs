@@ -209,6 +209,8 @@ pub struct Channel {
     pub resolve_within: Duration,
     /// The expiry age of notifications without `expires_at`.
     pub expires_after: Option<Duration>,
+    /// Only a recipient's newest message is sent. It implies [`Resends::latest_only`].
+    pub latest_only: bool,
     /// SMS: how numbers without a plus are read. If `None`, such numbers are rejected.
     pub default_region: Option<DefaultRegion>,
     /// SMS: the maximum of segments, 1 to 255.
@@ -260,6 +262,15 @@ impl Channel {
     pub fn resend_timer(&self) -> Option<Duration> {
         let can_act = self.has_delivery_resends() && self.providers.len() > 1;
         self.resends.undelivered_after.filter(|_| can_act)
+    }
+
+    /// How far back it looks for a reason to [divert](crate::domain::send::diversion) a message. `None` if it diverts
+    /// none: with a category, only one provider may know who has opted out.
+    #[must_use]
+    pub fn diversion_look_back(&self) -> Option<Duration> {
+        let diverts =
+            self.latest_only && self.consent.category.is_none() && self.providers.len() > 1;
+        self.expires_after.filter(|_| diverts)
     }
 
     /// Whether SMTP clients can submit to it.

@@ -161,6 +161,7 @@ impl Ingester {
         let channel = ChannelState {
             slots_provider: (!lane.channel.routes_by_region()).then_some(provider),
             is_catching_up: lane.watermark.is_catching_up(),
+            latest_only_at: now.filter(|_| lane.channel.latest_only),
         };
         let mut results = Vec::with_capacity(batch.len());
         let mut prepared = Vec::with_capacity(batch.len());
@@ -201,7 +202,11 @@ impl Ingester {
             drop(slots);
             results.extend(store_copies(&writer, batch, with_copies).await?);
         }
-        if awaits_trial || lane.channel.max_attachments.is_some() {
+        let is_queued =
+            |result: &IngestResult| result.as_ref().is_ok_and(|it| it.claim == Claim::Queued);
+        let has_queued_code =
+            lane.channel.latest_only && results.iter().any(|(_, it)| is_queued(it));
+        if awaits_trial || has_queued_code || lane.channel.max_attachments.is_some() {
             lane.due.notify_one();
         }
         results.sort_by_key(|(index, _)| *index);

@@ -1,6 +1,11 @@
 //! Decides which messages of a batch are claimed for sending at once, and which are left to the due-row poller.
 
+use chrono::{DateTime, TimeDelta, Utc};
+
 use super::prepare::PreparedMessage;
+
+/// A message of this age may already have a newer one: the margin of the SQL function `has_newer_message`.
+const OVERTAKE_MARGIN: TimeDelta = TimeDelta::seconds(3);
 
 /// The state of a channel when a batch arrives.
 #[derive(Clone, Copy)]
@@ -10,6 +15,8 @@ pub(super) struct ChannelState {
     pub(super) slots_provider: Option<usize>,
     /// Messages from a stall may still be unread: see [`crate::worker::watermark`].
     pub(super) is_catching_up: bool,
+    /// The database's clock, on a channel with `latest_only`.
+    pub(super) latest_only_at: Option<DateTime<Utc>>,
 }
 
 /// What placement depends on in a message.
@@ -19,6 +26,7 @@ pub(super) struct Candidate {
     has_attachments: bool,
     /// It has a `send_at`, or is itself a `reschedule`.
     is_scheduled: bool,
+    occurred_at: Option<DateTime<Utc>>,
 }
 
 impl Candidate {
@@ -28,6 +36,7 @@ impl Candidate {
             provider: message.provider,
             has_attachments: !message.claim.notification.content.attachments.is_empty(),
             is_scheduled: times.is_some_and(|times| times.send_at.is_some() || times.reschedule),
+            occurred_at: message.claim.notification.occurred_at,
         }
     }
 
@@ -35,8 +44,13 @@ impl Candidate {
         let has_slot = channel.slots_provider.is_none_or(|it| it == self.provider);
         // A `reschedule` for it may be further back in the queue.
         let may_move = channel.is_catching_up && self.is_scheduled;
+        // So may a newer message.
+        let may_be_overtaken = channel
+            .latest_only_at
+            .zip(self.occurred_at)
+            .is_some_and(|(now, at)| now - at >= OVERTAKE_MARGIN);
         // The poller sends attachments within its memory budget.
-        match has_slot && !may_move && !self.has_attachments {
+        match has_slot && !may_move && !may_be_overtaken && !self.has_attachments {
             true => Placement::Send(self.provider),
             false => Placement::Queue(self.provider),
         }
@@ -77,6 +91,7 @@ mod tests {
     const STEADY: ChannelState = ChannelState {
         slots_provider: Some(0),
         is_catching_up: false,
+        latest_only_at: None,
     };
 
     fn to(provider: usize) -> Candidate {
@@ -117,6 +132,25 @@ mod tests {
             ..to(0)
         };
         assert_eq!(placed(STEADY, &[large]), [(Queue(0), vec![0])]);
+    }
+
+    #[test]
+    fn with_latest_only_a_message_from_a_backlog_is_queued() {
+        let now = DateTime::UNIX_EPOCH;
+        let aged = |seconds| Candidate {
+            occurred_at: Some(now - TimeDelta::seconds(seconds)),
+            ..to(0)
+        };
+        let codes = ChannelState {
+            latest_only_at: Some(now),
+            ..STEADY
+        };
+        let batch = [aged(3), aged(2), to(0)];
+        assert_eq!(placed(STEADY, &batch), [(Send(0), vec![0, 1, 2])]);
+        assert_eq!(
+            placed(codes, &batch),
+            [(Send(0), vec![1, 2]), (Queue(0), vec![0])]
+        );
     }
 
     #[test]

@@ -71,7 +71,7 @@ pub(super) fn prepare(
     } = decoded?;
     let times = RequestedTimes::of(&notification, reschedule, message.redelivered);
     if let (Some(after), Some(now)) = (channel.expires_after, now) {
-        // The Date of an email from SMTP counts only for restore detection.
+        // The Date of an email from SMTP counts for restore detection and `latest_only`, but not for the expiry.
         let date = notification.occurred_at.take_if(|_| recipients.is_envelope);
         notification.set_default_expiry(after, now);
         notification.occurred_at = notification.occurred_at.or(date);

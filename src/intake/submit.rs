@@ -137,6 +137,8 @@ impl Claimer {
                 true => self.slots(limit, stop).await,
                 false => None,
             };
+            // No part may be sent before the newer messages of the next are stored.
+            let slots = slots.filter(|it| !self.lane.channel.latest_only || it.count() >= limit);
             // Once slots run short, the rest is queued in one go. A probe gets only one slot.
             may_send = slots.as_ref().is_some_and(|slots| slots.count() >= limit);
             // Messages without a slot are queued.

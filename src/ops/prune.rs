@@ -83,6 +83,7 @@ pub async fn run(
     ledger.prune_stats_destinations().await?;
     report.notifications = prune_notifications(ledger, keep, request.batch).await?;
     ledger.prune_acceptances(keep, request.batch).await?;
+    ledger.prune_recipient_messages(keep, request.batch).await?;
     report.attachments = ledger.prune_attachments().await?;
     while ledger.prune_gap_rows(SCAN).await? {}
     ledger.prune_copies(retention.keep, request.batch).await?;

@@ -105,12 +105,18 @@ impl ResendCheck {
             ..Facts::default()
         };
         let mut notification = without_content(row);
+        if settings.latest_only && !self.is_list_unread {
+            facts.overtaken = ledger.has_newer_message(&notification).await?;
+        }
         let quota = settings.per_recipient.filter(|_| !self.is_list_unread);
         if let Some(quota) = quota {
             let counted = self.counted.get(to).copied().unwrap_or_default();
             let limit = quota.limit.saturating_sub(counted);
-            let is_exhausted =
-                ledger.is_recipient_exhausted(&notification, Quota { limit, ..quota });
+            let is_exhausted = ledger.is_recipient_exhausted(
+                &notification,
+                Quota { limit, ..quota },
+                settings.latest_only,
+            );
             facts.over_recipient_limit = is_exhausted.await?;
         }
         let mut text = None;

@@ -12,9 +12,11 @@ use crate::config::LEASE_MARGIN;
 use crate::domain::gate::Path;
 use crate::domain::message::attachment::total_size;
 use crate::domain::send::choice::{Binding, Candidates};
+use crate::domain::send::diversion::FailedRequest;
 use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::ledger::Ledger;
 use crate::ledger::claim::batch::OwnClaim;
+use crate::ledger::claim::latest_only::Diversion;
 use crate::ledger::transition::due::{DueRow, RequestRecord};
 use crate::provider::{Message, RenderError, Request};
 
@@ -27,13 +29,15 @@ pub(super) async fn dispatch(
     mut slots: Slots,
 ) {
     let mut changed = Vec::new();
+    let mut failed = lane.failed_requests(&rows).await;
     for mut row in rows {
         let Some(slot) = slots.take() else { break };
         // It may have to wait for the memory of the requests before it.
         if !row.notification.content.attachments.is_empty() {
             record_and_send(lane, ledger, std::mem::take(&mut changed)).await;
         }
-        let (provider, prepared) = prepare(lane, ledger, &mut row, claimed_at).await;
+        let failed = failed.remove(&row.claim.id);
+        let (provider, prepared) = prepare(lane, ledger, &mut row, failed, claimed_at).await;
         let (request, record) = match prepared {
             Ok(prepared) => prepared,
             Err(outcome) => {
@@ -121,6 +125,7 @@ async fn prepare(
     lane: &Lane,
     ledger: &Ledger,
     row: &mut DueRow,
+    failed: Option<FailedRequest>,
     claimed_at: Instant,
 ) -> (usize, Result<(Request, Option<RequestRecord>), Outcome>) {
     let providers = &lane.channel.providers;
@@ -164,7 +169,12 @@ async fn prepare(
         in_doubt && run_blocking(size, || is_deduplicated(lane, index, row));
     // Loading the attachments may have taken long.
     let candidates = lane.candidates_for(row);
-    let choice = Candidates(&candidates).for_claim(binding(row));
+    let mut choice = Candidates(&candidates).for_claim(binding(row));
+    if let Some(failed) = &failed
+        && let Some(failed) = providers.iter().position(|it| *it.name == *failed.provider)
+    {
+        Candidates(&candidates).divert(&mut choice, failed);
+    }
     let has_trial = lane.take_trial(&choice).await;
     let (index, rendered) = run_blocking(size, || {
         let other = choice
@@ -190,17 +200,31 @@ async fn prepare(
     let request = memory.transfer(&mut row.notification.content.attachments, request);
     row.claim.resend.is_deduplicated &= !new_key;
     let name = &providers[index].name;
-    let record = (row.request_hash.is_none() || new_key).then(|| RequestRecord {
+    let failed = failed.filter(|_| choice.is_diversion(index));
+    let note = match &failed {
+        Some(FailedRequest {
+            provider, result, ..
+        }) => Some(format!(
+            "the recipient's previous request at {provider} {result}, so this one starts at {name}"
+        )),
+        None => (in_doubt && **name != *row.provider).then(|| {
+            format!(
+                "in doubt at {}, so the resend goes to {name} under a new key",
+                row.provider
+            )
+        }),
+    };
+    let has_changed = row.request_hash.is_none() || new_key || failed.is_some();
+    let record = has_changed.then(|| RequestRecord {
         id,
         attempt,
         provider: name.clone(),
         hash,
         new_key,
-        note: (in_doubt && **name != *row.provider).then(|| {
-            format!(
-                "in doubt at {}, so the resend goes to {name} under a new key",
-                row.provider
-            )
+        note,
+        diversion: failed.map(|failed| Diversion {
+            recipient: row.notification.to.clone(),
+            after: failed.notification,
         }),
     });
     (index, Ok((request, record)))

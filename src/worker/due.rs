@@ -37,6 +37,10 @@ const SHUTDOWN_COMMIT_WAIT: Duration = Duration::from_secs(30);
 /// breaker, and would otherwise be every probe while a good message waits.
 const HEAD_START: Duration = Duration::from_secs(1);
 
+/// How long the due rows of a channel with `latest_only` wait for newer messages in its queue. It covers the watermark's
+/// grace for other workers, and delays a code by as much.
+const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(5);
+
 /// A claim of due rows that got no response from the database. It may still commit.
 struct UnconfirmedClaim {
     token: Uuid,
@@ -52,6 +56,8 @@ struct DueBacklog {
     waiting: Option<Upload>,
     /// When small rows were last searched for behind the uploads.
     searched_at: Option<Instant>,
+    /// Since when the channel could send, and its queue is catching up.
+    catch_up_since: Option<Instant>,
 }
 
 /// Claims the due rows of a channel until shutdown.
@@ -162,6 +168,11 @@ async fn pass(
     release_unconfirmed(lane, ledger, unconfirmed).await?;
     if max == 0 {
         lane.watermark.stall();
+        backlog.catch_up_since = None;
+        return Ok(false);
+    }
+    if awaits_newer(lane, probe_since.is_some(), &mut backlog.catch_up_since) {
+        lane.watermark.set_awaited(true);
         return Ok(false);
     }
     if awaits_queue(lane).await? {
@@ -281,6 +292,7 @@ async fn claim(
         lease: channel.lease,
         suppression: channel.suppression(),
         in_order: channel.ordering.is_some(),
+        latest_only: channel.latest_only,
         only,
         // A row may become due between `awaits_queue` and the claim.
         skips_reschedulable: lane.watermark.is_catching_up(),
@@ -340,6 +352,14 @@ async fn awaits_queue(lane: &Lane) -> Result<bool, LedgerError> {
             .await?;
     lane.watermark.set_awaited(awaits);
     Ok(awaits)
+}
+
+/// Whether due rows have to wait, because an unread message may overtake one of them. A probe does not wait: the queue
+/// is hardly read until it succeeds.
+fn awaits_newer(lane: &Lane, is_probe: bool, since: &mut Option<Instant>) -> bool {
+    let is_behind = lane.channel.latest_only && !is_probe && lane.watermark.is_catching_up();
+    *since = is_behind.then(|| since.unwrap_or_else(Instant::now));
+    since.is_some_and(|since| since.elapsed() < MAX_CATCH_UP_WAIT)
 }
 
 /// How many rows to claim, and whether that one is a probe. Rows that failed over to an available provider never probe

@@ -2,7 +2,7 @@
 //!
 //! The statement that claims a row also reads its suppression and stream position. The gate reads them again only when
 //! that snapshot is stale, so a message that does not wait costs no further statement. A channel with a category, a
-//! send window or limits needs one more, which its messages share: see [`crate::ledger::claim::gate_batch`].
+//! send window, limits or `latest_only` needs one more, which its messages share: see [`crate::ledger::claim::gate_batch`].
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ const MAX_PAUSES_AGE: Duration = Duration::from_secs(2);
 /// A statement that the gate may need.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// Reads the category's list and the clock, which a claim does not.
+    /// Reads the category's list, the clock and newer messages, which a claim does not.
     ReadFacts,
     /// For `resend.latest_only`.
     FindNewer,
@@ -140,9 +140,9 @@ impl Gate<'_> {
         self.run(Step::ReadFacts).await
     }
 
-    /// Whether `resend.latest_only` was found to block it.
+    /// Whether `latest_only` or `resend.latest_only` was found to block it.
     pub fn is_overtaken(&self) -> bool {
-        matches!(self.snapshot.overtaken, Some((true, _)))
+        self.snapshot.has_newer || matches!(self.snapshot.overtaken, Some((true, _)))
     }
 
     /// Reads whether `per_recipient` blocks it, and reserves nothing.
@@ -150,7 +150,7 @@ impl Gate<'_> {
         if let Some(quota) = self.channel.limits.per_recipient
             && self
                 .ledger
-                .is_recipient_exhausted(self.notification, quota)
+                .is_recipient_exhausted(self.notification, quota, self.channel.latest_only)
                 .await?
         {
             self.snapshot.recipient_quota = Some((RecipientQuota::Exhausted, Instant::now()));
@@ -220,7 +220,9 @@ impl Gate<'_> {
     fn lacks_facts(&self) -> bool {
         let channel = self.channel;
         self.snapshot.clock.is_none()
-            && (channel.suppression_category().is_some() || channel.limits.send_window.is_some())
+            && (channel.latest_only
+                || channel.suppression_category().is_some()
+                || channel.limits.send_window.is_some())
     }
 
     /// Whether the facts can wait for [`Step::ApplyLimits`], whose statement knows nothing of the send window. An old
@@ -270,6 +272,7 @@ impl Gate<'_> {
             provider: self.provider.map(|provider| provider.name.clone()),
             suppression: channel.suppression(),
             category: channel.suppression_category().map(str::to_owned),
+            latest_only: channel.latest_only,
             per_recipient: channel.limits.per_recipient,
             budget: channel.limits.budget,
             keep_charge: channel.lease.saturating_add(window.unwrap_or_default()),

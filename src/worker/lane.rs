@@ -123,6 +123,8 @@ impl Lane {
                 suppression: channel.suppression(),
                 retention: retention.keep,
                 queued: false,
+                latest_only: channel.latest_only,
+                diversion_look_back: channel.diversion_look_back(),
             },
             unreserved: Unreserved::new(&limiters, channel.routes_by_region()),
             channel,

@@ -7,6 +7,7 @@ mod budget;
 mod closed_window;
 pub mod delivery_resend;
 mod dispatch;
+mod diversion;
 pub mod due;
 mod due_uploads;
 mod finish;

@@ -1,8 +1,8 @@
 //! How far a channel's queue has been read.
 //!
-//! While nuncio does not read the queue (a pause, a provider outage, no running worker), a `reschedule` or the missing
-//! message of a stream may be waiting in it. Decisions that such a message would change wait for the watermark, which
-//! the queue's consumer advances. A backlog in an outbox has the same effect on scheduled rows.
+//! While nuncio does not read the queue (a pause, a provider outage, no running worker), a `reschedule`, a newer code or
+//! the missing message of a stream may be waiting in it. Decisions that such a message would change wait for the
+//! watermark, which the queue's consumer advances. A backlog in an outbox has the same effect on scheduled rows.
 
 use std::time::Instant;
 

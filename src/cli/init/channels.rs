@@ -26,10 +26,12 @@ struct ChannelTemplate {
 const CHANNELS: [ChannelTemplate; 3] = [
     ChannelTemplate {
         purpose: CODES,
-        comment: "Login codes and reset links. A second copy is harmless, but a late or lost one locks the user out.",
+        comment: "Login codes or reset links. A second copy is harmless, but a late or lost one locks the user out.\n\
+            # A code overtakes a waiting reset link to the same person, so give each purpose its own channel.\n\
+            # Messages in a queue need timestamps, which show the newest: docs/guides/login-codes.md",
         settings: r#"policy = "at-least-once"
+latest_only = true              # only the newest code goes out, and asking again tries another provider
 resend.within = "20s"           # the longest wait for evidence after a lost response
-resend.latest_only = true       # never resend a code or link once a newer one has been sent
 resend.undelivered = true       # with receipts and a spare: resend there after a failed delivery,
 resend.undelivered_after = "45s"    # or if none is reported by then; a late code then arrives twice
 priority = "high"

@@ -362,6 +362,7 @@ mod tests {
                     .find_map(|(name, seconds)| channel.name.ends_with(name).then_some(seconds));
                 assert_eq!(channel.resends.within.map(|it| it.as_secs()), deadline);
                 let is_for_codes = channel.name.ends_with("codes");
+                assert_eq!(channel.latest_only, is_for_codes);
                 assert_eq!(channel.resends.latest_only, is_for_codes);
                 assert_eq!(channel.resends.undelivered, deadline.is_some());
                 let timer = channel.resends.undelivered_after.map(|it| it.as_secs());

@@ -49,7 +49,7 @@ pub struct Case {
     pub expired: bool,
     /// A newer notification of its stream was claimed, so it must not be sent.
     pub superseded: bool,
-    /// `resend.latest_only` stopped it before it expired.
+    /// `latest_only` or `resend.latest_only` stopped it before it expired.
     pub overtaken: bool,
     /// A guard of the [gate](crate::domain::gate) suppresses it.
     pub suppressed: bool,

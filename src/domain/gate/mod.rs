@@ -46,9 +46,8 @@ pub struct Guard {
 /// Why `only_to` blocks a notification.
 pub const NOT_IN_ONLY_TO: &str = "`only_to` of this channel does not name the recipient";
 
-/// Why `resend.latest_only` blocks a resend or replay.
-pub const OVERTAKEN: &str =
-    "a provider has accepted a newer message to this recipient (`resend.latest_only`)";
+/// Why `latest_only` blocks a request, or `resend.latest_only` a resend or replay.
+pub const OVERTAKEN: &str = "the recipient has a newer message on this channel (`latest_only`)";
 
 /// The first guard that blocks decides, so those that end a notification precede those that delay it.
 pub const GUARDS: &[Guard] = &[
@@ -187,7 +186,7 @@ pub struct Facts<'a> {
     pub expired: bool,
     /// A newer notification of its stream was claimed.
     pub superseded: bool,
-    /// The request would be an automatic resend or a replay, and `resend.latest_only` forbids that by now.
+    /// The recipient has a newer message, and `latest_only` or `resend.latest_only` forbids this request.
     pub overtaken: bool,
     /// The recipient is on the suppression list that the channel obeys.
     pub suppressed: bool,

@@ -94,6 +94,17 @@ pub struct Cohort {
     pub bounced: u64,
     /// Spam complaints.
     pub complained: u64,
+    pub rescues: Rescues,
+}
+
+/// The parts of a cohort's counts that are delivery resends or diverted messages. They go to those who are hard to
+/// reach, so they say nothing about how a route delivers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rescues {
+    pub sent: u64,
+    pub delivered: u64,
+    pub deferred: u64,
+    pub undelivered: u64,
 }
 
 /// The messages on which a finding rests.
@@ -314,10 +325,18 @@ impl RateRule {
 )]
 fn measure(code: FindingCode, one: &Cohort, now: DateTime<Utc>) -> (u64, u64, u64) {
     let is_recent = || one.start + TimeDelta::minutes(1) + RECEIPT_GRACE > now;
+    let rescues = one.rescues;
+    let without_rescues = |bad: u64, bad_rescues: u64| {
+        (
+            bad.saturating_sub(bad_rescues),
+            one.delivered.saturating_sub(rescues.delivered),
+            one.sent.saturating_sub(rescues.sent),
+        )
+    };
     match code {
-        Undelivered => (one.undelivered, one.delivered, one.sent),
+        Undelivered => without_rescues(one.undelivered, rescues.undelivered),
         Deferred if one.start + DEFERRAL_GRACE > now => (0, 0, 0),
-        Deferred => (one.deferred, one.delivered, one.sent),
+        Deferred => without_rescues(one.deferred, rescues.deferred),
         Refusals => (one.refused, one.sent, one.sent + one.refused),
         Bounces => (one.bounced, 0, one.sent),
         Complaints => (one.complained, 0, one.sent),

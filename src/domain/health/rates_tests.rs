@@ -1,6 +1,6 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::rates::{Cohort, MAX_COUNTRIES, MAX_WINDOW, RULES, evaluate};
+use super::rates::{Cohort, MAX_COUNTRIES, MAX_WINDOW, RULES, Rescues, evaluate};
 
 const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
@@ -52,6 +52,29 @@ fn earlier_healthy_traffic_does_not_hide_an_outage() {
         reported(1, "", 0, 50),
     ];
     assert_eq!(findings(&cohorts), ["critical undelivered all 200/200"]);
+}
+
+#[test]
+fn rescues_count_as_bounces_but_neither_raise_nor_dilute_a_delivery_rate() {
+    let with_rescues = |cohort, delivered, undelivered, bounced| Cohort {
+        rescues: Rescues {
+            sent: delivered + undelivered + bounced,
+            delivered,
+            undelivered,
+            deferred: 0,
+        },
+        ..cohort
+    };
+    assert_healthy(&[with_rescues(reported(1, "", 0, 50), 0, 50, 0)]);
+    let diluted = with_rescues(reported(1, "", 900, 30), 900, 0, 0);
+    assert_eq!(findings(&[diluted]), ["critical undelivered all 30/30"]);
+    let bounced = Cohort {
+        bounced: 50,
+        reported: 50,
+        ..sent(1, "", 50)
+    };
+    let found = findings(&[with_rescues(bounced, 0, 0, 50)]);
+    assert_eq!(found, ["critical bounces all 50/50"]);
 }
 
 #[test]

@@ -48,6 +48,8 @@ pub struct Choice {
     /// An avoided provider that comes first if this worker obtains its trial.
     pub trial: Option<usize>,
     preferred: Vec<usize>,
+    /// Those of `preferred` that only [`Candidates::divert`] has put before the usual provider.
+    diversions: Vec<usize>,
 }
 
 /// Where a notification can go after an attempt that sent nothing.
@@ -87,7 +89,25 @@ impl Candidates<'_> {
             own,
             trial,
             preferred,
+            diversions: Vec::new(),
         }
+    }
+
+    /// Puts the healthy providers first that follow the one which has `failed` the recipient: see [`super::diversion`].
+    /// Such a message is no trial.
+    pub fn divert(self, choice: &mut Choice, failed: usize) {
+        let usual = choice.preferred.first().copied().unwrap_or(choice.own);
+        let mut healthy = self.spares(failed);
+        healthy.retain(|index| self.0[*index].is_healthy());
+        if !healthy.is_empty() {
+            choice.trial = None;
+        }
+        choice.diversions = healthy
+            .iter()
+            .copied()
+            .take_while(|it| *it != usual)
+            .collect();
+        choice.preferred.splice(..0, healthy);
     }
 
     /// The provider that a claimed row stays with unless another is better. It may be unavailable.
@@ -281,6 +301,12 @@ impl Candidate {
 }
 
 impl Choice {
+    /// Whether this provider gets the message only because of [`Candidates::divert`].
+    #[must_use]
+    pub fn is_diversion(&self, provider: usize) -> bool {
+        self.diversions.contains(&provider)
+    }
+
     /// The providers that are better than `own`, best first. `has_trial`: this worker has obtained the trial.
     pub fn alternatives(&self, has_trial: bool) -> impl Iterator<Item = usize> {
         self.trial

@@ -207,3 +207,25 @@ fn an_account_limit_returns_the_message_under_a_new_key_with_its_doubt_and_count
     let pinned = fail(&[UP, UP], 1, Some(PINNED), NotSent::AccountLimit);
     assert_eq!(pinned.next_provider, None);
 }
+
+#[test]
+fn a_diverted_message_takes_the_next_healthy_provider_and_is_no_trial() {
+    for (providers, failed, expected) in [
+        (&[UP, UP][..], 0, (1, true)),
+        (&[PROBE, UP], 0, (1, true)),
+        (&[UP, UP], 1, (0, false)),
+        (&[UP, UP, UP], 1, (2, true)),
+        (&[UP, AVOIDED, UP], 0, (2, true)),
+        (&[TRIAL, UP], 0, (1, false)),
+        (&[AVOIDED, UP], 1, (1, false)),
+        (&[UP, AVOIDED], 0, (0, false)),
+        (&[UP, DOWN], 0, (0, false)),
+        (&[UP, FOREIGN], 0, (0, false)),
+    ] {
+        let mut choice = Candidates(providers).for_claim(Binding::default());
+        Candidates(providers).divert(&mut choice, failed);
+        let chosen = choice.alternatives(true).next().unwrap_or(choice.own);
+        let found = (chosen, choice.is_diversion(chosen));
+        assert_eq!(found, expected, "{providers:?} after {failed}");
+    }
+}

@@ -4,6 +4,7 @@ pub mod attribution;
 pub mod avoidance;
 pub mod breaker;
 pub mod choice;
+pub mod diversion;
 pub mod error_code;
 pub mod failure;
 pub mod outcome;

@@ -183,6 +183,10 @@ pub const REQUEST_PREFIX: &str = "request_";
 /// resend, so the findings leave it out: the remedy would otherwise raise them again.
 pub const REPLACED_PREFIX: &str = "replaced_";
 
+/// Precedes a [`status`] in the additional counts of delivery resends and diverted messages. They go to those who are
+/// hard to reach, so delivery rates leave them out.
+pub const RESCUE_PREFIX: &str = "rescue_";
+
 /// The status under which a final notification is counted, in addition to being accepted.
 #[must_use]
 pub fn status(phase: Phase, delivery: Option<Delivery>, reason: Option<&str>) -> &'static str {

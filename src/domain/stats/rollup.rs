@@ -6,7 +6,9 @@ use std::collections::HashMap;
 use chrono::{DateTime, Utc};
 
 use super::period::{MINUTE, RESOLUTIONS, floor};
-use super::{ACCEPTED, Histogram, REPLACED_PREFIX, REQUEST_PREFIX, RESENT, SENT_TWICE, status};
+use super::{
+    ACCEPTED, Histogram, REPLACED_PREFIX, REQUEST_PREFIX, RESCUE_PREFIX, RESENT, SENT_TWICE, status,
+};
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
 use crate::domain::request::{ProviderRequest, RequestOutcome};
@@ -39,6 +41,30 @@ pub struct Snapshot<'s> {
     pub settled_at: Option<DateTime<Utc>>,
     /// Its accepted requests, oldest first, if it was resent. Some may be missing.
     pub requests: Option<&'s [AcceptedRequest]>,
+    /// The provider to which it was [diverted](crate::domain::send::diversion).
+    pub diverted_to: Option<&'s str>,
+}
+
+impl<'s> Snapshot<'s> {
+    /// The provider and status of each count under [`RESCUE_PREFIX`]. `status` is the notification's own.
+    fn rescues(&self, status: &'s str) -> Vec<(&'s str, &'s str)> {
+        let requests = self.requests.unwrap_or_default();
+        let mut rescues: Vec<_> = requests
+            .iter()
+            .filter(|it| it.is_delivery_resend || self.diverted_to == Some(&*it.provider))
+            .filter(|it| !it.is_replaced)
+            .map(|it| (&*it.provider, &*it.status))
+            .collect();
+        if self.phase == Phase::Sent && self.diverted_to == Some(self.provider) {
+            if requests.iter().all(|it| it.provider != self.provider) {
+                rescues.push((self.provider, status));
+            }
+            if self.reason == Some(DEFERRED) {
+                rescues.push((self.provider, DEFERRED));
+            }
+        }
+        rescues
+    }
 }
 
 /// A request of a resent notification, as far as statistics depend on it. The ledger stores it as JSON.
@@ -51,6 +77,9 @@ pub struct AcceptedRequest {
     error: String,
     /// See [`REPLACED_PREFIX`].
     is_replaced: bool,
+    /// See [`RESCUE_PREFIX`].
+    #[serde(default)]
+    is_delivery_resend: bool,
 }
 
 impl AcceptedRequest {
@@ -67,6 +96,7 @@ impl AcceptedRequest {
             status: status(Phase::Sent, request.delivery, None).to_owned(),
             error: error.unwrap_or_default().to_owned(),
             is_replaced: request.is_replaced(resent_generation),
+            is_delivery_resend: request.resend_reason.is_some(),
         })
     }
 }
@@ -167,6 +197,13 @@ impl RollupDelta {
             let wait = (at - due_at).to_std().unwrap_or_default();
             values.time_to_send.record(wait, sign);
             values.segments += sign * i64::from(row.segments);
+        }
+        for (provider, rescued) in row.rescues(status) {
+            let (mut key, destination) = key(at, status);
+            key.provider = provider.to_owned();
+            key.status = format!("{RESCUE_PREFIX}{rescued}").into();
+            key.error.clear();
+            self.0.entry((key, destination)).or_default().count += sign;
         }
         let Some(requests) = row.requests else { return };
         self.0.entry(key(at, RESENT)).or_default().count += sign;
@@ -286,8 +323,13 @@ mod tests {
 
     use super::*;
 
-    /// The requests by provider and status of a notification that is sent at `p`, and its segments.
-    fn counted(delivery: Option<Delivery>, requests: &[(&str, &str)]) -> (String, i64) {
+    /// The requests by provider and status of a notification that is sent at `p`, and its segments. A request at `r` is
+    /// a delivery resend.
+    fn counted(
+        delivery: Option<Delivery>,
+        requests: &[(&str, &str)],
+        diverted_to: Option<&str>,
+    ) -> (String, i64) {
         let requests: Vec<_> = requests
             .iter()
             .map(|&(provider, status)| AcceptedRequest {
@@ -295,6 +337,7 @@ mod tests {
                 status: status.into(),
                 error: String::new(),
                 is_replaced: false,
+                is_delivery_resend: provider == "r",
             })
             .collect();
         let at = DateTime::UNIX_EPOCH;
@@ -313,6 +356,7 @@ mod tests {
             last_request_at: None,
             settled_at: Some(at),
             requests: Some(&requests),
+            diverted_to,
         };
         let mut delta = RollupDelta::default();
         delta.record(&row, 1);
@@ -367,7 +411,37 @@ mod tests {
                 4,
             ),
         ] {
-            assert_eq!(counted(delivery, requests), (expected.to_owned(), segments));
+            assert_eq!(
+                counted(delivery, requests, None),
+                (expected.to_owned(), segments)
+            );
+        }
+    }
+
+    #[test]
+    fn delivery_resends_and_diverted_messages_are_also_counted_as_rescues() {
+        let resent = [("p", "undelivered"), ("r", "undelivered")];
+        for (requests, diverted_to, expected) in [
+            (
+                &[][..],
+                Some("p"),
+                "p rescue_undelivered 1, p undelivered 1",
+            ),
+            // It has failed over to the usual provider.
+            (&[], Some("q"), "p undelivered 1"),
+            (
+                &resent,
+                None,
+                "p undelivered 1, r rescue_undelivered 1, r undelivered 1",
+            ),
+            (
+                &resent,
+                Some("p"),
+                "p rescue_undelivered 1, p undelivered 1, r rescue_undelivered 1, r undelivered 1",
+            ),
+        ] {
+            let (counts, _) = counted(Some(Delivery::Undelivered), requests, diverted_to);
+            assert_eq!(counts, expected);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use uuid::Uuid;
 
 use super::insert::{ClaimColumns, Inserted, InsertedBatch, insert_query};
+use super::latest_only::RecipientColumns;
 use super::{Claim, ClaimTerms, NewClaim};
 use crate::domain::evidence::gap::FENCE;
 use crate::domain::phase::Phase;
@@ -76,7 +77,8 @@ impl Ledger {
         deferral: Deferral,
     ) -> Result<Vec<Uuid>, LedgerError> {
         let known = self.verified().await?;
-        let insert = self.deferred_insert(&known, terms, batch, new, deferral);
+        let recipients = RecipientColumns::of(terms, new, &*self.list_key().await?);
+        let insert = self.deferred_insert(&known, terms, batch, new, &recipients, deferral);
         self.fetch_all(insert).await
     }
 
@@ -87,6 +89,7 @@ impl Ledger {
         terms: &ClaimTerms,
         batch: &[NewClaim],
         new: &ClaimColumns<'_>,
+        recipients: &RecipientColumns,
         deferral: Deferral,
     ) -> impl Rows<Uuid> + use<> {
         let (since, sends_end) = known.when_sent(batch);
@@ -152,6 +155,8 @@ impl Ledger {
                 from inserted where not $15 and doubt_since is not null
             )
             select id from inserted
+            where (select $21::bytea[] is null
+                or record_recipient_messages($10, $1, $21, $22, array(select id from inserted)))
             "#,
             &new.occurrence_times as _,                     // $12
             seconds(terms.retention),                       // $13
@@ -162,6 +167,8 @@ impl Ledger {
             since,                                          // $18
             sends_end,                                      // $19
             FENCE,                                          // $20
+            recipients.hashes as _,                         // $21
+            recipients.timestamps as _,                     // $22
         );
         query.map(|row| row.id)
     }

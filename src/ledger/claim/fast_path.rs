@@ -8,6 +8,7 @@ use std::time::Instant;
 use uuid::Uuid;
 
 use super::insert::{ClaimColumns, ClaimTerms, InsertedBatch, insert_query};
+use super::latest_only::RecipientColumns;
 use crate::domain::message::notification::Kind;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
@@ -21,6 +22,7 @@ impl Ledger {
         token: Uuid,
         ledger: &str,
     ) -> Result<Option<InsertedBatch>, LedgerError> {
+        let recipients = RecipientColumns::of(terms, new, &*self.list_key().await?);
         self.run(async |connection| {
             let started = Instant::now();
             let row = insert_query!(
@@ -38,6 +40,7 @@ impl Ledger {
                             (select before from forgotten where one_row)), true)
                         and not exists (
                             select from suppression where kind = $18 and recipient = any($19))
+                        and ($23::float8 is null or waiting_recipients($10, $21, $23) = '{}')
                 ), batch as (
                     -- First claims are in no index and are found here: see migration 0001.
                     insert into claim_batch (token, lease_ends, ids)
@@ -56,7 +59,8 @@ impl Ledger {
                         $7::timestamptz[], $8::timestamptz[], $9::bytea[])
                         as u(id, key, recipient, content, stream, seq, send_at, expires_at, request_hash)
                 )
-                select at from ordinary"#,
+                select at, $21 is null or record_recipient_messages($10, $1, $21, $22, $1) as recorded
+                from ordinary"#,
                 seconds(terms.lease),                // $12
                 token,                               // $13
                 new.latest_send_at(),                // $14
@@ -66,6 +70,9 @@ impl Ledger {
                 terms.suppression.map(Kind::as_str), // $18
                 list as _,                           // $19
                 ledger,                              // $20
+                recipients.hashes as _,              // $21
+                recipients.timestamps as _,          // $22
+                recipients.look_back,                // $23
             )
             .fetch_optional(connection)
             .await?;

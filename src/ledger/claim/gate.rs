@@ -23,6 +23,8 @@ pub struct Snapshot {
     pub suppressed: bool,
     /// A newer notification of its stream was claimed.
     pub superseded: bool,
+    /// For channels with `latest_only`: the recipient has a newer message. A claim does not read it.
+    pub has_newer: bool,
     /// For channels with `resend.latest_only`: [`Ledger::is_overtaken`], and a moment before it was read.
     pub overtaken: Option<(bool, Instant)>,
     /// A moment before the pauses were read. A claim does not read them.
@@ -64,6 +66,7 @@ impl Snapshot {
             read_at,
             suppressed: false,
             superseded: false,
+            has_newer: false,
             overtaken: None,
             pauses_read_at: None,
             channel_paused: false,

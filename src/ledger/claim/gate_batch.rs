@@ -27,6 +27,8 @@ pub struct GateTerms {
     pub suppression: Option<Kind>,
     /// The category whose opt-outs apply too.
     pub category: Option<String>,
+    /// Search for a newer message, and count failed ones only towards twice `per_recipient`.
+    pub latest_only: bool,
     pub per_recipient: Option<Quota>,
     pub budget: Option<Quota>,
     /// How long a charge is remembered.
@@ -171,6 +173,7 @@ impl Ledger {
                             where recipient = r.hash and kind = $3 and category = $4 limit 1) is true as suppressed,
                     r.stream is not null and exists (select from stream where channel = $1 and name = r.stream
                         and is_behind_stream(r.seq, r.id, seq, taken_by)) as superseded,
+                    $19 and has_newer_message($1, r.hash, r.id) as has_newer,
                     exists (select from paused where part = 'channel' and name = $1) as channel_paused,
                     exists (select from paused where part = 'provider' and name = $2) as provider_paused,
                     exists (select from paused where part = 'prefix' and starts_with(r.number, name)) as range_blocked
@@ -178,11 +181,12 @@ impl Ledger {
                         (select $9::bigint[]), (select $10::bool[]), (select $11::bigint[]))
                     with ordinality r(id, hash, number, stream, seq, reserves, units, n)
             ), request as (
-                select *, not (suppressed or superseded or channel_paused or provider_paused or range_blocked) as passes
+                select *,
+                    not (suppressed or superseded or has_newer or channel_paused or provider_paused or range_blocked) as passes
                 from facts
             ), quota as materialized (
-                select reserve_recipients($1, $5,
-                    array(select case when passes and reserves then hash end from request order by n), $14, $15) as states
+                select reserve_quotas($1, $5,
+                    array(select case when passes and reserves then hash end from request order by n), $14, $15, $19) as states
             ), limits as materialized (
                 select quota.states as quota_states, budget.* from quota, charge_requests(
                     $1, $5, $12::bigint[]::int[], $13::bigint[]::int[],
@@ -191,6 +195,7 @@ impl Ledger {
             )
             select suppressed as "suppressed!", superseded as "superseded!", channel_paused as "channel_paused!",
                 provider_paused as "provider_paused!", range_blocked as "range_blocked!", now() as "now!",
+                has_newer as "has_newer!",
                 quota_states[n] as quota, states[n] as budget, charged_period
             from facts, limits order by n"#,
             &*terms.channel,                                // $1
@@ -211,6 +216,7 @@ impl Ledger {
             terms.budget.map(|it| i64::from(it.limit)),     // $16
             terms.budget.map(period_seconds),               // $17
             seconds(terms.keep_charge),                     // $18
+            terms.latest_only,                              // $19
         );
         let read = self.run(async |connection| {
             let read_at = Instant::now();
@@ -228,6 +234,7 @@ impl Ledger {
             Snapshot {
                 suppressed: row.suppressed,
                 superseded: row.superseded,
+                has_newer: row.has_newer,
                 pauses_read_at: Some(read_at),
                 channel_paused: row.channel_paused,
                 provider_paused: row.provider_paused,

@@ -9,6 +9,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::content::stored;
+use super::latest_only::RecipientColumns;
 use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::phase::Phase;
 use crate::ledger::{Ledger, LedgerError, seconds, to_deadline, to_usize};
@@ -26,6 +27,10 @@ pub struct ClaimTerms {
     pub retention: Duration,
     /// Queue the rows as due now instead of claiming them.
     pub queued: bool,
+    /// Record when each row was asked for: see [`super::latest_only`].
+    pub latest_only: bool,
+    /// Queue a row whose recipient has had an undelivered message within this time, so that it can be diverted.
+    pub diversion_look_back: Option<Duration>,
 }
 
 /// A notification to insert.
@@ -220,6 +225,7 @@ impl Ledger {
         ledger: &str,
     ) -> Result<InsertedBatch, LedgerError> {
         let repeated = new.repeated_streams();
+        let recipients = RecipientColumns::of(terms, new, &*self.list_key().await?);
         self.run(async |connection| {
             let started = Instant::now();
             let rows = insert_query!(
@@ -246,12 +252,14 @@ impl Ledger {
                             when u.list_hash = any(array(
                                 select recipient from suppression
                                 where kind = $17 and recipient = any($18))) then 'suppressed'
+                            when $24::float8 is not null
+                                and u.hash = any((select waiting_recipients($10, $22, $24))::bytea[]) then 'queued'
                             else 'sending' end::phase as phase
                         from unnest($1::uuid[], $2::text[], $3::text[], $4::bytea[], $5::text[],
                                     $6::bigint[], $7::timestamptz[], $8::timestamptz[], $9::bytea[],
-                                    $14::timestamptz[], $18::bytea[])
+                                    $14::timestamptz[], $18::bytea[], $22::bytea[])
                             as u(id, key, recipient, content, stream, seq, send_at, expires_at,
-                                 request_hash, occurred_at, list_hash)
+                                 request_hash, occurred_at, list_hash, hash)
                         where (u.occurred_at is null or u.occurred_at > greatest(
                                 now() - make_interval(secs => $15),
                                 (select before from forgotten where one_row)))
@@ -290,6 +298,7 @@ impl Ledger {
                     bool_or($19 and stream is not null and id not in (select taken_by from advanced)),
                     null, null
                 from inserted where phase = 'sending'
+                having $22 is null or record_recipient_messages($10, $1, $22, $23, array(select id from inserted))
                 union all
                 -- Report only streams that may have a sequence gap.
                 select null, null, null, null, null, name, before from advanced
@@ -305,6 +314,9 @@ impl Ledger {
                 latest,                              // $19
                 &repeated as &[&str],                // $20
                 ledger,                              // $21
+                recipients.hashes as _,              // $22
+                recipients.timestamps as _,          // $23
+                recipients.look_back,                // $24
             )
             .fetch_all(connection)
             .await?;

@@ -11,6 +11,7 @@ mod fast_path;
 pub mod gate;
 pub mod gate_batch;
 pub(crate) mod insert;
+pub mod latest_only;
 pub mod quota;
 pub mod reschedule;
 pub mod submission;

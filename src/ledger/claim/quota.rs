@@ -53,21 +53,24 @@ pub struct BudgetUsage {
 }
 
 impl Ledger {
-    /// Whether other notifications that were sent, or may have been, have used up the recipient's quota.
+    /// Whether other notifications that were sent, or may have been, have used up the recipient's quota. With
+    /// `latest_only`, failed ones count only towards twice the quota.
     pub async fn is_recipient_exhausted(
         &self,
         notification: &Notification,
         quota: Quota,
+        latest_only: bool,
     ) -> Result<bool, LedgerError> {
         let recipient = self.list_key().await?.hash(&notification.to);
         let query = sqlx::query_scalar!(
             r#"select count(*) >= $5::bigint as "exhausted!"
-               from quota_reservations($1, $2, $3, $4, $5) where state = 'used'"#,
+               from quota_usage($1, $2, $3, $4, $5, $6) where state = 'used'"#,
             &*notification.channel,
             &recipient[..],
             notification.id,
             seconds(quota.period),
             i64::from(quota.limit),
+            latest_only,
         );
         self.fetch_one(query).await
     }

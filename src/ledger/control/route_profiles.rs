@@ -90,8 +90,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// The last request of each notification that `provider` accepted. A delivery resend is none of these: it goes to
-    /// those who are hard to reach, and would make its spare look bad.
+    /// The last request of each notification that `provider` accepted. A delivery resend or a diverted message is none of
+    /// these: it goes to those who are hard to reach, and would make its spare look bad. Its delivery is a rescue.
     pub async fn request_progress(
         &self,
         provider: &str,
@@ -107,10 +107,16 @@ impl Ledger {
                    cross join lateral (
                     select * from notification_requests(u.id)
                     where provider = $1 and outcome = 'accepted' and resend_reason is null
+                        and not exists (select from recipient_message where notification_id = u.id and diverted_to = $1)
                     order by sends desc limit 1) r
                    left join lateral (
-                    select * from provider_request
-                    where notification_id = u.id and resend_reason is not null and delivery = 'delivered' limit 1) s on true"#,
+                    select provider, requested_at, delivery_at from provider_request
+                    where notification_id = u.id and resend_reason is not null and delivery = 'delivered'
+                    union all
+                    select d.provider, d.requested_at, d.delivery_at from recipient_message m, lateral (
+                        select * from notification_requests(m.notification_id) offset 0) d
+                    where diverted_after = u.id and diverted_to <> $1 and d.provider = diverted_to and d.delivery = 'delivered'
+                    limit 1) s on true"#,
                 provider,
                 ids,
             );

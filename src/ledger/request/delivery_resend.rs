@@ -1,5 +1,6 @@
 //! The queries of [delivery resends](crate::domain::request::delivery_resend).
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -88,6 +89,17 @@ impl Ledger {
             channel,
         );
         self.fetch_one(query).await
+    }
+
+    /// For each provider whose receipts nuncio can take now: since when it could without an interruption.
+    pub async fn receipt_uptimes(&self) -> Result<HashMap<String, DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select provider, max(since) as "since!" from receipt_uptime
+             where until > now() - make_interval(secs => $1) group by provider"#,
+            seconds(MAX_UPTIME_GAP),
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(rows.map(|row| (row.provider, row.since)).collect())
     }
 
     /// The messages of these channels that were accepted after `position`, and have had no final receipt for `wait`

@@ -44,6 +44,7 @@ impl Ledger {
         );
         let (mut ids, mut keys, mut marks) = (Vec::new(), Vec::new(), Vec::new());
         let (mut streams, mut renamed_streams) = (Vec::new(), Vec::new());
+        let mut recipients = Vec::new();
         for row in self.fetch_all(query).await? {
             let stream = row
                 .stream
@@ -57,6 +58,7 @@ impl Ledger {
             // Undecodable content is erased too. A repeat of its message is then a key conflict.
             let content = read_content(&row.content).unwrap_or_default();
             ids.push(row.id);
+            recipients.push(key.hash(&row.recipient));
             keys.push(redact_key(&row.key, &row.recipient));
             let hashes = Tombstone::read(&row.content);
             let hashes = hashes.unwrap_or_else(|| Tombstone::of(&key, &row.recipient, &content));
@@ -90,6 +92,9 @@ impl Ledger {
                     returning e.id, e.attempt, e.key, e.stream
                 ), redacted as (
                     update history h set detail = $4 from erased where h.notification_id = erased.id
+                ), unlinked as (
+                    delete from recipient_message
+                    where recipient = any($10) and (notification_id in (select id from erased)) is true
                 ), received as (
                     update receipt r set said = '' from erased where r.notification_id = erased.id
                 ), waiting as (
@@ -132,6 +137,7 @@ impl Ledger {
                 &streams as &[Option<String>],
                 &renamed_streams,
                 action.param(),
+                &recipients,
             )
             .fetch_one(&mut *transaction)
             .await?;

@@ -22,7 +22,7 @@ use super::query::filter::Moment;
 use super::{Ledger, LedgerError};
 use crate::domain::stats::period::{self, DAY, MINUTE, RESOLUTIONS, Resolution, Span};
 use crate::domain::stats::{
-    Dimension, GroupKey, Histogram, REPLACED_PREFIX, REQUEST_PREFIX, Totals, rollup,
+    Dimension, GroupKey, Histogram, REPLACED_PREFIX, REQUEST_PREFIX, RESCUE_PREFIX, Totals, rollup,
 };
 
 /// A period, a grouping and filters.
@@ -217,6 +217,7 @@ impl Ledger {
             where ($10::text is null or channel = $10) and ($11::text is null or provider = $11)
                 and ($12::text is null or country = $12) and ($13::text is null or error = $13)
                 and ($16::text is null or domain = $16) and ($17::text is null or prefix = $17)
+                and not starts_with(status, $22)
             group by 1, 2, 3, 4, 5, 6, 7, 8
             having sum(count) filter (where $20 or not starts_with(status, $19)) <> 0 or sum(segments) <> 0
                 or max(octet_length(time_to_send)) > 0 and bool_or(starts_with(status, $19)) and $20
@@ -242,6 +243,7 @@ impl Ledger {
             REQUEST_PREFIX,       // $19
             counts_requests,      // $20
             REPLACED_PREFIX,      // $21
+            RESCUE_PREFIX,        // $22
         );
         let mut sums = Sums::new();
         for row in self.fetch_all(statement).await? {

@@ -39,6 +39,8 @@ pub(super) struct RowState {
     settled_at: Option<DateTime<Utc>>,
     /// Only in a current state: it was resent.
     is_resent: bool,
+    /// Only in a current state. It is recorded before the first request.
+    diverted_to: Option<String>,
     /// Only in a previous state: the requests that were counted, as JSON.
     counted_requests: Option<String>,
     /// Empty in a previous state.
@@ -71,6 +73,7 @@ impl RowState {
             last_request_at: self.last_request_at,
             settled_at: self.settled_at.or(accepted),
             requests: resends.get(&self.id).map(Vec::as_slice),
+            diverted_to: current.diverted_to.as_deref(),
         }
     }
 
@@ -109,6 +112,8 @@ impl Ledger {
                 error.reason, error.code, send_at, last_request_at, settled_at,
                 (possible_duplicates > 0 or generation > 1 and (select true from sent_again where notification_id = e.id))
                     is true as "is_resent!", null::text as counted_requests,
+                case when not is_batch_claim(phase, due_at) then (select diverted_to from recipient_message
+                    where notification_id = e.id and diverted_to is not null limit 1) end as diverted_to,
                 -- Up to 70 bytes of text are one segment.
                 case when starts_with(recipient, '+') and strpos(recipient, '@') = 0
                     and octet_length(content) > 70 + length('{"text":""}') then content end as content,
@@ -150,6 +155,7 @@ impl Ledger {
                 (select name from stats_destination
                     where name = phone_prefix and since <= accepted_at and until > accepted_at limit 1) as destination,
                 error.reason, error.code, send_at, last_request_at, settled_at, null::bytea as content, false as "is_resent!",
+                null::text as diverted_to,
                 (select accepted_requests from stats_resend r where r.notification_id = changed.id limit 1) as counted_requests,
                 changes as "changes!"
             from (

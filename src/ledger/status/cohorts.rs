@@ -7,10 +7,9 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::domain::health::acknowledgement::Acknowledgement;
 use crate::domain::health::failure_run::LOOKBACK;
-use crate::domain::health::rates::{Cohort, MAX_WINDOW, RECEIPT_GRACE};
-use crate::domain::stats::REQUEST_PREFIX;
-use crate::domain::stats::Totals;
+use crate::domain::health::rates::{Cohort, MAX_WINDOW, RECEIPT_GRACE, Rescues};
 use crate::domain::stats::period::{DAY, HOUR, Resolution, ceil, cover, floor};
+use crate::domain::stats::{REQUEST_PREFIX, RESCUE_PREFIX, Totals};
 use crate::ledger::stats::StatsQuery;
 use crate::ledger::{Ledger, LedgerError};
 
@@ -77,9 +76,13 @@ impl Ledger {
             REQUEST_PREFIX,
         );
         let cohorts = self.fetch_all(query).await?.into_iter().map(|row| {
-            let mut totals = Totals::default();
+            let (mut totals, mut rescues) = (Totals::default(), Totals::default());
             for (status, count) in row.statuses.iter().zip(row.counts) {
-                totals.add(status, u64::try_from(count).unwrap_or_default());
+                let count = u64::try_from(count).unwrap_or_default();
+                match status.strip_prefix(RESCUE_PREFIX) {
+                    Some(status) => rescues.add(status, count),
+                    None => totals.add(status, count),
+                }
             }
             Cohort {
                 start: row.start,
@@ -95,6 +98,12 @@ impl Ledger {
                 undelivered: totals.undelivered,
                 bounced: totals.bounced,
                 complained: totals.complained,
+                rescues: Rescues {
+                    sent: rescues.sent,
+                    delivered: rescues.delivered,
+                    deferred: rescues.deferred,
+                    undelivered: rescues.undelivered,
+                },
             }
         });
         Ok(RecentCohorts {

@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use crate::domain::gate::OVERTAKEN;
 use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::phase::{Phase, transition};
 use crate::domain::send::outcome::Doubt;
 use crate::domain::send::route::Resend;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
+use crate::ledger::claim::latest_only::Diversion;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds, to_deadline, to_usize};
 use crate::time_zone::TimeZone;
 
@@ -76,6 +78,8 @@ pub struct DueQuery<'a> {
     /// Send only the newest of each stream. Older rows become `superseded`, or `unconfirmed` if in doubt. Scheduled
     /// rows advance their stream here.
     pub in_order: bool,
+    /// Finalize overtaken rows in the same way: see [`crate::ledger::claim::latest_only`].
+    pub latest_only: bool,
     /// Claim only among these rows, in this order: see [`Ledger::least_tried`] and [`Ledger::due_sizes`].
     pub only: Option<&'a [Uuid]>,
     /// Skip rows that a `reschedule` could still move: see [`Ledger::has_reschedulable_due`].
@@ -99,6 +103,7 @@ pub struct RequestRecord {
     pub new_key: bool,
     /// A line for the history.
     pub note: Option<String>,
+    pub diversion: Option<Diversion>,
 }
 
 /// A result row of [`Ledger::claim_due`].
@@ -206,7 +211,8 @@ impl Ledger {
                 r#"
                 with due as (
                     select id, stream, seq, recipient, doubt_since is not null as in_doubt,
-                        coalesce(expires_at <= now(), false) as expired
+                        coalesce(expires_at <= now(), false) as expired,
+                        $18 and has_newer_message($1, suppression_hash(recipient, $7, $8), id) as overtaken
                     from (
                         select * from (
                             select id, stream, seq, recipient, doubt_since, expires_at from entry
@@ -242,13 +248,14 @@ impl Ledger {
                         taken_at = now()
                     returning taken_by
                 ), checked as (
-                    select id, in_doubt, expired, s.kind is not null as suppressed,
+                    select id, in_doubt, expired, overtaken, s.kind is not null as suppressed,
                         $9 and stream is not null and id not in (select taken_by from advanced) as behind
                     from due left join lateral suppression_of($6, recipient, $7, $8) s on true
                 ), decided as (
-                    select id, behind and not expired as superseded, case
-                        when not (behind or expired or suppressed) then $12::phase
+                    select id, behind and not expired as superseded, overtaken, case
+                        when not (behind or overtaken or expired or suppressed) then $12::phase
                         when in_doubt then $13
+                        when overtaken then $15
                         when expired then $14
                         when behind then $15
                         else $16 end as becomes
@@ -277,9 +284,12 @@ impl Ledger {
                     returning n.*
                 ), logged as (
                     insert into history (notification_id, attempt, actor, event, detail)
-                    select id, attempt, 'worker', 'decision',
-                        'superseded by a newer notification of its stream: not sent again'
-                    from claimed where id in (select id from decided where superseded)
+                    -- Findings count what the ledger closes as closed on purpose.
+                    select id, (select attempt from claimed c where c.id = decided.id),
+                        case when overtaken then 'ledger' else 'worker' end, 'decision',
+                        case when overtaken then 'no further request, since ' || $19
+                            else 'superseded by a newer notification of its stream: not sent again' end
+                    from decided where superseded or overtaken
                 )
                 select id as "id!", phase as "phase!: Phase", key as "key!", recipient as "recipient!",
                     content as "content!", stream, seq, send_at, expires_at, attempt as "attempt!",
@@ -311,6 +321,8 @@ impl Ledger {
                 transition!(Queued => Superseded) as Phase, // $15
                 transition!(Queued => Suppressed) as Phase, // $16
                 of.skips_reschedulable, // $17
+                of.latest_only, // $18
+                OVERTAKEN, // $19
             )
             .fetch_all(connection)
             .await?;
@@ -437,6 +449,7 @@ impl Ledger {
         &self,
         requests: &[RequestRecord],
     ) -> Result<HashSet<Uuid>, LedgerError> {
+        self.record_diversions(requests).await?;
         // Every batch locks rows in id order.
         let mut sorted: Vec<&RequestRecord> = requests.iter().collect();
         sorted.sort_by_key(|request| request.id);

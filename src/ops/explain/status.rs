@@ -51,8 +51,7 @@ pub(crate) fn status_lines(row: &Row) -> Vec<RichText> {
             match row.behind {
                 true => overtaken(row).into(),
                 false if row.stream.is_none() => {
-                    "A provider accepted a newer message to this recipient (`resend.latest_only`)."
-                        .into()
+                    "The recipient has a newer message on this channel (`latest_only`).".into()
                 }
                 // The stream may have been pruned.
                 false => "A newer notification of its stream came first.".into(),

@@ -12,6 +12,7 @@ mod first_claims;
 mod indexes;
 mod isolation_levels;
 mod keep_content;
+mod latest_only;
 mod outages;
 mod password;
 mod pgbouncer;
@@ -83,6 +84,8 @@ fn terms() -> ClaimTerms {
         suppression: None,
         retention: Duration::from_secs(90 * 86_400),
         queued: false,
+        latest_only: false,
+        diversion_look_back: None,
     }
 }
 

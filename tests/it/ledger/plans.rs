@@ -135,7 +135,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let due = statement("with due as");
     let streams = statement("as parked_for");
     let status = statement("as \"attempt!\", owner,");
-    let claim = statement("select at from ordinary");
+    let claim = statement("with ordinary as");
     let decide = statement("null::bigint as plain");
     let behind = statement("n.owner = $2 and n.attempt = 1");
     let set = |names: &[&str]| -> BTreeSet<String> {
@@ -529,7 +529,7 @@ async fn a_claim_needs_no_sequential_scan() {
         .execute(&mut session)
         .await
         .expect("set");
-    for part in ["select at from ordinary", "null::bigint as plain"] {
+    for part in ["with ordinary as", "null::bigint as plain"] {
         let plan = plan(&mut session, &statement(part), 200).await;
         // With `enable_seqscan = off`, a sequential scan costs 10,000,000,000.
         let cost = plan["Total Cost"].as_f64().expect("a cost");

@@ -187,6 +187,7 @@ async fn a_stale_attempt_or_another_phase_changes_nothing() {
     }
     let request = RequestRecord {
         note: None,
+        diversion: None,
         id,
         attempt: 1,
         provider: "another".into(),

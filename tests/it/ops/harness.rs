@@ -103,6 +103,8 @@ pub fn terms(channel: Arc<str>) -> ClaimTerms {
         suppression: Some(Kind::Sms),
         retention: Duration::from_secs(90 * 86_400),
         queued: false,
+        latest_only: false,
+        diversion_look_back: None,
     }
 }
 
@@ -113,6 +115,7 @@ pub fn due(terms: &ClaimTerms) -> DueQuery<'_> {
         unavailable: &[],
         suppression: terms.suppression,
         in_order: false,
+        latest_only: terms.latest_only,
         lease: terms.lease,
         only: None,
         skips_reschedulable: false,

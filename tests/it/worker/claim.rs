@@ -339,6 +339,8 @@ async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
         suppression: None,
         retention: Duration::from_secs(90 * 86_400),
         queued: false,
+        latest_only: false,
+        diversion_look_back: None,
     };
     let claim = async |texts: &[&str]| {
         let batch: Vec<_> = texts.iter().map(|text| new_claim(text)).collect();

@@ -43,7 +43,7 @@ pub enum RouteEvent {
     FailedLater,
     /// Delivered promptly. Unlike the verdict, this does not wait for earlier requests.
     Reached,
-    /// Not delivered, while a spare delivered its resend promptly.
+    /// Not delivered, while a spare promptly delivered its resend, or the recipient's next message.
     Rescued { spare: String, was_late: bool },
 }
 
@@ -55,7 +55,7 @@ pub struct RequestProgress {
     /// By the provider's clock, if its receipt has a time.
     pub delivery_at: Option<DateTime<Utc>>,
     pub cause: Option<FailureCause>,
-    /// The spare that has delivered a resend, and how long it took.
+    /// The spare that has delivered a resend or a diverted message, and how long it took.
     pub resent_by: Option<(String, TimeDelta)>,
 }
 

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use self::plan::{StoredCopy, StoredRow};
 use super::deferred::Deferral;
 use super::insert::ClaimColumns;
+use super::latest_only::RecipientColumns;
 use super::{Claim, ClaimTerms, NewClaim};
 use crate::domain::phase::{Phase, transition};
 use crate::ledger::copies::shown_hash;
@@ -207,10 +208,18 @@ impl Ledger {
     ) -> Result<bool, LedgerError> {
         let known = self.verified().await?;
         let mut columns = ClaimColumns::of(&new.claims);
+        let recipients = RecipientColumns::of(terms, &columns, key);
         // `unknown_request_hash()`. The plan has checked the age.
         columns.hashes.fill(b"");
         columns.occurrence_times.clear();
-        let insert = self.deferred_insert(&known, terms, &new.claims, &columns, Deferral::Copies);
+        let insert = self.deferred_insert(
+            &known,
+            terms,
+            &new.claims,
+            &columns,
+            &recipients,
+            Deferral::Copies,
+        );
         drop(columns);
         let ids: Vec<Uuid> = new.claims.iter().map(|copy| copy.notification.id).collect();
         let lock = sqlx::query!("select lock_messages($1, false)::text", &new.message_ids);

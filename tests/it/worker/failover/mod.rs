@@ -2,6 +2,7 @@
 
 mod avoidance;
 mod breaker;
+mod codes;
 mod delivery_resends;
 mod latest_only;
 mod recovery;

@@ -44,6 +44,8 @@ fn terms() -> ClaimTerms {
         lease: Duration::from_secs(60),
         retention: Duration::from_secs(90 * 86_400),
         queued: false,
+        latest_only: false,
+        diversion_look_back: None,
         suppression: None,
     }
 }

@@ -91,8 +91,8 @@ async fn no_request_starts_if_the_ledger_skipped_its_limits() {
     let world = World::new().await;
     let config = config(&world, "per_recipient = \"5/h\"");
     let worker = world.start(&config).await;
-    let skip = "create or replace function reserve_recipients(
-            of_channel text, notifications uuid[], hashes bytea[], quota bigint, seconds float8
+    let skip = "create or replace function reserve_quotas(
+            of_channel text, notifications uuid[], hashes bytea[], quota bigint, seconds float8, is_lenient boolean
         ) returns text[] language sql return null::text[]";
     execute(&world, skip).await;
     world.publisher(&config).await.send("sms", "k").await;

@@ -1,0 +1,207 @@
+//! The table `recipient_message`, for channels with `latest_only`: see `migrations/0087_latest_only.sql`.
+//!
+//! The statement that inserts a notification also inserts its record, and the gate's statement searches for a newer one.
+//! A message whose recipient is still waiting for the last one is inserted as queued, so that the due-row poller can
+//! [divert](crate::domain::send::diversion) it. No other message costs a further statement.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use super::insert::{ClaimColumns, ClaimTerms};
+use crate::domain::change::DoubtAfter;
+use crate::domain::gate::OVERTAKEN;
+use crate::domain::message::notification::Notification;
+use crate::domain::phase::Phase;
+use crate::domain::send::diversion::{EarlierMessage, RecipientHistory};
+use crate::domain::stored_text::PINNED;
+use crate::ledger::retention::prune::delete_in_order;
+use crate::ledger::suppression::key::ListKey;
+use crate::ledger::transition::Move;
+use crate::ledger::transition::due::RequestRecord;
+use crate::ledger::{Ledger, LedgerError, count, seconds};
+
+/// Parked notifications that one statement closes.
+const PAGE: i64 = 500;
+
+/// The arguments of `record_recipient_messages` and `waiting_recipients`. All are null without `latest_only`.
+#[derive(Default)]
+pub(super) struct RecipientColumns {
+    pub hashes: Option<Vec<Vec<u8>>>,
+    pub timestamps: Option<Vec<Option<DateTime<Utc>>>>,
+    /// In seconds.
+    pub look_back: Option<f64>,
+}
+
+impl RecipientColumns {
+    pub fn of(terms: &ClaimTerms, new: &ClaimColumns<'_>, key: &ListKey) -> Self {
+        if !terms.latest_only {
+            return Self::default();
+        }
+        Self {
+            hashes: Some(new.recipients.iter().map(|to| key.hash(to)).collect()),
+            timestamps: Some(new.occurrence_times.clone()),
+            look_back: terms.diversion_look_back.map(seconds),
+        }
+    }
+}
+
+/// Why a first request goes to another provider than usual.
+#[derive(Clone, Debug)]
+pub struct Diversion {
+    pub recipient: String,
+    /// The notification whose request has not arrived.
+    pub after: Uuid,
+}
+
+impl Ledger {
+    /// Whether `latest_only` stops any further request for a notification.
+    pub async fn has_newer_message(&self, of: &Notification) -> Result<bool, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select has_newer_message($1, $2, $3) as "found!""#,
+            &*of.channel,
+            self.list_key().await?.hash(&of.to),
+            of.id,
+        );
+        self.fetch_one(query).await
+    }
+
+    /// The history of each notification's recipient. Those without another message in that time are left out.
+    pub async fn recipient_histories(
+        &self,
+        channel: &str,
+        notifications: &[&Notification],
+        look_back: Duration,
+    ) -> Result<HashMap<Uuid, RecipientHistory>, LedgerError> {
+        let key = self.list_key().await?;
+        let query = sqlx::query!(
+            r#"select own.id as "own!", other.id as "id!", now() as "now!",
+                exists (select from gap where noticed_at > now() - make_interval(secs => $4)) as "has_gap!",
+                -- The gate's own guards suppress without a send.
+                (phase = 'failed' or phase = 'suppressed' and sends > 0
+                    -- A cancellation pins too.
+                    or (select true from pinned_resend where notification_id = other.id) and (
+                        exists (select from history where notification_id = other.id and detail = $5)
+                        or exists (select from provider_request
+                            where notification_id = other.id and outcome = 'not_sent' and provider is not null))
+                ) is true as "is_refused!"
+             from unnest((select $2::uuid[]), (select $3::bytea[])) own(id, hash), lateral (
+                select notification_id from recipient_message
+                where recipient = own.hash and asked_at > now() - make_interval(secs => $4)
+                    and channel = $1 and notification_id <> own.id
+                offset 0) record, lateral (
+                select id, phase, sends from entry where id = record.notification_id offset 0) other"#,
+            channel,
+            &Vec::from_iter(notifications.iter().map(|it| it.id)),
+            &Vec::from_iter(notifications.iter().map(|it| key.hash(&it.to))),
+            seconds(look_back),
+            PINNED,
+        );
+        let rows = self.fetch_all(query).await?;
+        let mut histories = HashMap::<Uuid, RecipientHistory>::new();
+        if rows.is_empty() {
+            return Ok(histories);
+        }
+        let ids = Vec::from_iter(rows.iter().map(|row| row.id));
+        let requests = self.requests(&ids).await?;
+        for row in rows {
+            let history = histories.entry(row.own).or_default();
+            (history.now, history.has_gap) = (row.now, row.has_gap);
+            history.messages.push(EarlierMessage {
+                id: row.id,
+                is_refused: row.is_refused,
+                requests: requests.get(&row.id).cloned().unwrap_or_default(),
+            });
+        }
+        Ok(histories)
+    }
+
+    /// Marks the diverted ones among these requests. A mark without its request has no effect.
+    pub(in crate::ledger) async fn record_diversions(
+        &self,
+        requests: &[RequestRecord],
+    ) -> Result<(), LedgerError> {
+        let each = || {
+            requests
+                .iter()
+                .filter_map(|request| Some((request, request.diversion.as_ref()?)))
+        };
+        if each().next().is_none() {
+            return Ok(());
+        }
+        let key = self.list_key().await?;
+        let query = sqlx::query!(
+            "update recipient_message set diverted_to = u.provider, diverted_after = u.after
+             from unnest((select $1::uuid[]), (select $2::text[]), (select $3::bytea[]), (select $4::uuid[]))
+                u(id, provider, hash, after)
+             where recipient = u.hash and notification_id = u.id",
+            &Vec::from_iter(each().map(|(request, _)| request.id)),
+            &Vec::from_iter(each().map(|(request, _)| &*request.provider)) as &[&str],
+            &Vec::from_iter(each().map(|(_, it)| key.hash(&it.recipient))),
+            &Vec::from_iter(each().map(|(_, it)| it.after)),
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Closes a page of these channels' parked notifications that are overtaken: no operator could resend them. Returns
+    /// whether there may be more.
+    pub async fn close_overtaken_parked(&self, channels: &[String]) -> Result<bool, LedgerError> {
+        let key = self.list_key().await?;
+        let query = sqlx::query!(
+            r#"select id as "id!", attempt as "attempt!" from (
+                select id, attempt, channel, recipient from entry
+                -- One with a receipt is about to be marked as sent.
+                where parked_at is not null and channel = any($1) and delivery is null
+                order by parked_at offset 0) parked
+             where has_newer_message(channel, suppression_hash(recipient, $2, $3), id) limit $4"#,
+            channels,
+            key.inner(),
+            key.outer(),
+            PAGE,
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        let moves: Vec<Move> = rows
+            .flat_map(|row| {
+                Move::new(
+                    row.id,
+                    count(row.attempt),
+                    Phase::Parked,
+                    Phase::Unconfirmed,
+                )
+            })
+            .map(|close| close.doubt(DoubtAfter::Kept))
+            .map(|close| close.note("ledger", "decision", format!("closed, since {OVERTAKEN}")))
+            .collect();
+        Ok(!self.apply(&moves).await?.is_empty())
+    }
+
+    /// Deletes the records of pruned notifications, up to `limit` per statement.
+    pub async fn prune_recipient_messages(
+        &self,
+        age: Duration,
+        limit: u32,
+    ) -> Result<(), LedgerError> {
+        let cutoff = self.prune_cutoff(age).await?;
+        delete_in_order(|from| {
+            let query = sqlx::query_scalar!(
+                "with deleted as (
+                    delete from recipient_message where ctid = any(array(
+                        select ctid from recipient_message r
+                        where asked_at >= $1 and asked_at < $2
+                            and not exists (select from entry where id = r.notification_id offset 0)
+                        order by asked_at limit $3))
+                    returning asked_at
+                 )
+                 select max(asked_at) from deleted",
+                from,
+                cutoff,
+                i64::from(limit),
+            );
+            self.fetch_one(query)
+        })
+        .await
+    }
+}

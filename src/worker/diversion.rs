@@ -1,0 +1,67 @@
+//! Collects the facts for a [diversion](crate::domain::send::diversion).
+
+use std::collections::HashMap;
+
+use uuid::Uuid;
+
+use super::lane::Lane;
+use crate::domain::request::ProviderRequest;
+use crate::domain::send::diversion::FailedRequest;
+use crate::ledger::LedgerError;
+use crate::ledger::transition::due::DueRow;
+
+impl Lane {
+    /// For the rows that have had no attempt: the request whose provider each should leave. After an error they take
+    /// their usual route.
+    pub(super) async fn failed_requests(&self, rows: &[DueRow]) -> HashMap<Uuid, FailedRequest> {
+        self.read_failed_requests(rows).await.unwrap_or_else(|error| {
+            self.metrics.ledger_errors.inc();
+            tracing::warn!(channel = %self.channel.name, %error, "cannot read the recipients' earlier messages");
+            HashMap::new()
+        })
+    }
+
+    async fn read_failed_requests(
+        &self,
+        rows: &[DueRow],
+    ) -> Result<HashMap<Uuid, FailedRequest>, LedgerError> {
+        let (channel, ledger) = (&self.channel, &self.ledger);
+        let Some(look_back) = self.terms.diversion_look_back else {
+            return Ok(HashMap::new());
+        };
+        let new: Vec<_> = rows
+            .iter()
+            .filter(|row| row.claim.attempt == 1 && !row.claim.in_doubt)
+            .map(|row| &row.notification)
+            .collect();
+        if new.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let histories = ledger
+            .recipient_histories(&channel.name, &new, look_back)
+            .await?;
+        let timer = match channel.resends.undelivered_after {
+            Some(wait) if channel.has_delivery_resends() && !histories.is_empty() => Some((
+                wait,
+                ledger.route_profiles().await?,
+                ledger.receipt_uptimes().await?,
+            )),
+            Some(_) | None => None,
+        };
+        let failed = new.into_iter().filter_map(|notification| {
+            let expects_receipt = |request: &ProviderRequest| {
+                let (Some((wait, routes, uptimes)), Some(provider)) = (&timer, &request.provider)
+                else {
+                    return false;
+                };
+                let since = uptimes.get(provider).copied();
+                since.is_some()
+                    && since <= request.requested_at
+                    && routes.usually_reports_within(provider, &notification.to, *wait)
+            };
+            let history = histories.get(&notification.id)?;
+            Some((notification.id, history.failed_request(expects_receipt)?))
+        });
+        Ok(failed.collect())
+    }
+}
