@@ -28,7 +28,7 @@ pub fn blocked(scenario: &Scenario, state: &State, path: Path, lease_left: u8) -
         lease_too_short: lease_left < TIMEOUT && !scenario.mutated(Mutation::NoLeaseCheck),
         suppressed: state.opted_out && !scenario.mutated(skips),
         overtaken: state.overtaken
-            && matches!(path, Path::Resend | Path::Replay)
+            && (scenario.latest_only || matches!(path, Path::Resend | Path::Replay))
             && !scenario.mutated(skips),
         channel_paused: state.paused > 0 && !scenario.mutated(skips),
         ..Facts::default()

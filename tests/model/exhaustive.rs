@@ -261,6 +261,37 @@ fn every_property_holds_with_opt_outs_pauses_and_newer_messages() {
 }
 
 #[test]
+fn every_property_holds_with_latest_only_and_a_spare() {
+    let codes = |dedupe, log| Scenario {
+        latest_only: true,
+        fails_over: true,
+        redeliveries: 0,
+        ..Scenario::new(AtLeastOnce, dedupe, log)
+    };
+    assert_all_hold([
+        Scenario {
+            deadline: Some(1),
+            may_expire: true,
+            ..codes(Deduplication::Replay, Log::ByReference)
+        },
+        Scenario {
+            operator_actions: 1,
+            has_limited_spare: true,
+            ..codes(Deduplication::Nothing, Log::Nothing)
+        },
+        Scenario {
+            policy: AtMostOnce,
+            may_restore: true,
+            ..codes(Deduplication::Nothing, Log::ByReference)
+        },
+        Scenario {
+            may_restore: true,
+            ..codes(Deduplication::Nothing, Log::ByRecipient)
+        },
+    ]);
+}
+
+#[test]
 fn every_property_holds_when_the_ledger_may_be_restored() {
     assert_all_hold(scenarios(|scenario| {
         let is_extreme = matches!(

@@ -380,3 +380,25 @@ fn detects_a_resend_or_replay_of_an_overtaken_message() {
         assert_detected(mutation, scenario, LATEST_ONLY);
     }
 }
+
+#[test]
+fn detects_an_old_code_that_goes_out_or_loses_its_doubt_and_an_unrecorded_diversion() {
+    for (mutation, scenario, property) in [
+        (Mutation::ClaimSkipsTheGate, NO_EVIDENCE, LATEST_ONLY),
+        (Mutation::ReplaySkipsTheGate, REPLAY, LATEST_ONLY),
+        (
+            Mutation::OvertakenInDoubtIsSuperseded,
+            AT_LEAST_ONCE,
+            NO_EFFECT,
+        ),
+        (Mutation::DiversionIsNotRecorded, BY_REFERENCE, AT_MOST_ONE),
+    ] {
+        let scenario = Scenario {
+            latest_only: true,
+            fails_over: true,
+            redeliveries: 0,
+            ..scenario
+        };
+        assert_detected(mutation, scenario, property);
+    }
+}

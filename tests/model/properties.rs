@@ -29,7 +29,7 @@ pub const CLAIMED: &str = "no request goes out without a committed claim that co
 pub const IN_TIME: &str = "no request goes out for an expired message";
 pub const GATED: &str = "no request starts after an opt-out or during a pause";
 pub const LATEST_ONLY: &str =
-    "no resend in doubt or replay starts after a newer message was accepted";
+    "no resend in doubt or replay, and with `latest_only` no request, follows a newer message";
 pub const NOT_IN_DOUBT: &str =
     "at-most-once: no worker sends in doubt, unless an operator requested it";
 pub const ONE_BODY: &str = "a send key never carries two bodies";
@@ -125,7 +125,7 @@ fn has_valid_reason(scenario: &Scenario, state: &State) -> bool {
         Phase::Expired => state.expired,
         Phase::Cancelled => state.history.closed,
         Phase::Unconfirmed => {
-            state.expired || state.opted_out || state.overtaken || state.history.closed
+            state.expired || state.opted_out || state.history.was_overtaken || state.history.closed
         }
         Phase::Parked => {
             exhausted
@@ -137,7 +137,7 @@ fn has_valid_reason(scenario: &Scenario, state: &State) -> bool {
                 || (scenario.may_move && row.provider != state.provider_in_use(scenario))
         }
         Phase::Suppressed => state.opted_out,
-        Phase::Superseded => state.overtaken,
+        Phase::Superseded => state.history.was_overtaken,
     }
 }
 

@@ -136,7 +136,7 @@ fn gather_evidence(
             let bytes = rendered(scenario, steps.state, &takeover);
             let flight = Provider::flight(scenario, at, takeover.generation, bytes);
             let mut next = with_state(steps, index, Resolver::Replaying(takeover, flight));
-            next.record_request(takeover.attempt, TIMEOUT);
+            next.record_request(steps.scenario, takeover.attempt, TIMEOUT);
             steps.add(WHO, "replays", 0, next);
         }
         Verdict::LookUp => look_up(steps, index, &takeover, &case, replayed.is_some()),

@@ -123,12 +123,22 @@ impl Row {
         }
     }
 
+    /// `insert.rs`: a row that is left to the due-row poller.
+    pub fn queued(provider: u8, request: u8) -> Self {
+        Self {
+            phase: Phase::Queued,
+            ..Self::claimed(provider, request, 0, true)
+        }
+    }
+
     /// `due.rs`, `claim_due`.
-    pub fn claim_due(&mut self, scenario: &Scenario, provider: u8, expired: bool) {
-        self.phase = match (expired, self.doubt) {
-            (true, None) => Phase::Expired,
-            (true, Some(_)) => Phase::Unconfirmed,
-            (false, _) => Phase::Sending,
+    pub fn claim_due(&mut self, scenario: &Scenario, provider: u8, expired: bool, overtaken: bool) {
+        let keeps_doubt = !scenario.mutated(Mutation::OvertakenInDoubtIsSuperseded);
+        self.phase = match (overtaken, expired) {
+            (false, false) => Phase::Sending,
+            _ if self.doubt.is_some() && keeps_doubt => Phase::Unconfirmed,
+            (true, _) => Phase::Superseded,
+            (false, true) => Phase::Expired,
         };
         self.attempt += 1;
         self.owner = 0;

@@ -137,6 +137,8 @@ pub enum Mutation {
     AccountLimitIsFinal,
     RecoveryIsIgnored,
     RecoveryEndsALease,
+    OvertakenInDoubtIsSuperseded,
+    DiversionIsNotRecorded,
 }
 
 /// One configuration of the model.
@@ -179,6 +181,9 @@ pub struct Scenario {
     pub may_recover: bool,
     /// With `resend.latest_only`, a provider may accept a newer message to the recipient.
     pub may_be_overtaken: bool,
+    /// With `latest_only`, a newer message may arrive, and later fail or be lost in a restore. With two providers, the
+    /// first may have failed the recipient's previous message.
+    pub latest_only: bool,
     /// Any claim or takeover may be by a process of 0.3.0, which knows no deadline and moves no resend.
     pub is_upgrading: bool,
     /// Some of the provider's responses match no rule.
@@ -221,6 +226,7 @@ impl Scenario {
             has_limited_spare: false,
             may_recover: false,
             may_be_overtaken: false,
+            latest_only: false,
             is_upgrading: false,
             unclassified: false,
             reliable_evidence: false,
@@ -425,6 +431,7 @@ impl fmt::Display for Scenario {
             (", limited spare", self.has_limited_spare),
             (", recovery", self.may_recover),
             (", newer message", self.may_be_overtaken),
+            (", latest only", self.latest_only),
             (", beside 0.3.0", self.is_upgrading),
             (", log forgets", self.retention.is_some()),
             (", log misbehaves", self.log_fault.is_some()),

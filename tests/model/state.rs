@@ -25,8 +25,10 @@ pub struct History {
     pub late_resend: bool,
     /// A request started after an opt-out, or during a pause.
     pub blocked_request: bool,
-    /// A resend or replay started after a newer message was accepted.
+    /// A request started although a newer message forbade it.
     pub overtaken_request: bool,
+    /// The recipient has had a newer message, which may since have failed.
+    pub was_overtaken: bool,
     /// Possible duplicates that were counted, and lost in the restore.
     pub lost_count: u8,
     /// Under at-most-once, a worker sent in doubt without an operator's request.
@@ -165,7 +167,9 @@ impl State {
         let flights = 2 * self.provider.orphans.len() - begun;
         let operator = u32::from(self.operator != Operator::Idle);
         [
-            u32::from(budgets) + u32::from(!self.recovered),
+            u32::from(budgets)
+                + u32::from(!self.recovered)
+                + u32::from(!self.history.was_overtaken),
             u32::from(u8::MAX - attempt),
             10 * u32::from(self.queue) + steps + operator,
             u32::from(self.row.is_some_and(|row| row.lease == Lease::Claim)),
@@ -218,13 +222,13 @@ impl State {
         }
     }
 
-    pub fn record_request(&mut self, attempt: u8, timeout: u8) {
+    pub fn record_request(&mut self, scenario: &Scenario, attempt: u8, timeout: u8) {
         let claimed = self.row.is_some_and(|row| {
             row.phase == Phase::Sending && row.attempt == attempt && row.due >= timeout
         });
         self.history.unclaimed_request |= !claimed;
-        self.history.overtaken_request |=
-            self.overtaken && self.row.is_some_and(|row| row.doubt.is_some());
+        self.history.overtaken_request |= self.overtaken
+            && (scenario.latest_only || self.row.is_some_and(|row| row.doubt.is_some()));
         self.history.late_request |= self.expired;
         self.history.blocked_request |= self.opted_out || self.paused > 0;
     }

@@ -158,8 +158,21 @@ impl<'a> Steps<'a> {
         }
         if scenario.may_be_overtaken && !self.state.overtaken {
             let mut next = self.now();
-            next.overtaken = true;
+            (next.overtaken, next.history.was_overtaken) = (true, true);
             self.add("provider", "accepts a newer message", 1, next);
+        }
+        if scenario.latest_only
+            && !self.state.history.was_overtaken
+            && !self.state.phase().is_some_and(Phase::is_final)
+        {
+            let mut next = self.now();
+            (next.overtaken, next.history.was_overtaken) = (true, true);
+            self.add("recipient", "asks again", 0, next);
+        }
+        if scenario.latest_only && self.state.overtaken && !self.state.is_terminal() {
+            let mut next = self.now();
+            next.overtaken = false;
+            self.add("world", "the newer message fails or is lost", 1, next);
         }
         if scenario.may_recover && !self.state.recovered {
             self.recover();

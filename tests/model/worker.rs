@@ -110,12 +110,17 @@ fn claim_due(
     let mut resend = resend(steps.scenario, row, next.bytes)
         .filter(|_| !is_released)
         .unwrap_or_default();
+    // Only a recipient who asks again has a row that is queued on arrival.
+    let is_diverted = steps.scenario.latest_only && row.attempt == 0;
     let provider = if steps.scenario.fails_over {
-        let choice = Candidates(providers).for_claim(Binding {
+        let mut choice = Candidates(providers).for_claim(Binding {
             turn: (row.attempt > 0).then_some(row.provider.into()),
             resend: row.doubt.map(|_| resend),
             is_routed: row.is_routed,
         });
+        if is_diverted {
+            Candidates(providers).divert(&mut choice, 0);
+        }
         // Without the trial, the choice is that for an avoided provider.
         let index = choice.alternatives(true).next().unwrap_or(choice.own);
         if providers[index].availability == Availability::Unavailable {
@@ -126,13 +131,15 @@ fn claim_due(
         in_use
     };
     let (known, was) = (row.request, row.provider);
-    row.claim_due(steps.scenario, provider, next.expired);
+    let overtaken = steps.scenario.latest_only && next.overtaken;
+    row.claim_due(steps.scenario, provider, next.expired, overtaken);
     let left = steps.scenario.may_move && was != provider;
     if row.phase == Phase::Sending && row.doubt.is_some() && left {
         let held = held(row, provider, next.bytes, LEASE);
         next.workers[index] = settling_with(held, Observed::NotSent(NotSent::ProviderLeft));
     } else if row.phase == Phase::Sending {
         let stamp = match known {
+            _ if is_diverted && steps.scenario.mutated(Mutation::DiversionIsNotRecorded) => None,
             _ if was != provider && row.doubt.is_some() => {
                 Some(!steps.scenario.mutated(Mutation::MoveKeepsTheKey))
             }
@@ -196,6 +203,16 @@ fn delivered(steps: &mut Steps<'_>, index: usize, token: u8, left: u8) {
             *next.row.insert(restore::mark(steps.scenario, row))
         }
         None => {
+            if steps.scenario.latest_only && !next.expired {
+                let mut queued = with_state(steps, index, Worker::Idle);
+                queued.row = Some(Row::queued(provider, next.bytes));
+                steps.add(
+                    WHO,
+                    "queues the message of a recipient who waits",
+                    0,
+                    queued,
+                );
+            }
             let row = Row::claimed(provider, next.bytes, token, next.expired);
             next.row = Some(row);
             let mut unconfirmed = next.clone();
@@ -271,7 +288,7 @@ fn claimed(steps: &mut Steps<'_>, index: usize, held: Held) {
     }
     let flight = Provider::flight(steps.scenario, held.provider, held.generation, held.bytes);
     let mut next = with_state(steps, index, Worker::Requesting(held, flight));
-    next.record_request(held.attempt, TIMEOUT);
+    next.record_request(steps.scenario, held.attempt, TIMEOUT);
     next.history.sent_in_doubt |=
         held.in_doubt && steps.scenario.policy == Policy::AtMostOnce && next.history.forced == 0;
     steps.add(WHO, "makes its request", 0, next);

@@ -43,7 +43,7 @@ const FACTORS: &[&[&str]] = &[
     &["", "avoided-route", "refused-sender"],
     &["", "limited-spare"],
     &["", "deadline"],
-    &["", "latest-only"],
+    &["", "latest-only", "login-codes"],
     &["", "undelivered"],
     &["", "rules"],
 ];
@@ -222,6 +222,51 @@ pub const FAILED_DELIVERIES: [&[&str]; 8] = [
     &["strict", "same-text"],
 ];
 
+/// What the channel's `latest_only` needs to divert a message.
+pub const CODES_WITH_SPARE: [&str; 2] = ["login-codes", "two-providers"];
+
+/// The levels with which it is combined.
+pub const LOGIN_CODES: [&[&str]; 7] = [
+    &[
+        "at-least-once",
+        "receipts",
+        "undelivered",
+        "http",
+        "delete",
+        "per-recipient",
+    ],
+    &[
+        "at-least-once",
+        "fuzzy-log",
+        "deadline",
+        "pause-channel",
+        "cancel",
+    ],
+    &[
+        "at-least-once",
+        "replay",
+        "outbox",
+        "provider-outage",
+        "expiry",
+        "forget",
+    ],
+    &[
+        "at-least-once",
+        "receipts",
+        "resend-failures",
+        "category-opt-out",
+    ],
+    &[
+        "at-least-once",
+        "log",
+        "several-recipients",
+        "bulk-cancel",
+        "rate",
+    ],
+    &["at-most-once", "http", "bulk-resend", "limited-spare"],
+    &["at-most-once", "log", "smtp", "keep-content"],
+];
+
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
 pub const GAP_TIMEOUT: Millis = 5000;
 
@@ -307,6 +352,11 @@ impl Case {
     /// The judge cannot tell which copy an operator's resend replaces.
     pub fn has_failing_route(&self) -> bool {
         DELIVERY_RESEND.iter().all(|level| self.has(level)) && !self.has("resend-failures")
+    }
+
+    /// `latest_only` includes `resend.latest_only`.
+    pub fn resends_latest_only(&self) -> bool {
+        self.has("latest-only") || self.has("login-codes")
     }
 
     pub fn has_deadline(&self) -> bool {
@@ -442,6 +492,9 @@ impl Case {
         }
         if self.has("latest-only") {
             channel = channel.setting("resend.latest_only = true\nexpires_after = \"2d\"");
+        }
+        if self.has("login-codes") && deployment != Deployment::PreviousRelease {
+            channel = channel.setting("latest_only = true\nexpires_after = \"2d\"");
         }
         if self.has("attachments") {
             // Only the first provider's request has the field, so files must not fail over.

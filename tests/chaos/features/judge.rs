@@ -1,5 +1,6 @@
 //! The guarantees, as pure functions of the journal and of what nuncio reports at the end.
 
+mod codes;
 mod controls;
 mod limits;
 mod requests;
@@ -80,6 +81,8 @@ impl<'a> Judge<'a> {
                 self.is_resent_when_overtaken(),
                 "resend.latest_only ignored",
             ),
+            (self.is_stale_code(), "latest_only ignored"),
+            (self.has_forbidden_diversion(), "forbidden diversion"),
             (self.is_out_of_order(), "sent after a newer message"),
             (
                 message.send_at.is_some_and(is_early),
@@ -359,7 +362,9 @@ impl<'a> Judge<'a> {
             Phase::Parked => self.own.row.is_on_stuck_list,
             Phase::Queued | Phase::Sending => false,
             Phase::Expired => self.own.message.expires_at.is_some(),
-            Phase::Superseded => self.may_be_superseded() || self.may_be_overtaken(),
+            Phase::Superseded => {
+                self.may_be_superseded() || self.may_be_overtaken() || self.may_have_newer_code()
+            }
             Phase::Suppressed => {
                 is_requested && !self.has_opted_in()
                     || self.own.message.is_outside_regions

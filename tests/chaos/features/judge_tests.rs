@@ -523,3 +523,61 @@ fn a_limited_spare_may_not_end_a_message_and_a_newer_message_must_stop_its_resen
         assert_eq!(judge(&[level], &[(Sent, &old), (Sent, &newer)]), expected);
     }
 }
+
+#[test]
+fn only_a_newer_code_that_stands_stops_an_older_one() {
+    let (late, early) = (&[(5000, COPY)][..], &[(2000, COPY)][..]);
+    for (old, asked_at, newer, expected) in [
+        ((Sent, late), 3000, Sent, "latest_only ignored"),
+        ((Sent, early), 3000, Sent, ""),
+        ((Sent, late), 2999, Sent, ""),
+        ((Sent, late), 3000, Cancelled, ""),
+        ((Superseded, &[]), 3000, Sent, ""),
+        ((Superseded, &[]), 2999, Sent, "dropped without a rule"),
+    ] {
+        let end = if newer == Sent {
+            COPY
+        } else {
+            Fact::MayEnd(newer)
+        };
+        let mut newer = outcome(newer, &[(0, Fact::Stored), (1, end)]);
+        newer.message.occurred_at = asked_at;
+        newer.row.requests = Some(Vec::new());
+        let found = judge_outcomes(&["login-codes"], vec![outcome(old.0, old.1), newer]);
+        // The newer one's copy is not on record here.
+        let found = found.replace("copy without a record", "");
+        assert_eq!(
+            found.trim_matches([',', ' ']),
+            expected,
+            "{old:?} {asked_at}"
+        );
+    }
+}
+
+#[test]
+fn a_diversion_needs_an_earlier_request_and_no_refusal_or_category() {
+    let refused = [
+        (0, NO_COPY),
+        (0, Fact::MayEnd(Failed)),
+        (1, Fact::Reported(Failed)),
+    ];
+    let cancelled = [(0, Fact::MayEnd(Cancelled))];
+    let doubt = [(0, NO_COPY), (0, Fact::MayEnd(Unconfirmed))];
+    for (level, (phase, facts), expected) in [
+        ("queue", (Unconfirmed, &doubt[..]), ""),
+        (
+            "category-opt-out",
+            (Unconfirmed, &doubt),
+            "forbidden diversion",
+        ),
+        ("queue", (Cancelled, &cancelled), "forbidden diversion"),
+        ("queue", (Failed, &refused), "forbidden diversion"),
+    ] {
+        let mut earlier = outcome(phase, facts);
+        earlier.row.requests = Some(Vec::new());
+        let mut diverted = outcome(Sent, &[(2, Fact::Submitting), (3, COPY)]);
+        diverted.row.is_diverted = true;
+        let found = judge_outcomes(&["login-codes", level], vec![earlier, diverted]);
+        assert_eq!(found, expected, "{level} {phase}");
+    }
+}

@@ -29,6 +29,8 @@ pub struct RowState {
     pub is_on_stuck_list: bool,
     /// Also without a request, as when its worker was killed after the claim.
     pub was_in_doubt: bool,
+    /// It started at another provider because of its recipient's previous request.
+    pub is_diverted: bool,
     /// The requests that the ledger shows as accepted or possibly sent. `None` if it is forgotten.
     pub requests: Option<Vec<RecordedRequest>>,
     /// If it can serve as a control: from its first claim until its response was stored.
@@ -52,6 +54,7 @@ struct Row {
     phase: Phase,
     possible_duplicates: i32,
     was_in_doubt: bool,
+    is_diverted: bool,
     is_control: bool,
     first_request_at: Option<DateTime<Utc>>,
     settled_at: Option<DateTime<Utc>>,
@@ -82,6 +85,8 @@ impl LedgerDump {
             "select id, phase, possible_duplicates, first_request_at, settled_at,
                 doubt_since is not null or exists (
                     select from history where notification_id = n.id and event = 'decision') as was_in_doubt,
+                exists (select from recipient_message
+                    where notification_id = n.id and diverted_to is not null) as is_diverted,
                 settled_by is not distinct from 'answer' and recipient <> '' as is_control,
                 recipient = '' as is_forgotten, recipient = '' or is_content_erased(content) as is_erased
              from notification n",
@@ -153,6 +158,7 @@ impl LedgerDump {
             possible_duplicates: row.possible_duplicates,
             is_on_stuck_list: self.stuck.contains(&row.id.to_string()),
             was_in_doubt: row.was_in_doubt,
+            is_diverted: row.is_diverted,
             requests: (!row.is_forgotten).then(|| {
                 let own = self
                     .requests

@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::application::{Application, Listeners, event_receiver};
 use super::case::{
-    Case, DELIVERY_RESEND, Deployment, EVIDENCE_REGRESSIONS, FAILED_DELIVERIES, INBOUND, OUTAGES,
-    RECEIPTS_LOGIN, REGRESSIONS, covering_array,
+    CODES_WITH_SPARE, Case, DELIVERY_RESEND, Deployment, EVIDENCE_REGRESSIONS, FAILED_DELIVERIES,
+    INBOUND, LOGIN_CODES, OUTAGES, RECEIPTS_LOGIN, REGRESSIONS, covering_array,
 };
 use super::fault::Fault;
 use super::housekeeping;
@@ -56,7 +56,7 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// The rounds of a fault: parts 0 and 4 to 6 have fixed cases, and the others together cover all pairs.
+    /// The rounds of a fault: parts 0 and 4 to 7 have fixed cases, and the others together cover all pairs.
     pub fn covering(fault: Fault, seed: u64) -> Vec<Self> {
         let mut rng = Rng::with_seed(seed << 8 | fault as u64);
         let cases = covering_array(&mut rng);
@@ -65,9 +65,10 @@ impl Round {
         let outages = OUTAGES.map(Case::with);
         let deliveries =
             FAILED_DELIVERIES.map(|levels| Case::with(&[levels, &DELIVERY_RESEND].concat()));
+        let codes = LOGIN_CODES.map(|levels| Case::with(&[levels, &CODES_WITH_SPARE].concat()));
         let parts = std::iter::once(&regressions[..])
             .chain(cases.chunks(cases.len().div_ceil(PARTS)))
-            .chain([&evidence_regressions[..], &outages, &deliveries])
+            .chain([&evidence_regressions[..], &outages, &deliveries, &codes])
             .enumerate();
         parts
             .map(|(part, cases)| Self {
@@ -206,6 +207,7 @@ impl Round {
                     &format!("rows: {}", own.row.phase.map_or("missing", Phase::as_str)),
                     1,
                 );
+                tally.count("rows: diverted", own.row.is_diverted.into());
                 tally.count("rows: erased", own.row.is_erased.into());
                 for (_, fact) in &own.timeline.0 {
                     let name: String = format!("{fact:?}")

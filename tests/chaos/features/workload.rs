@@ -36,6 +36,9 @@ const GERMAN: &str = "+4915123456";
 const BRITISH: &str = "+447400123";
 const FRENCH: &str = "+33612345";
 
+/// A message that is asked for this much later is newer, by `latest_only`.
+pub const OVERTAKE_MARGIN: Millis = 3000;
+
 /// When a late message is submitted: after most actions and `gap_timeout`.
 const LATE: Millis = 12_000;
 
@@ -242,7 +245,9 @@ fn draw_stream(
     rng: &mut Rng,
 ) -> Vec<Message> {
     let (number, has_times) = (NUMBERS[recipient], !case.has("smtp"));
-    let mut at = rng.i64(0..3500);
+    // The second and the fourth code each overtake those before.
+    let asks_again = case.has("login-codes");
+    let mut at = rng.i64(0..if asks_again { 1000 } else { 3500 });
     let draw = |seq| {
         // The third repeats the second under a new key, at the same moment.
         let (text, delay) = if seq == 3 {
@@ -251,6 +256,9 @@ fn draw_stream(
             (seq, rng.i64(0..600))
         };
         at += delay;
+        if asks_again && seq % 2 == 0 {
+            at += OVERTAKE_MARGIN;
+        }
         let submit_at = if seq == 1 && recipient < LATE_STREAMS {
             LATE
         } else {

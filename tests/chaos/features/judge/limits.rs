@@ -7,11 +7,17 @@ use crate::features::case::PER_RECIPIENT;
 use crate::features::journal::{Fact, Millis};
 
 impl Judge<'_> {
-    /// A restore resets the counter.
+    /// A restore resets the counter. With `latest_only`, doubt and failed deliveries count towards twice the limit, which
+    /// no recipient reaches.
     pub(super) fn exceeds_quota(self) -> bool {
         let arrived = self
             .stream()
-            .filter(|own| !Self { own, ..self }.known_copies().is_empty());
+            .filter(|own| !Self { own, ..self }.known_copies().is_empty())
+            .filter(|one| {
+                let has_failed =
+                    one.row.was_in_doubt || one.timeline.first(&Fact::Undelivered).is_some();
+                !(has_failed && self.case.has("login-codes"))
+            });
         self.case.has("per-recipient")
             && self.own.timeline.restores().is_empty()
             && arrived.count() > PER_RECIPIENT

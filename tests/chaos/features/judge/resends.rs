@@ -52,7 +52,7 @@ impl Judge<'_> {
 
     /// Any other message to its recipient may be newer, because a skip of time ages only the rows in doubt.
     pub(super) fn may_be_overtaken(self) -> bool {
-        self.case.has("latest-only")
+        self.case.resends_latest_only()
             && self.own.row.was_in_doubt
             && self.stream().any(|other| {
                 other.message.seq != self.own.message.seq && !other.timeline.copies().is_empty()
@@ -68,7 +68,7 @@ impl Judge<'_> {
                 Fact::Restored { .. } | Fact::Resending | Fact::Reopening
             )
         });
-        if !self.case.has("latest-only")
+        if !self.case.resends_latest_only()
             || self.case.has("forget")
             || self.own.message.send_at.is_some()
             || !exceptions.is_empty()
