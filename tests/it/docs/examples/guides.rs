@@ -55,6 +55,11 @@ async fn the_spare_takes_over_in_the_rehearsal() {
 }
 
 #[tokio::test]
+async fn the_second_login_code_starts_at_the_spare() {
+    follow("login-codes", "## The channel", "## The rules").await;
+}
+
+#[tokio::test]
 async fn a_developer_reads_texts_and_emails_in_mailpit() {
     follow("develop", "## Read texts", "## Use a fresh").await;
 }
