@@ -490,11 +490,11 @@ impl Case {
                 "kind = \"twilio\"\naccount_sid = \"AC0\"\nsecret = \"secret\"\nrequest_timeout = \"6s\"\n\
                  settle = \"1s\"\ntest_url = \"http://{address}\"".into());
         }
-        if self.has("latest-only") {
-            channel = channel.setting("resend.latest_only = true\nexpires_after = \"2d\"");
-        }
-        if self.has("login-codes") && deployment != Deployment::PreviousRelease {
+        let knows_key = deployment != Deployment::PreviousRelease;
+        if self.has("login-codes") && knows_key {
             channel = channel.setting("latest_only = true\nexpires_after = \"2d\"");
+        } else if self.resends_latest_only() {
+            channel = channel.setting("resend.latest_only = true\nexpires_after = \"2d\"");
         }
         if self.has("attachments") {
             // Only the first provider's request has the field, so files must not fail over.
