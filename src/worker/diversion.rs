@@ -40,12 +40,14 @@ impl Lane {
         let histories = ledger
             .recipient_histories(&channel.name, &new, look_back)
             .await?;
-        let timer = match channel.resends.undelivered_after {
-            Some(wait) if channel.has_delivery_resends() && !histories.is_empty() => Some((
-                wait,
-                ledger.route_profiles().await?,
-                ledger.receipt_uptimes().await?,
-            )),
+        let timer = match channel.resend_timer() {
+            Some(wait) if !histories.is_empty() => {
+                let mut uptimes = ledger.receipt_uptimes().await?;
+                for rest in ledger.timer_rests().await? {
+                    uptimes.remove(&rest.provider);
+                }
+                Some((wait, ledger.route_profiles().await?, uptimes))
+            }
             Some(_) | None => None,
         };
         let failed = new.into_iter().filter_map(|notification| {
