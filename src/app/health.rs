@@ -154,7 +154,7 @@ impl RunningProcess {
             .iter()
             .for_each(log_change);
         ledger
-            .record_monitored_channels(&names.channels, self.config.retention.keep)
+            .record_monitored_channels(&names.channel_names(), self.config.retention.keep)
             .await?;
         let findings = evaluation.urgent_codes();
         Ok(if findings.is_empty() {

@@ -33,7 +33,7 @@ impl RunningProcess {
         let _ = self.ledger.enable_stats(1).await;
         let collector = Collector {
             ledger: self.ledger.clone(),
-            channels: self.config.names.channels.clone(),
+            channels: self.config.names.channel_names(),
             min_age: MIN_AGE,
             failures: 0,
             last_current: None,

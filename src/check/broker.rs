@@ -75,7 +75,7 @@ async fn test_hosts(config: &Config, report: &mut CheckReport) {
 }
 
 async fn test_events(config: &Config, connection: &Connection, report: &mut CheckReport) {
-    let Some(events) = config.events.as_ref().filter(|events| events.publishes) else {
+    let Some(events) = config.events.as_ref().filter(|events| events.publishes()) else {
         return;
     };
     let (what, exchange) = ("publishing events", &events.exchange);

@@ -97,7 +97,7 @@ fn share_scope(
         };
         Some(token)
     };
-    provider.kind() == its.kind()
+    provider.kind == its.kind
         && match provider.facts.suppression {
             SuppressionScope::Unknown | SuppressionScope::Account => false,
             SuppressionScope::Sender | SuppressionScope::SenderList => {

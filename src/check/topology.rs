@@ -22,7 +22,7 @@ pub(super) async fn test(
         report,
         missing: BTreeSet::new(),
     };
-    let events = config.events.iter().filter(|events| events.publishes);
+    let events = config.events.iter().filter(|events| events.publishes());
     let topic = events.map(|events| BrokerObject::topic(&events.exchange));
     if config.broker.declare {
         for exchange in BrokerObject::exchanges(&config.broker)

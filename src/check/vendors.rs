@@ -21,7 +21,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
                 && provider.facts.suppression == SuppressionScope::Sender;
             if let Some(from) = from.filter(|_| blocks_sender) {
                 let channels = by_sender
-                    .entry((provider.kind().unwrap_or_default(), sender_key(from)))
+                    .entry((provider.kind, sender_key(from)))
                     .or_default();
                 channels.push(&channel.name);
             }

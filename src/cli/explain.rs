@@ -115,7 +115,7 @@ pub async fn run(
         return Ok(DONE);
     }
     names::require_exist(ledger, names, channel, None).await?;
-    let configured = names.channels.iter().map(String::as_str);
+    let configured = names.channels.keys().map(String::as_str);
     let channels = channel.map_or(configured.collect(), |name| vec![name]);
     let elsewhere = Elsewhere::read(ledger, config, &args.key, &channels).await?;
     if args.json {

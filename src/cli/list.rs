@@ -114,7 +114,7 @@ fn health_problem(
     }
     let mut channels = names
         .channels
-        .iter()
+        .keys()
         .filter(|name| only.is_none_or(|only| only == *name));
     let stale = channels.find(|name| !status.health.monitored_channels.contains(name))?;
     Some(format!(

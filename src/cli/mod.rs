@@ -357,7 +357,7 @@ async fn command(cli: Cli) -> ExitCode {
             };
             with_config(config::load_for_preview(&cli.config, &env), async |all| {
                 let Some(channel) = all.channels.iter().find(|it| *it.name == *name) else {
-                    let known = all.names.channels.join(", ");
+                    let known = all.names.channel_names().join(", ");
                     return fail(&format!("there is no channel {name:?}; one of: {known}"), 1);
                 };
                 args.configure(channel);

@@ -53,7 +53,7 @@ pub(super) async fn run(json: bool, outline: Option<Result<Outline, ConfigErrors
 fn render(json: bool, names: &ConfiguredNames, avoided: Option<&[HealthFinding]>) -> String {
     let services = SERVICES.iter().map(|(_, service)| *service);
     if json {
-        let kind = |it: &HealthFinding| Some(names.kinds.get(it.provider.as_ref()?)?.as_str());
+        let kind = |it: &HealthFinding| Some(names.providers.get(it.provider.as_ref()?)?.kind);
         let services = services.map(|service| ServiceJson {
             summary: service.into(),
             avoided: avoided.map(|all| {

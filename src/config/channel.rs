@@ -7,9 +7,9 @@ use std::time::Duration;
 use rlibphonenumber::Region;
 use toml_span::value::ValueInner;
 
-use super::process::{amqp_name, queue_of};
-use super::types::{Channel, LEASE_MARGIN, ReceiptsConfig};
-use super::{ConfiguredNames, GateSettings};
+use super::overrides;
+use super::process::amqp_name;
+use super::types::{Channel, ChannelSettings, LEASE_MARGIN, ReceiptsConfig};
 use crate::domain::gate::only_to::OnlyTo;
 use crate::domain::limit::Priority;
 use crate::domain::message::attachment::{max_body_bytes, parse_max_total};
@@ -57,12 +57,12 @@ const MAX_SEGMENTS: u32 = 10;
 const GAP_TIMEOUT: Duration = Duration::from_secs(600);
 const RESOLVE_WITHIN: Duration = Duration::from_secs(3600);
 
+/// Returns the settings of every channel, and the channels whose providers have their secrets.
 pub(super) fn read_all(
     file: &mut Section<'_, '_>,
     providers: &ProviderEntries,
     receipts: Option<&ReceiptsConfig>,
-    names: &mut ConfiguredNames,
-) -> Vec<Arc<Channel>> {
+) -> (BTreeMap<String, ChannelSettings>, Vec<Arc<Channel>>) {
     let id_last = file
         .optional("amqp_message_id_last", boolean)
         .unwrap_or_default();
@@ -71,7 +71,7 @@ pub(super) fn read_all(
             "channels",
             "at least one channel is required, such as [channels.sms]",
         );
-        return Vec::new();
+        return Default::default();
     };
     let reading = all.context;
     let section_location = all.own_location();
@@ -83,7 +83,7 @@ pub(super) fn read_all(
         );
     }
     let mut queues = BTreeMap::new();
-    let mut channels = Vec::new();
+    let (mut settings, mut channels) = (BTreeMap::new(), Vec::new());
     for (name, location, value) in entries {
         if let Err(message) = check_name(&name) {
             reading.errors.add(&location, message);
@@ -93,35 +93,32 @@ pub(super) fn read_all(
         };
         let queue = section
             .optional("queue", amqp_name)
-            .unwrap_or_else(|| queue_of(&name));
+            .unwrap_or_else(|| format!("nuncio.{name}"));
         if let Some(other) = queues.insert(queue.clone(), name.clone()) {
             section.error("queue", format!("channel {other} already reads {queue:?}"));
         }
-        let channel = read(name, queue, section, providers, receipts, names, id_last);
-        channels.extend(channel.map(Arc::new));
+        if let Some((own, channel)) = read(&name, queue, section, providers, receipts, id_last) {
+            settings.insert(name, own);
+            channels.extend(channel.map(Arc::new));
+        }
     }
-    channels
+    (settings, channels)
 }
 
 fn read(
-    name: String,
+    name: &str,
     queue: String,
     mut section: Section<'_, '_>,
     providers: &ProviderEntries,
     receipts: Option<&ReceiptsConfig>,
-    names: &mut ConfiguredNames,
     amqp_message_id_last: bool,
-) -> Option<Channel> {
+) -> Option<(ChannelSettings, Option<Channel>)> {
     let kind = section.required("kind", choice(KINDS));
     let policy = section.required("policy", choice(POLICIES));
     let listed = channel_providers(&mut section, providers);
-    let overrides = super::overrides::read(
-        &mut section,
-        kind.unwrap_or(Kind::Sms),
-        names.providers_of(&name),
-        providers,
-    );
-    let timeouts = listed.iter().map(|listed| listed.request_timeout);
+    let provider_names = Vec::from_iter(listed.iter().map(|it| it.settings.name.to_string()));
+    let overrides = overrides::read(&mut section, kind, &provider_names, providers);
+    let timeouts = listed.iter().map(|listed| listed.settings.request_timeout);
     let request_timeout = timeouts.max().unwrap_or_default();
     let lease = section
         .optional("lease", duration)
@@ -130,7 +127,7 @@ fn read(
         .optional("resolve_within", duration)
         .unwrap_or(RESOLVE_WITHIN);
     for listed in &listed {
-        check_kind(&section, kind, listed.carries);
+        check_kind(&section, kind, listed.settings.carries);
         if let Some((kind, provider)) = kind.zip(listed.provider.as_ref()) {
             check_provider(&section, kind, provider);
         }
@@ -208,27 +205,16 @@ fn read(
         }
     }
     section.finish();
-    let gate = GateSettings {
-        ignores_suppression: ignores_suppression.unwrap_or_default(),
-        only_to: only_to.clone(),
-        regions: limits.regions.clone(),
-        provider_regions: listed.iter().map(|it| it.regions.clone()).collect(),
-        per_recipient: limits.per_recipient,
-        latest_only,
-        checks_same_text: same_text_within.is_some(),
-    };
-    names.gates.insert(name.clone(), gate);
-    Some(Channel {
+    let settings = ChannelSettings {
         name: name.into(),
         kind: kind?,
         queue,
         bind,
-        rules: rules.map(Arc::new),
         amqp_message_id_last,
         quorum: quorum.unwrap_or(true),
         delivery_limit,
         policy: policy?,
-        providers: providers.filter(|providers| !providers.is_empty())?,
+        provider_names,
         concurrency: concurrency.unwrap_or(CONCURRENCY),
         priority: priority.unwrap_or_default(),
         lease,
@@ -251,7 +237,14 @@ fn read(
         same_text_within,
         keep_content,
         ignores_suppression: ignores_suppression.unwrap_or_default(),
-    })
+    };
+    let providers = providers.filter(|providers| !providers.is_empty());
+    let channel = providers.map(|providers| Channel {
+        settings: settings.clone(),
+        providers,
+        rules: rules.map(Arc::new),
+    });
+    Some((settings, channel))
 }
 
 /// The channel's providers, in order. Unknown ones are reported and omitted.
@@ -323,7 +316,7 @@ fn sender(
     listed: &[&ProviderEntry],
     from: Option<String>,
 ) -> Option<String> {
-    let smtputf8 = listed.iter().all(|listed| listed.smtputf8);
+    let smtputf8 = listed.iter().all(|listed| listed.settings.smtputf8);
     let from = mailbox::sender(kind.unwrap_or(Kind::Sms), &from?, smtputf8);
     from.map_err(|error| section.error("from", error)).ok()
 }
@@ -406,7 +399,7 @@ fn check_lease(section: &Section<'_, '_>, lease: Duration, request_timeout: Dura
 
 /// A failing lookup is abandoned after `resolve_within`, so the log must have settled by then.
 fn check_settle(section: &Section<'_, '_>, listed: &[&ProviderEntry], resolve_within: Duration) {
-    let times = |listed: &&ProviderEntry| listed.capability?.look_up.times();
+    let times = |listed: &&ProviderEntry| listed.settings.capability?.look_up.times();
     let settle = listed
         .iter()
         .filter_map(times)

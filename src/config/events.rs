@@ -27,8 +27,8 @@ const INVALID_SECRET: &str = "expected a base64 secret after \"whsec_\": generat
 pub struct EventsConfig {
     /// The topic exchange.
     pub exchange: String,
-    /// Whether events are published to the exchange.
-    pub publishes: bool,
+    /// Includes the webhook even if this command lacks its secret.
+    pub destinations: Vec<Destination>,
     /// Whether events include the recipient.
     pub recipient: bool,
     /// The optional topics: `suppression`, `reply` and `quarantine`.
@@ -64,26 +64,26 @@ impl WebhookConfig {
 }
 
 impl EventsConfig {
+    /// Whether events are published to the exchange.
     #[must_use]
-    pub fn destinations(&self) -> Vec<Destination> {
-        let webhook = self.webhook.as_ref().map(|_| Destination::Webhook);
-        [self.publishes.then_some(Destination::Exchange), webhook]
-            .into_iter()
-            .flatten()
-            .collect()
+    pub fn publishes(&self) -> bool {
+        self.destinations.contains(&Destination::Exchange)
     }
 }
 
 /// `None` disables events.
-pub(super) fn events(file: &mut Section<'_, '_>) -> Option<EventsConfig> {
+pub(super) fn events(file: &mut Section<'_, '_>, has_broker: bool) -> Option<EventsConfig> {
     let mut section = file.section("events")?;
     let exchange = section.optional("exchange", |value| match value.as_bool() {
         Some(false) => Ok(None),
         Some(true) => Err("expected the name of an exchange, or false".into()),
         None => amqp_name(value).map(Some),
     });
-    let publishes = exchange != Some(None);
-    if !publishes && !section.has("webhook") {
+    let (publishes, has_webhook) = (exchange != Some(None), section.has("webhook"));
+    let mut destinations =
+        Vec::from_iter((publishes && has_broker).then_some(Destination::Exchange));
+    destinations.extend(has_webhook.then_some(Destination::Webhook));
+    if !publishes && !has_webhook {
         let message =
             "false leaves events without a destination: add [events.webhook], or remove [events]";
         section.error("exchange", message);
@@ -103,7 +103,7 @@ pub(super) fn events(file: &mut Section<'_, '_>) -> Option<EventsConfig> {
     section.finish();
     Some(EventsConfig {
         exchange: exchange.flatten().unwrap_or_else(|| "nuncio.events".into()),
-        publishes,
+        destinations,
         recipient: recipient.unwrap_or_default(),
         topics,
         webhook,
@@ -166,7 +166,7 @@ mod tests {
         let events = read("[events]").expect("right").expect("there");
         assert_eq!(events.exchange, "nuncio.events");
         assert!(!events.recipient);
-        assert_eq!(events.destinations(), [Destination::Exchange]);
+        assert_eq!(events.destinations, [Destination::Exchange]);
     }
 
     #[test]
@@ -176,7 +176,7 @@ mod tests {
         assert!(error.contains("events.exchange"), "{error}");
         let webhook = "[events.webhook]\nurl = \"http://localhost\"\nsecret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"";
         let events = read(&format!("{section}{webhook}")).expect("valid");
-        assert_eq!(events.expect("set").destinations(), [Destination::Webhook]);
+        assert_eq!(events.expect("set").destinations, [Destination::Webhook]);
     }
 
     #[test]

@@ -101,7 +101,7 @@ fn quota(value: ValueInner<'_>, max: u32, examples: &str) -> Result<Quota, Strin
     quota.ok_or_else(|| format!("{expected}, found {text:?}"))
 }
 
-pub(super) fn parse_quota(text: &str) -> Option<Quota> {
+fn parse_quota(text: &str) -> Option<Quota> {
     let (limit, period) = text.split_once('/')?;
     let period = match period.starts_with(char::is_alphabetic) {
         true => duration::parse(&format!("1{period}")),

@@ -3,7 +3,8 @@
 //! [`parse`] turns text into a [`Config`]; [`load`] reads the file first. Rules that span several keys are
 //! checked here, before any port is bound or queue declared. `docs/reference/configuration.md` lists every key.
 //!
-//! Commands that only use the ledger get an [`Outline`], which needs no secret but the database's URL.
+//! Commands that only use the ledger get an [`Outline`], which needs no secret but the database's URL. It has the
+//! same [`ChannelSettings`] and provider settings as a worker, to which a [`Channel`] adds secrets and templates.
 
 mod alerts;
 mod broker;
@@ -35,12 +36,12 @@ use std::sync::Arc;
 pub use alerts::AlertsConfig;
 pub use copies::{describe_copies, max_copies};
 pub use events::{EventsConfig, WebhookConfig};
-pub use names::{ConfiguredNames, GateSettings};
+pub use names::ConfiguredNames;
 pub use outline::Outline;
 pub use retention::MAX_PRODUCER_CLOCK_SKEW;
 pub use types::{
-    Broker, Channel, Config, Database, HttpConfig, LEASE_MARGIN, LogConfig, LogFormat,
-    ReceiptsConfig, ResolverConfig, Retention,
+    Broker, Channel, ChannelSettings, Config, Database, HttpConfig, LEASE_MARGIN, LogConfig,
+    LogFormat, ReceiptsConfig, ResolverConfig, Retention,
 };
 pub(crate) use url::connect_options;
 pub use url_file::UrlFile;
@@ -118,7 +119,6 @@ pub(crate) fn parse_with(
 /// Returns `None` only after recording an error.
 fn read(mut file: Section<'_, '_>) -> Option<Config> {
     let context = file.context;
-    let mut names = ConfiguredNames::read(&file);
     let database = process::database(&mut file);
     let has_broker = broker::is_enabled(&file);
     let broker = broker::broker(&mut file);
@@ -126,28 +126,33 @@ fn read(mut file: Section<'_, '_>) -> Option<Config> {
     let resolver = process::resolver(&mut file);
     let (suppression_key, stop_keywords) = process::suppression(&mut file);
     let retention = retention::retention(&mut file);
-    names.keep = Some(retention.keep);
     let alerts = alerts::alerts(&mut file);
     let log = process::log(&mut file);
     let receipts = process::receipts(&mut file);
-    let events = events::events(&mut file).map(|events| EventsConfig {
-        publishes: events.publishes && has_broker,
-        ..events
-    });
+    let events = events::events(&mut file, has_broker);
     let providers = settings::read_all(&mut file, |name| Some(receipts.as_ref()?.url_of(name)));
-    let capabilities = providers.iter();
-    let capabilities = capabilities.filter_map(|(name, it)| Some((name.clone(), it.capability?)));
-    names.capabilities = capabilities.collect();
-    let channels = channel::read_all(&mut file, &providers, receipts.as_ref(), &mut names);
+    let (channel_settings, channels) = channel::read_all(&mut file, &providers, receipts.as_ref());
     if !has_broker && channels.iter().any(|channel| !channel.bind.is_empty()) {
         file.warn(
             "broker",
             "is disabled, so `bind` has no effect, and no event arrives from an exchange",
         );
     }
+    let (outbox_names, outboxes) = outbox::outboxes(&mut file);
+    let provider_settings = providers
+        .iter()
+        .map(|(name, it)| (name.clone(), it.settings.clone()));
+    let names = ConfiguredNames {
+        channels: channel_settings,
+        providers: provider_settings.collect(),
+        outboxes: outbox_names,
+        events: events
+            .as_ref()
+            .map_or(Vec::new(), |it| it.destinations.clone()),
+        keep: Some(retention.keep),
+    };
     let intake = intake::intake(&mut file, &channels);
     let console = console::console(&mut file);
-    let outboxes = outbox::outboxes(&mut file);
     let smtp = intake.as_ref().and_then(|intake| intake.smtp.as_ref());
     let listeners = [
         ("http", Some(http.listen)),

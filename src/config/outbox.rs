@@ -30,9 +30,10 @@ pub struct Outbox {
     pub every: Duration,
 }
 
-pub(super) fn outboxes(file: &mut Section<'_, '_>) -> Vec<Outbox> {
+/// Returns the name of every outbox, and the outboxes whose URL is available.
+pub(super) fn outboxes(file: &mut Section<'_, '_>) -> (Vec<String>, Vec<Outbox>) {
     let Some(all) = file.section("outbox") else {
-        return Vec::new();
+        return Default::default();
     };
     let outboxes = all.read_tables(name, |entry_name, mut section| {
         let url_file = UrlFile::read(&section);
@@ -40,13 +41,15 @@ pub(super) fn outboxes(file: &mut Section<'_, '_>) -> Vec<Outbox> {
         let schema = section.optional("schema", line);
         let every = section.optional("every", duration);
         section.finish();
-        Some(Outbox {
-            name: entry_name.into(),
-            url: url?,
+        let outbox = url.map(|url| Outbox {
+            name: entry_name.as_str().into(),
+            url,
             url_file,
             schema: schema.unwrap_or_else(|| SCHEMA.to_owned()),
             every: every.unwrap_or(EVERY),
-        })
+        });
+        Some((entry_name, outbox))
     });
-    outboxes.into_iter().flatten().collect()
+    let (names, outboxes): (_, Vec<_>) = outboxes.into_iter().flatten().unzip();
+    (names, outboxes.into_iter().flatten().collect())
 }

@@ -23,14 +23,9 @@ impl Channel {
     /// The [part of a provider's log](log::scope) that lookups search for its messages.
     #[must_use]
     pub fn log_scope(&self, provider: &Provider) -> String {
-        let from = self.sender_at(provider).map(str::to_owned);
-        log::scope(
-            &Provider {
-                from,
-                ..provider.clone()
-            },
-            None,
-        )
+        let mut own = provider.clone();
+        own.settings.from = self.sender_at(provider).map(str::to_owned);
+        log::scope(&own, None)
     }
 
     /// Its request template at a provider. The overrides are stored as the provider's own keys, so that releases
@@ -52,11 +47,11 @@ impl Channel {
 /// Reads `validity`, and `from` if it is a table. `listed` names the channel's providers.
 pub(super) fn read(
     section: &mut Section<'_, '_>,
-    kind: Kind,
+    kind: Option<Kind>,
     listed: &[String],
     providers: &ProviderEntries,
 ) -> Vec<ProviderOverride> {
-    let mut senders = senders(section, kind, listed, providers);
+    let mut senders = senders(section, kind.unwrap_or(Kind::Sms), listed, providers);
     let validities = validities(section, listed, providers);
     providers
         .keys()
@@ -79,7 +74,7 @@ fn senders(
         return BTreeMap::new();
     }
     let senders = by_provider(section, "from", providers, |entry, value| {
-        let from = mailbox::sender(kind, &line(value)?, entry.smtputf8)?;
+        let from = mailbox::sender(kind, &line(value)?, entry.settings.smtputf8)?;
         if entry
             .provider
             .iter()
@@ -108,7 +103,7 @@ fn validities(
 ) -> BTreeMap<String, u64> {
     if section.has_table("validity") {
         return by_provider(section, "validity", providers, |entry, value| {
-            let limits = entry.facts.validity.as_ref();
+            let limits = entry.settings.facts.validity.as_ref();
             limits
                 .ok_or("this kind of provider takes no validity: remove it")?
                 .check(duration(value)?)
@@ -118,7 +113,7 @@ fn validities(
         return BTreeMap::new();
     };
     let of_provider = |name: &String| {
-        let Some(limits) = &providers.get(name)?.facts.validity else {
+        let Some(limits) = &providers.get(name)?.settings.facts.validity else {
             section.warn(
                 "validity",
                 format!("has no effect at {name}, which takes none"),

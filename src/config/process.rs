@@ -66,11 +66,6 @@ pub(super) fn postgres_url(section: &mut Section<'_, '_>) -> Option<SecretString
     check_postgres_url(section, "url", "", url)
 }
 
-/// The default queue name.
-pub(super) fn queue_of(channel: &str) -> String {
-    format!("nuncio.{channel}")
-}
-
 /// A valid AMQP queue or exchange name.
 pub(super) fn amqp_name(value: ValueInner<'_>) -> Result<String, String> {
     let name = line(value)?;
@@ -314,19 +309,21 @@ pub(super) fn log(file: &mut Section<'_, '_>) -> LogConfig {
 pub(super) fn shutdown_grace(file: &mut Section<'_, '_>, providers: &ProviderEntries) -> Duration {
     let slowest = providers
         .iter()
-        .max_by_key(|(_, listed)| listed.request_timeout);
+        .max_by_key(|(_, listed)| listed.settings.request_timeout);
     let default = match slowest {
-        Some((_, listed)) if listed.request_timeout >= SHUTDOWN_GRACE => LONG_GRACE,
+        Some((_, listed)) if listed.settings.request_timeout >= SHUTDOWN_GRACE => LONG_GRACE,
         _ => SHUTDOWN_GRACE,
     };
     let grace = file.optional("shutdown_grace", duration).unwrap_or(default);
-    if let Some((name, listed)) = slowest.filter(|(_, listed)| grace <= listed.request_timeout) {
+    if let Some((name, listed)) =
+        slowest.filter(|(_, listed)| grace <= listed.settings.request_timeout)
+    {
         file.error(
             "shutdown_grace",
             format!(
                 "{} must be longer than the request timeout of provider {name}, {}",
                 format_duration(grace),
-                format_duration(listed.request_timeout)
+                format_duration(listed.settings.request_timeout)
             ),
         );
     }

@@ -1,6 +1,7 @@
 //! The validated configuration.
 
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -169,17 +170,33 @@ pub enum LogFormat {
     Json,
 }
 
-/// `[channels.NAME]`: a queue with its policy and providers.
+/// A running channel: its settings, and what needs secrets or templates.
 #[derive(Clone)]
 pub struct Channel {
+    pub settings: ChannelSettings,
+    /// Those of [`ChannelSettings::provider_names`].
+    pub providers: Vec<Provider>,
+    /// With rules, it takes only events.
+    pub rules: Option<Arc<crate::rules::Rules>>,
+}
+
+impl Deref for Channel {
+    type Target = ChannelSettings;
+
+    fn deref(&self) -> &ChannelSettings {
+        &self.settings
+    }
+}
+
+/// `[channels.NAME]`: a queue with its policy and providers.
+#[derive(Clone)]
+pub struct ChannelSettings {
     pub name: Arc<str>,
     pub kind: Kind,
     /// The queue that it reads; no other channel reads it.
     pub queue: String,
     /// The applications' exchanges that the queue is bound to.
     pub bind: Vec<Binding>,
-    /// With rules, it takes only events.
-    pub rules: Option<Arc<crate::rules::Rules>>,
     /// The top-level setting: an AMQP `message-id` is the key only of a message that has no other.
     pub amqp_message_id_last: bool,
     /// Whether the queue is a quorum queue rather than a classic one.
@@ -189,7 +206,7 @@ pub struct Channel {
     /// What to do with a doubt that cannot be settled.
     pub policy: Policy,
     /// In order of preference; at least one, without duplicates.
-    pub providers: Vec<Provider>,
+    pub provider_names: Vec<String>,
     /// The maximum of in-flight requests per process, 1 to 4,096. Also bounds what one crash can leave in doubt.
     pub concurrency: usize,
     /// Its priority among the channels that share a provider's rate limit.
@@ -242,6 +259,16 @@ pub struct Channel {
 pub struct Binding {
     pub exchange: String,
     pub routing_key: String,
+}
+
+impl ChannelSettings {
+    /// Whether a send limit causes a loss. With both `expires_after` and `resend.within`, a channel is for codes, and
+    /// its limits are meant to stop abuse.
+    #[must_use]
+    pub fn has_lossy_limits(&self) -> bool {
+        self.policy == Policy::AtLeastOnce
+            && (self.expires_after.is_none() || self.resends.within.is_none())
+    }
 }
 
 impl Channel {

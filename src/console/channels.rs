@@ -234,7 +234,7 @@ impl Console {
             has_broker: self.queues.broker.is_enabled(),
             balance,
             channels: status.channels.iter().map(view).collect(),
-            groups: provider_rows(&delivery, &self.names.channels, &self.names),
+            groups: provider_rows(&delivery, &self.names.channel_names(), &self.names),
             delivery,
         };
         Ok(ConsolePage::new("start", &title, page))
@@ -290,7 +290,7 @@ impl Console {
             counts,
             paused: outages.pause(PauseTarget::Channel, channel).map(Into::into),
             has_broker: self.queues.broker.is_enabled(),
-            queue: self.names.queues.get(channel),
+            queue: self.names.queue_of(channel),
             in_queue: status.queues.waiting(channel),
             most: MAX_COUNTED,
             a_minute: own.last().map(|minute| minute.accepted),

@@ -179,7 +179,7 @@ impl Console {
             .allowed_channels
             .iter()
             .flatten()
-            .filter_map(|name| self.names.categories.get(name));
+            .filter_map(|name| self.names.category_of(name));
         let extra = context! {
             views => Vec::from_iter(views),
             consent => report.describe_consent(),

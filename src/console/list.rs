@@ -47,7 +47,7 @@ struct ListPage<'a> {
     warnings: Vec<&'a str>,
     phases: &'a [&'a str],
     deliveries: &'a [&'a str],
-    channels: &'a [String],
+    channels: Vec<String>,
     groups: Vec<StuckGroupRow<'a>>,
     #[serde(flatten)]
     total: Total,
@@ -82,7 +82,7 @@ pub(super) async fn list(
             wanted => Serde(form_values(fields.iter().copied())),
             phases => Serde(Phase::ALL.map(Phase::as_str)),
             deliveries => Serde(Delivery::ALL.map(Delivery::as_str)),
-            channels => Serde(&console.names.channels),
+            channels => Serde(console.names.channel_names()),
             expanded => true,
         };
         error.with_form("filter", form)
@@ -132,7 +132,7 @@ pub(super) async fn list(
         warnings: Vec::from_iter(recent_only.then_some(RECENT_ONLY)),
         phases: &Phase::ALL.map(Phase::as_str),
         deliveries: &Delivery::ALL.map(Delivery::as_str),
-        channels: &console.names.channels,
+        channels: console.names.channel_names(),
         groups: groups.iter().map(group).collect(),
         total,
         rows: rows.iter().map(row).collect(),
@@ -209,7 +209,7 @@ fn only_channel<'a>(
     let mut found: Vec<&str> = match (filter.stuck, is_partial) {
         (true, _) => groups.iter().map(|group| &*group.channel).collect(),
         (false, false) => rows.iter().map(|row| &*row.channel).collect(),
-        (false, true) => names.channels.iter().map(String::as_str).collect(),
+        (false, true) => names.channels.keys().map(String::as_str).collect(),
     };
     found.sort_unstable();
     found.dedup();

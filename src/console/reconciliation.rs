@@ -81,7 +81,7 @@ pub(super) async fn list(State(console): State<Arc<Console>>) -> Result<ConsoleP
             .iter()
             .map(|one| view(one, &contradictions, &unresolved, now))
             .collect(),
-        not_reconciled: console.names.providers.iter().filter(has_none).collect(),
+        not_reconciled: console.names.providers.keys().filter(has_none).collect(),
     };
     Ok(ConsolePage::new("reconciliations", "Reconciliation", page).live())
 }

@@ -101,7 +101,7 @@ impl EventDispatcher {
     pub async fn run(self, stop: CancellationToken) {
         let publishing = async {
             if let Some(settings) = &self.settings
-                && settings.destinations().contains(&Destination::Exchange)
+                && settings.publishes()
             {
                 exchange::publish(&self, settings, &stop).await;
             }
@@ -119,7 +119,7 @@ impl EventDispatcher {
     fn destinations(&self) -> Vec<Destination> {
         self.settings
             .as_ref()
-            .map(config::EventsConfig::destinations)
+            .map(|settings| settings.destinations.clone())
             .unwrap_or_default()
     }
 
@@ -128,7 +128,7 @@ impl EventDispatcher {
         if let Some(settings) = &self.settings
             && !self.is_subscribed.load(Ordering::Relaxed)
         {
-            for destination in settings.destinations() {
+            for &destination in &settings.destinations {
                 self.ledger.subscribe(destination, &settings.topics).await?;
             }
             self.is_subscribed.store(true, Ordering::Relaxed);

@@ -25,11 +25,11 @@ impl Regions {
         channel: Option<&str>,
         names: &ConfiguredNames,
     ) -> Self {
-        let defaults = names.regions.iter();
+        let defaults = names.channels.iter();
         let defaults = defaults.filter(|(name, _)| channel.is_none_or(|channel| channel == *name));
         Self(match explicit {
             Some(region) => vec![DefaultRegion::National(region)],
-            None => defaults.map(|(_, region)| *region).collect(),
+            None => defaults.filter_map(|(_, it)| it.default_region).collect(),
         })
     }
 
@@ -76,16 +76,12 @@ mod tests {
 
     #[test]
     fn an_international_channel_lets_only_a_search_omit_the_plus() {
-        let mut names = ConfiguredNames::default();
-        names
-            .regions
-            .insert("codes".into(), DefaultRegion::International);
+        let codes = ("codes", &["p"][..], "default_region = 'international'");
+        let names = ConfiguredNames::of_sms(&[codes]);
         let alone = Regions::select(None, None, &names);
         assert_eq!(alone.agreed(), None);
         assert_eq!(alone.search("4534412345", "").as_deref(), Ok("+4534412345"));
-        names
-            .regions
-            .extend(DefaultRegion::parse("US").map(|us| ("news".into(), us)));
+        let names = ConfiguredNames::of_sms(&[codes, ("news", &["p"], "default_region = 'US'")]);
         let mixed = Regions::select(None, None, &names);
         assert_eq!(mixed.agreed(), None);
         assert!(mixed.search("4534412345", "").is_err());
@@ -96,14 +92,10 @@ mod tests {
     #[test]
     fn an_explicit_region_beats_the_channels_which_beats_the_common_one() {
         let [gb, de, fr] = ["GB", "DE", "FR"].map(recipient::region);
-        let mut names = ConfiguredNames::default();
-        names
-            .regions
-            .extend(gb.map(|region| ("sms".to_owned(), DefaultRegion::National(region))));
+        let sms = ("sms", &["p"][..], "default_region = 'GB'");
+        let names = ConfiguredNames::of_sms(&[sms]);
         assert_eq!(Regions::select(None, None, &names).agreed(), gb);
-        names
-            .regions
-            .extend(de.map(|region| ("berlin".to_owned(), DefaultRegion::National(region))));
+        let names = ConfiguredNames::of_sms(&[sms, ("berlin", &["p"], "default_region = 'DE'")]);
         for (explicit, channel, expected) in [
             (fr, Some("berlin"), fr),
             (None, Some("berlin"), de),

@@ -103,7 +103,7 @@ impl Remaining {
         planned: &HashSet<Uuid>,
     ) -> Result<Self, OpsError> {
         let mut remaining = Self::default();
-        let mut channels: Vec<&str> = names.channels.iter().map(String::as_str).collect();
+        let mut channels: Vec<&str> = names.channels.keys().map(String::as_str).collect();
         channels.retain(|name| filter.channel.as_deref().is_none_or(|only| only == *name));
         // An unread message is not in doubt, has no receipt or error, and was not accepted in the past.
         if filter.cause.is_none()

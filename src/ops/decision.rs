@@ -129,7 +129,7 @@ pub(super) fn decide_checked(
 ) -> Result<Move, Declined> {
     let is_resend = *decision == Decision::Resend;
     let change = decide(row, decision, by, reason)?;
-    if is_resend && !names.channels.contains(&row.channel) {
+    if is_resend && !names.channels.contains_key(&row.channel) {
         let channel = format::name(&row.channel);
         let cause = format!(
             "Channel {channel} is not configured here, so it cannot be sent again. Use a configuration that has this channel."

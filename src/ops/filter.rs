@@ -4,7 +4,7 @@
 //! `CONTRIBUTING.md` lists the steps to add a condition.
 
 use super::{OpsError, time};
-use crate::config::ConfiguredNames;
+use crate::config::{ChannelSettings, ConfiguredNames};
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
 use crate::domain::recipient::{country, destination};
@@ -289,18 +289,14 @@ pub(crate) fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<F
         ));
     }
     if filter.subset == Some(Subset::Lost) {
-        let is_selected = |name: &&String| filter.channel.as_ref().is_none_or(|only| only == *name);
-        filter.lossy_limits = names
-            .lossy_limits
-            .iter()
-            .filter(is_selected)
-            .cloned()
-            .collect();
-        let ignoring = names
-            .channels
-            .iter()
-            .filter(|name| names.ignores_suppression(name));
-        filter.lossy_opt_outs = ignoring.filter(is_selected).cloned().collect();
+        let select = |applies: fn(&ChannelSettings) -> bool| {
+            let is_selected = |name| filter.channel.as_ref().is_none_or(|only| only == name);
+            let channels = names.channels.iter();
+            let channels = channels.filter(|(name, it)| is_selected(*name) && applies(it));
+            channels.map(|(name, _)| name.clone()).collect()
+        };
+        filter.lossy_limits = select(ChannelSettings::has_lossy_limits);
+        filter.lossy_opt_outs = select(|it| it.ignores_suppression);
         if !filter.lossy_limits.is_empty() || !filter.lossy_opt_outs.is_empty() {
             filter.phases.push(Phase::Suppressed);
         }
@@ -427,15 +423,10 @@ mod tests {
 
     #[test]
     fn a_national_number_is_parsed_in_the_region_of_the_channel() {
-        let region = |code| crate::domain::recipient::DefaultRegion::parse(code).expect("a region");
-        let names = ConfiguredNames {
-            regions: [
-                ("sms".to_owned(), region("GB")),
-                ("berlin".to_owned(), region("DE")),
-            ]
-            .into(),
-            ..ConfiguredNames::default()
-        };
+        let names = ConfiguredNames::of_sms(&[
+            ("sms", &["p"], "default_region = 'GB'"),
+            ("berlin", &["p"], "default_region = 'DE'"),
+        ]);
         let to =
             |text, channel| canonical(text, channel, &names).map_err(|error| error.to_string());
         for text in ["020 7946 0018", "+44 20 7946 0018", "tel:+442079460018"] {

@@ -41,7 +41,7 @@ pub(crate) async fn find_ids(
         Some(channel) => vec![channel.to_owned()],
         None => {
             let (mut channels, _) = ledger.known_names(None).await?;
-            channels.extend_from_slice(&names.channels);
+            channels.extend(names.channel_names());
             channels.sort();
             channels.dedup();
             channels

@@ -85,7 +85,7 @@ pub(crate) async fn read(
 
     let is_selected = |channel: &str| filter.channel.as_deref().is_none_or(|only| only == channel);
     let mut channels = status.outages.stopped_channels(names);
-    let configured = names.channels.iter().map(String::as_str);
+    let configured = names.channels.keys().map(String::as_str);
     channels.extend(configured.filter(|name| with_orphans && is_selected(name)));
     if with_dead_letters || !channels.is_empty() {
         status.queues = queues(&channels).await.into();
@@ -126,7 +126,7 @@ pub(crate) fn concerns(
     let uses = |channel: &Option<String>, provider: &Option<String>| {
         (channel.as_ref().zip(provider.as_ref())).is_none_or(|(channel, provider)| {
             // The providers of a channel that is not configured are unknown.
-            !names.channels.contains(channel) || names.providers_of(channel).contains(provider)
+            !names.channels.contains_key(channel) || names.providers_of(channel).contains(provider)
         })
     };
     let has_channel = match (channel, &filter.channel) {

@@ -15,15 +15,14 @@ pub(crate) async fn require_exist(
     channel: Option<&str>,
     provider: Option<&str>,
 ) -> Result<(), OpsError> {
-    let has = |known: &[String], name: Option<&str>| {
-        name.is_none_or(|name| known.iter().any(|known| known == name))
-    };
-    if has(&names.channels, channel) && has(&names.providers, provider) {
+    if channel.is_none_or(|name| names.channels.contains_key(name))
+        && provider.is_none_or(|name| names.providers.contains_key(name))
+    {
         return Ok(());
     }
     let (mut channels, mut providers) = ledger.known_names(channel).await?;
-    channels.extend_from_slice(&names.channels);
-    providers.extend_from_slice(&names.providers);
+    channels.extend(names.channel_names());
+    providers.extend(names.provider_names());
     for left in ledger.orphans(names, &Filter::default()).await? {
         channels.push(left.channel);
         providers.push(left.provider);
@@ -39,7 +38,7 @@ pub(crate) async fn require_exist_in_quarantine(
     queue: Option<&str>,
     reasons: &[String],
 ) -> Result<(), OpsError> {
-    let mut queues: Vec<String> = names.queues.values().cloned().collect();
+    let mut queues: Vec<String> = names.channels.values().map(|it| it.queue.clone()).collect();
     let mut known: Vec<String> = REASONS.map(str::to_owned).into();
     let has_queue = queue.is_none_or(|queue| queues.iter().any(|known| known == queue));
     if has_queue && reasons.iter().all(|reason| known.contains(reason)) {
@@ -53,7 +52,7 @@ pub(crate) async fn require_exist_in_quarantine(
     }
     require_known("queue", queue, &queues).map_err(|error| {
         // The operator may have given the channel's name.
-        match queue.and_then(|name| Some((name, names.queues.get(name)?))) {
+        match queue.and_then(|name| Some((name, names.queue_of(name)?))) {
             Some((name, own)) => OpsError::Usage(format!(
                 "there is no queue {name:?}: channel {name} reads {own}"
             )),

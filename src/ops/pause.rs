@@ -84,9 +84,7 @@ pub(crate) fn affected_channels<'n>(
     if part == PauseTarget::Channel {
         return vec![name];
     }
-    let channels = names.channel_providers.iter();
-    let stopped = channels.filter(|(_, all)| !all.is_empty() && all.iter().all(|one| one == name));
-    let mut stopped: Vec<&str> = stopped.map(|(channel, _)| channel.as_str()).collect();
-    stopped.sort_unstable();
-    stopped
+    let channels = names.channels.values();
+    let stopped = channels.filter(|channel| channel.provider_names == [name]);
+    stopped.map(|channel| &*channel.name).collect()
 }

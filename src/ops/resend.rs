@@ -9,7 +9,7 @@ use super::OpsError;
 use super::decision::{Declined, Remedy, instead_of_resend};
 use super::find::unless_sealed;
 use super::suppress::describe_reason;
-use crate::config::{ConfiguredNames, GateSettings};
+use crate::config::{ChannelSettings, ConfiguredNames};
 use crate::domain::gate::consent::SuppressionReason;
 use crate::domain::gate::quota::Quota;
 use crate::domain::gate::{Blocked, Facts, Path, evaluate, final_phase};
@@ -59,16 +59,19 @@ impl ResendCheck {
         suppressed_by: Option<&str>,
     ) -> Result<Self, OpsError> {
         let mut check = Self::default();
-        let Some(channel) = rows.first().map(|row| &row.channel) else {
+        // `decide_checked` declines a channel that is not configured.
+        let Some(channel) = rows
+            .first()
+            .and_then(|row| names.channels.get(&row.channel))
+        else {
             return Ok(check);
         };
         check.blocks = ledger.blocked_ranges().await?;
-        let settings = names.gates.get(channel).cloned().unwrap_or_default();
-        let category = names.categories.get(channel).map(String::as_str);
+        let category = channel.consent.category.as_deref();
         for page in rows.chunks(PAGE_SIZE) {
             let periods = unless_sealed(ledger.suppression_periods(page, category).await)?;
             check.is_list_unread = periods.is_none();
-            let periods = periods.filter(|_| !settings.ignores_suppression);
+            let periods = periods.filter(|_| !channel.ignores_suppression);
             let periods = periods.unwrap_or_default();
             for row in page {
                 let cause = suppression_cause(row, &periods);
@@ -77,7 +80,11 @@ impl ResendCheck {
                         format!("The cause of their suppression is `{cause}`."),
                         &[Remedy::SuppressedBy],
                     )),
-                    Some(_) | None => check.ask_gate(ledger, &settings, row, &periods).await?,
+                    Some(_) | None => {
+                        check
+                            .ask_gate(ledger, names, channel, row, &periods)
+                            .await?
+                    }
                 };
                 check.declined.extend(declined.map(|why| (row.id, why)));
             }
@@ -89,26 +96,38 @@ impl ResendCheck {
     async fn ask_gate(
         &mut self,
         ledger: &Ledger,
-        settings: &GateSettings,
+        names: &ConfiguredNames,
+        channel: &ChannelSettings,
         row: &Row,
         periods: &[SuppressionPeriod],
     ) -> Result<Option<Declined>, OpsError> {
         let to = &row.recipient;
         let listed_for = list_reason(row, periods, |period| period.until.is_none());
-        let providers = settings.provider_regions.as_ref();
-        let is_served = providers.is_none_or(|all| all.iter().any(|it| it.contains(to)));
+        let serves = |name| {
+            names
+                .providers
+                .get(name)
+                .is_some_and(|it| it.serves_region_of(to))
+        };
+        let is_served = channel.provider_names.iter().any(serves);
         let mut facts = Facts {
             suppressed: listed_for.is_some(),
-            not_in_only_to: (settings.only_to.as_ref()).is_some_and(|only| !only.allows(to)),
-            region_fault: RegionFault::of(to, settings.regions.as_ref(), is_served),
+            not_in_only_to: channel
+                .only_to
+                .as_ref()
+                .is_some_and(|only| !only.allows(to)),
+            region_fault: RegionFault::of(to, channel.limits.regions.as_ref(), is_served),
             range_blocked: self.blocks.iter().any(|block| in_range(to, &block.prefix)),
             ..Facts::default()
         };
         let mut notification = without_content(row);
-        if settings.latest_only && !self.is_list_unread {
+        if channel.latest_only && !self.is_list_unread {
             facts.overtaken = ledger.has_newer_message(&notification).await?;
         }
-        let quota = settings.per_recipient.filter(|_| !self.is_list_unread);
+        let quota = channel
+            .limits
+            .per_recipient
+            .filter(|_| !self.is_list_unread);
         if let Some(quota) = quota {
             let counted = self.counted.get(to).copied().unwrap_or_default();
             let limit = quota.limit.saturating_sub(counted);
@@ -120,7 +139,7 @@ impl ResendCheck {
             facts.over_recipient_limit = is_exhausted.await?;
         }
         let mut text = None;
-        if settings.checks_same_text && !self.is_list_unread {
+        if channel.same_text_within.is_some() && !self.is_list_unread {
             notification.content = ledger.content_to_resend(row.id).await?;
             let own = *text.insert(hash(to, &notification.content));
             if self.texts.contains(&own) || ledger.find_same_text(&notification).await?.is_some() {

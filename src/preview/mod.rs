@@ -19,7 +19,7 @@ use crate::intake::decode::DecodedMessage;
 use crate::intake::manual;
 use crate::intake::prepare::{render, unrenderable};
 
-use crate::provider::{Message, Provider, RenderError, Request, SERVICES};
+use crate::provider::{Message, Provider, RenderError, Request};
 use crate::rules::EventOrigin;
 use crate::section::values::unknown_name;
 use crate::worker::gate::{not_in_only_to, region_fault};
@@ -179,10 +179,7 @@ fn find<'c>(config: &'c Config, channel: &'c Channel, name: &str) -> anyhow::Res
         let known = config.providers.iter().map(|provider| &*provider.name);
         unknown_name("provider", name, known)
     })?;
-    let service = SERVICES
-        .iter()
-        .find(|(name, _)| Some(*name) == provider.kind());
-    let can = service.is_none_or(|(_, service)| service.carries.contains(&channel.kind));
+    let can = provider.carries.contains(&channel.kind);
     ensure!(can, "provider {name} cannot send {}", channel.kind);
     Ok(provider)
 }

@@ -29,9 +29,9 @@ mod template;
 pub mod token;
 pub mod webhook;
 
+use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use reqwest::header::{HeaderName, HeaderValue};
@@ -40,12 +40,10 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use crate::domain::evidence::capability::Capability;
-use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::evidence::scope_header::ScopeHeader;
 use crate::domain::limit::rate::Rate;
 use crate::domain::message::notification::{Content, Kind, Notification};
 use crate::domain::recipient::mailbox;
-use crate::domain::recipient::regions::Regions;
 use crate::domain::sanitize::{redact, sanitize};
 use crate::domain::send::outcome::{LookupResult, Outcome};
 
@@ -54,6 +52,7 @@ pub use client::Transport;
 pub use log::LookupStep;
 pub use request::{Credentials, Request};
 pub use response::Response;
+pub use settings::ProviderSettings;
 pub use template::RequestTemplate;
 pub use webhook::{BasicAuth, WebhookAction, WebhookError, WebhookRequest};
 
@@ -69,14 +68,14 @@ pub struct Message<'a> {
     pub default_from: Option<&'a str>,
     /// The expiry, for providers that support one.
     pub expires_at: Option<DateTime<Utc>>,
-    /// Whether to mark an email as automated. Set from [`Provider::auto_submitted`].
+    /// Whether to mark an email as automated. Set from [`ProviderSettings::auto_submitted`].
     pub auto_submitted: bool,
     /// Whether to turn off open and click tracking. It is not in the stored request template, so an adapter that
     /// replays requests must ignore it.
     pub untracked: bool,
     /// What its channel sets for single providers. [`Provider`] applies it before an adapter sees the message.
     pub overrides: &'a [ProviderOverride],
-    /// How long the vendor may try to deliver it, in seconds. Set from `overrides` or [`Provider::validity`].
+    /// How long the vendor may try to deliver it, in seconds. Set from `overrides` or [`ProviderSettings::validity`].
     pub validity: Option<u64>,
 }
 
@@ -310,38 +309,15 @@ pub trait Adapter: Send + Sync {
     }
 }
 
-/// A configured account with a provider.
+/// An account with a provider: its settings, and what needs its secrets.
 #[derive(Clone)]
 pub struct Provider {
-    /// Its name in the configuration.
-    pub name: Arc<str>,
+    pub settings: ProviderSettings,
     /// The adapter with the secrets of the start. See [`Provider::current_adapter`].
     pub adapter: Arc<dyn Adapter>,
-    /// The timeout of one request, from connecting to the last byte of the response.
-    pub request_timeout: Duration,
-    /// The account's rate limit, across all workers.
-    pub rate: Option<Rate>,
     /// The rate limit of lookups.
     pub lookup_rate: Option<Rate>,
-    pub trust_absence: AbsenceTrust,
-    /// When `nuncio run` reconciles its log, if at all.
-    pub reconcile: Option<listing::ReconcileSchedule>,
-    /// The senders of other applications on its account.
-    pub other_senders: Arc<[String]>,
-    /// Whether it accepts email addresses with non-ASCII local parts.
-    pub smtputf8: bool,
-    /// The regions that it sends SMS to. `None`: all.
-    pub regions: Option<Regions>,
-    /// Its default sender, which replaces the channel's unless that is for this provider.
-    pub from: Option<String>,
-    /// How long it may try to deliver a message, in seconds, unless the channel says otherwise.
-    pub validity: Option<u64>,
     pub extra: Arc<extra::ExtraValues>,
-    pub facts: &'static facts::VendorFacts,
-    /// Overrides the service's size limit for emails with attachments, in bytes.
-    pub max_email_size: Option<usize>,
-    /// Whether its emails have an `Auto-Submitted` header. Those of the first release did not.
-    pub auto_submitted: bool,
     /// Whether it may send a copy that does not show the other recipients. Only a channel's own providers forbid it,
     /// so that a replay does not depend on the setting.
     pub private_copies: bool,
@@ -349,55 +325,28 @@ pub struct Provider {
     pub template: Arc<RequestTemplate>,
 }
 
+impl Deref for Provider {
+    type Target = ProviderSettings;
+
+    fn deref(&self) -> &ProviderSettings {
+        &self.settings
+    }
+}
+
 impl Provider {
     /// This provider as the first release rendered it. That release stored no templates, and a replay needs the same
     /// bytes.
     #[must_use]
     pub fn of_first_release(&self) -> Self {
-        Self {
-            auto_submitted: false,
-            ..self.clone()
-        }
-    }
-
-    /// Its `kind` in the configuration.
-    #[must_use]
-    pub fn kind(&self) -> Option<&str> {
-        self.template.as_json().get("kind")?.as_str()
+        let mut provider = self.clone();
+        provider.settings.auto_submitted = false;
+        provider
     }
 
     /// Whether routing may choose it for this notification.
     #[must_use]
     pub fn serves(&self, notification: &Notification) -> bool {
         self.serves_region_of(&notification.to) && self.check_content(&notification.content).is_ok()
-    }
-
-    /// Whether its `regions` allow this recipient.
-    #[must_use]
-    pub fn serves_region_of(&self, recipient: &str) -> bool {
-        (self.regions.as_ref()).is_none_or(|regions| regions.contains(recipient))
-    }
-
-    /// Its entry among a channel's overrides.
-    #[must_use]
-    pub fn find_override<'a>(
-        &self,
-        overrides: &'a [ProviderOverride],
-    ) -> Option<&'a ProviderOverride> {
-        overrides.iter().find(|it| *it.provider == *self.name)
-    }
-
-    /// The sender of a message that has none, on a channel with these settings.
-    #[must_use]
-    pub fn default_sender<'a>(
-        &'a self,
-        overrides: &'a [ProviderOverride],
-        channel_from: Option<&'a str>,
-    ) -> Option<&'a str> {
-        self.find_override(overrides)
-            .and_then(|it| it.from.as_deref())
-            .or(self.from.as_deref())
-            .or(channel_from)
     }
 
     /// A message with this provider's settings applied.

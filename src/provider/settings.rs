@@ -10,9 +10,10 @@ use super::extra::ExtraValues;
 use super::facts::VendorFacts;
 use super::listing::ReconcileSchedule;
 use super::template::{RequestTemplate, as_json};
-use super::{Adapter, Provider, SERVICES};
+use super::{Adapter, Provider, ProviderOverride, SERVICES};
 use crate::domain::evidence::capability::Capability;
 use crate::domain::evidence::controls::AbsenceTrust;
+use crate::domain::limit::rate::Rate;
 use crate::domain::message::attachment::parse_size;
 use crate::domain::message::notification::Kind;
 use crate::domain::recipient::mailbox;
@@ -24,6 +25,75 @@ use crate::section::values::{
 #[cfg(test)]
 use crate::section::{self, ConfigErrors, ParseContext};
 use crate::section::{KeyLocation, Section};
+
+/// What is known about a provider without its secrets. A [`Provider`] adds those.
+#[derive(Clone)]
+pub struct ProviderSettings {
+    /// Its name in the configuration.
+    pub name: Arc<str>,
+    /// The name of its service. Empty only in an invalid file, like `carries`.
+    pub kind: &'static str,
+    /// The kinds of channel that it supports.
+    pub carries: &'static [Kind],
+    pub facts: &'static VendorFacts,
+    /// `None` if it could not be read.
+    pub capability: Option<Capability>,
+    /// Whether its log can be listed.
+    pub is_listable: bool,
+    /// Whether it has a `receipts` key.
+    pub has_receipts: bool,
+    /// The timeout of one request, from connecting to the last byte of the response.
+    pub request_timeout: Duration,
+    /// The account's rate limit, across all workers.
+    pub rate: Option<Rate>,
+    pub trust_absence: AbsenceTrust,
+    /// When `nuncio run` reconciles its log, if at all.
+    pub reconcile: Option<ReconcileSchedule>,
+    /// The senders of other applications on its account.
+    pub other_senders: Arc<[String]>,
+    /// Whether it accepts email addresses with non-ASCII local parts.
+    pub smtputf8: bool,
+    /// The regions that it sends SMS to. `None`: all.
+    pub regions: Option<Regions>,
+    /// Its default sender, which replaces the channel's unless that is for this provider.
+    pub from: Option<String>,
+    /// How long it may try to deliver a message, in seconds, unless the channel says otherwise.
+    pub validity: Option<u64>,
+    /// Overrides the service's size limit for emails with attachments, in bytes.
+    pub max_email_size: Option<usize>,
+    /// Whether its emails have an `Auto-Submitted` header. Those of the first release did not.
+    pub auto_submitted: bool,
+}
+
+impl ProviderSettings {
+    /// Whether its `regions` allow this recipient.
+    #[must_use]
+    pub fn serves_region_of(&self, recipient: &str) -> bool {
+        (self.regions.as_ref()).is_none_or(|regions| regions.contains(recipient))
+    }
+
+    /// Its entry among a channel's overrides.
+    #[must_use]
+    pub fn find_override<'a>(
+        &self,
+        overrides: &'a [ProviderOverride],
+    ) -> Option<&'a ProviderOverride> {
+        overrides.iter().find(|it| *it.provider == *self.name)
+    }
+
+    /// The sender of a message that has none, on a channel with these settings.
+    #[must_use]
+    pub fn default_sender<'a>(
+        &'a self,
+        overrides: &'a [ProviderOverride],
+        channel_from: Option<&'a str>,
+    ) -> Option<&'a str> {
+        self.find_override(overrides)
+            .and_then(|it| it.from.as_deref())
+            .or(self.from.as_deref())
+            .or(channel_from)
+    }
+}
 
 /// The result of reading the service-specific settings.
 pub(crate) struct AdapterSetup {
@@ -68,15 +138,8 @@ pub(crate) struct CommonSettings {
 /// A `[providers.NAME]` table, valid or not.
 pub(crate) struct ProviderEntry {
     pub(crate) location: KeyLocation,
-    pub(crate) request_timeout: Duration,
-    /// The kinds of channel that it supports; empty if its `kind` is unknown.
-    pub(crate) carries: &'static [Kind],
-    pub(crate) facts: &'static VendorFacts,
-    pub(crate) smtputf8: bool,
-    pub(crate) regions: Option<Regions>,
-    /// `None` when it could not be read.
-    pub(crate) capability: Option<Capability>,
-    /// `None` if an error was recorded.
+    pub(crate) settings: ProviderSettings,
+    /// `None` if a secret is missing, or an error was recorded.
     pub(crate) provider: Option<Provider>,
 }
 
@@ -103,7 +166,7 @@ pub(crate) fn read_all(
             let mut listed = read(name.clone(), location, section, receipts.clone());
             if let Some(provider) = &mut listed.provider {
                 let secrets = reading.secrets.borrow();
-                if listed.carries == [Kind::Email]
+                if provider.carries == [Kind::Email]
                     && let Some(table) = table.as_object_mut()
                 {
                     table.insert(AUTO_SUBMITTED.into(), provider.auto_submitted.into());
@@ -168,37 +231,40 @@ pub(super) fn read(
         let message = "has this provider's own `from`: list only senders of other applications";
         section.error("other_senders", message);
     }
+    let settings = ProviderSettings {
+        name: name.into(),
+        kind: service.map_or("", |service| service.name),
+        carries: service.map_or(&[], |service| service.carries),
+        facts,
+        capability,
+        is_listable: facts.is_listable || section.is_specified("listing"),
+        has_receipts: section.is_specified("receipts"),
+        request_timeout: common.request_timeout,
+        rate,
+        trust_absence,
+        reconcile,
+        other_senders: other_senders.into(),
+        smtputf8,
+        regions,
+        from,
+        validity,
+        max_email_size,
+        auto_submitted,
+    };
     if service.is_some() {
         section.finish(); // The valid keys depend on the kind.
     }
     ProviderEntry {
         location,
-        request_timeout: common.request_timeout,
-        smtputf8,
-        facts,
-        regions: regions.clone(),
-        capability,
-        carries: service.map_or(&[], |service| service.carries),
         provider: own.and_then(|own| own.adapter).map(|adapter| Provider {
-            name: name.into(),
+            settings: settings.clone(),
             lookup_rate: lookup_rate.or_else(|| adapter.lookup_rate()),
             adapter,
-            request_timeout: common.request_timeout,
-            rate,
-            trust_absence,
-            reconcile,
-            other_senders: other_senders.into(),
-            smtputf8,
-            regions,
-            from,
-            validity,
             extra,
-            facts,
-            max_email_size,
-            auto_submitted,
             private_copies: true,
             template: Arc::default(),
         }),
+        settings,
     }
 }
 

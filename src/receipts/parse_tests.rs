@@ -1,7 +1,6 @@
 //! Webhooks whose verification needs outgoing requests.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
@@ -48,25 +47,10 @@ async fn set_up() -> (ReceiptParser, Url, Arc<AtomicUsize>) {
     let address = listener.local_addr().unwrap();
     tokio::spawn(async { axum::serve(listener, Router::new().route("/key", key)).await });
     let url: Url = format!("http://{address}/key").parse().unwrap();
+    let table = "[providers.p]\nkind = \"brevo\"\napi_key = \"env:KEY\"";
     let provider = Provider {
-        name: "p".into(),
         adapter: Arc::new(FetchingAdapter),
-        request_timeout: Duration::from_secs(10),
-        smtputf8: false,
-        regions: None,
-        from: None,
-        validity: None,
-        extra: Arc::default(),
-        facts: &crate::provider::facts::VendorFacts::NONE,
-        max_email_size: None,
-        auto_submitted: false,
-        private_copies: true,
-        rate: None,
-        lookup_rate: None,
-        trust_absence: crate::domain::evidence::controls::AbsenceTrust::Checked,
-        reconcile: None,
-        other_senders: Arc::default(),
-        template: Arc::default(),
+        ..crate::provider::settings::parse(table).unwrap().remove(0)
     };
     let hooks: Url = "https://hooks.example.com/receipts/p".parse().unwrap();
     let parser = ReceiptParser {

@@ -114,6 +114,7 @@ pub struct Resolver {
     /// Nothing is replayed to an unavailable provider.
     pub breakers: Arc<Breakers>,
     pub metrics: Arc<Metrics>,
+    names: ConfiguredNames,
     /// The channels whose rows it takes, by name.
     pub channels: HashMap<Arc<str>, Arc<Channel>>,
     /// Every configured provider: a row is checked where it was sent, whatever its channel uses now.
@@ -177,6 +178,7 @@ impl Resolver {
             client,
             breakers,
             metrics,
+            names: config.names.clone(),
             channels: config
                 .channels
                 .iter()
@@ -263,12 +265,7 @@ impl Resolver {
 
     /// Rows that no pass checks, because their channel or provider is not configured.
     pub async fn orphans(&self) -> Result<Vec<Orphans>, LedgerError> {
-        let names = ConfiguredNames {
-            channels: self.channels.keys().map(ToString::to_string).collect(),
-            providers: self.providers.keys().map(ToString::to_string).collect(),
-            ..ConfiguredNames::default()
-        };
-        self.ledger.orphans(&names, &Filter::default()).await
+        self.ledger.orphans(&self.names, &Filter::default()).await
     }
 
     fn watched(&self) -> Vec<WatchedChannel> {

@@ -36,13 +36,11 @@ pub async fn declare(
     channel: &Channel,
 ) -> Result<(), BrokerError> {
     // Only a worker starts to collect the applications' events.
-    let channel = &Channel {
-        bind: Vec::new(),
-        ..channel.clone()
-    };
+    let mut channel = channel.clone();
+    channel.settings.bind.clear();
     let topology = Topology::new(broker.clone());
     topology
-        .declare_channel(connection, channel, OnMismatch::Stop)
+        .declare_channel(connection, &channel, OnMismatch::Stop)
         .await
 }
 

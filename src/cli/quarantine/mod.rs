@@ -80,9 +80,9 @@ impl QuarantineContext<'_> {
         let (ledger, names) = (self.ledger, self.names);
         let mut queue = args.queue.clone();
         if let Some(channel) = &args.channel {
-            let known = names.queues.keys().map(String::as_str);
+            let known = names.channels.keys().map(String::as_str);
             let unknown = || OpsError::Usage(unknown_name("channel", channel, known));
-            queue = Some(names.queues.get(channel).ok_or_else(unknown)?.clone());
+            queue = Some(names.queue_of(channel).ok_or_else(unknown)?.clone());
         }
         let checked =
             names::require_exist_in_quarantine(ledger, names, queue.as_deref(), &args.reasons);

@@ -210,7 +210,7 @@ pub async fn run(
     }
     let Some(row) = rows.first().cloned() else {
         names::require_exist(ledger, names, channel, None).await?;
-        let configured = names.channels.iter().map(String::as_str);
+        let configured = names.channels.keys().map(String::as_str);
         let message = not_found(
             key,
             &channel.map_or(configured.collect(), |name| vec![name]),

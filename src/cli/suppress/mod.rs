@@ -80,7 +80,7 @@ pub async fn run(
 ) -> Result<u8, OpsError> {
     suppress::check_category(
         args.category(),
-        names.categories.values().map(String::as_str),
+        names.channels.keys().filter_map(|it| names.category_of(it)),
     )?;
     match &args.command {
         SuppressCommand::Add(args) => change(ledger, names, ListChange::Add, args, terminal).await,

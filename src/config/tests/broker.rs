@@ -64,7 +64,7 @@ fn the_broker_is_optional_if_another_intake_is_configured() {
 fn without_a_broker_a_webhook_is_the_only_destination_of_events() {
     let sections = format!("[intake]\n{WEBHOOK}");
     let events = without_variable(&sections).expect("valid").events;
-    assert_eq!(events.expect("enabled").destinations(), [Webhook]);
+    assert_eq!(events.expect("enabled").destinations, [Webhook]);
     let text = format!("{MINIMAL}{sections}");
     for (has_url, expected) in [(false, &[Webhook][..]), (true, &[Exchange, Webhook][..])] {
         let env = |name: &str| env(name).filter(|_| has_url || name != "NUNCIO_AMQP_URL");

@@ -409,15 +409,15 @@ fn ledger_commands_need_no_other_secret_but_report_every_other_error() {
     let read = |text: &str| outline::parse("nuncio.toml", text, &env);
     let outline = read(text).unwrap_or_else(|errors| panic!("{errors}"));
     let names = &outline.names;
-    let channels = names.channels.iter().map(|name| {
+    let channels = names.channels.iter().map(|(name, channel)| {
         let providers = names.providers_of(name).join("+");
-        format!("{name} {} {providers}", names.queues[name])
+        format!("{name} {} {providers}", channel.queue)
     });
     assert_eq!(
         channels.collect::<Vec<_>>(),
         ["otp codes bird+gateway", "sms nuncio.sms gateway"]
     );
-    assert_eq!(names.providers, ["bird", "gateway"]);
+    assert_eq!(names.provider_names(), ["bird", "gateway"]);
     assert!(outline.suppression_key.is_none());
 
     let error = read(&text.replace("queue =", "quene =")).err();

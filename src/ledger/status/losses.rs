@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use crate::config::ConfiguredNames;
+use crate::config::ChannelSettings;
 use crate::domain::health::balance::{CLOSED_ON_PURPOSE, ChannelOutcomes, FinalGroup};
 use crate::domain::phase::Phase;
-use crate::domain::policy::Policy;
 use crate::domain::stats::Dimension;
 use crate::domain::stats::period::floor;
 use crate::ledger::query::filter::{Filter, Moment, Subset};
@@ -25,10 +24,10 @@ pub fn day_start(now: DateTime<Utc>) -> DateTime<Utc> {
 }
 
 impl Ledger {
-    /// The outcomes of each configured channel, in their order.
+    /// The outcomes of each channel, in their order.
     pub async fn outcomes_since(
         &self,
-        names: &ConfiguredNames,
+        channels: &[&ChannelSettings],
         since: DateTime<Utc>,
     ) -> Result<Vec<ChannelOutcomes>, LedgerError> {
         let query = StatsQuery {
@@ -37,17 +36,15 @@ impl Ledger {
         };
         let stats = self.stats(&query).await?.groups;
         let mut all = Vec::new();
-        for channel in &names.channels {
+        for settings in channels {
+            let channel = &*settings.name;
             let own = stats.iter();
-            let own = own.filter(|one| one.key.channel.as_ref() == Some(channel));
+            let own = own.filter(|one| one.key.channel.as_deref() == Some(channel));
             let mut outcomes = ChannelOutcomes {
-                channel: channel.clone(),
-                policy: match names.at_least_once.contains(channel) {
-                    true => Policy::AtLeastOnce,
-                    false => Policy::AtMostOnce,
-                },
-                has_lossy_limits: names.lossy_limits.contains(channel),
-                ignores_suppression: names.ignores_suppression(channel),
+                channel: channel.to_owned(),
+                policy: settings.policy,
+                has_lossy_limits: settings.has_lossy_limits(),
+                ignores_suppression: settings.ignores_suppression,
                 groups: own.flat_map(final_groups).collect(),
                 peak_hour: 0,
             };

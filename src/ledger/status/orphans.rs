@@ -44,7 +44,7 @@ impl ConfiguredNames {
     /// The provider for a resend, if the row's provider no longer belongs to its channel.
     #[must_use]
     pub fn replacement_provider(&self, row: &Row) -> Option<&str> {
-        let providers = self.channel_providers.get(&row.channel)?;
+        let providers = self.providers_of(&row.channel);
         let first = providers.first()?;
         (!providers.contains(&row.provider)).then_some(first)
     }
@@ -54,9 +54,9 @@ impl ConfiguredNames {
     pub fn missing_for(&self, row: &Row) -> Option<MissingConfig> {
         if row.phase.is_final() {
             None
-        } else if !self.channels.contains(&row.channel) {
+        } else if !self.channels.contains_key(&row.channel) {
             Some(MissingConfig::Channel)
-        } else if row.in_doubt_since().is_some() && !self.providers.contains(&row.provider) {
+        } else if row.in_doubt_since().is_some() && !self.providers.contains_key(&row.provider) {
             Some(MissingConfig::Provider)
         } else {
             None
@@ -243,8 +243,8 @@ impl Ledger {
                 and ($10::uuid[] is null or id = any($10))
             group by 1, 2 order by 1, 2
             "#,
-            &names.channels,
-            &names.providers,
+            &names.channel_names(),
+            &names.provider_names(),
             MAX_ORPHANS,
             filter.channel,
             filter.provider,

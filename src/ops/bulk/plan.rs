@@ -67,7 +67,10 @@ pub(crate) async fn plan(
     for change in &plan.changes {
         let provider = &change.row.provider;
         if change.row.in_doubt_since().is_some() && !plan.evidence.contains_key(provider) {
-            let text = names.capabilities.get(provider).map(describe_evidence);
+            let text = names
+                .capability_of(provider)
+                .as_ref()
+                .map(describe_evidence);
             let text =
                 text.unwrap_or_else(|| "not configured here, so it cannot be queried".to_owned());
             plan.evidence.insert(provider.clone(), text);

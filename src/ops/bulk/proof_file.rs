@@ -210,13 +210,7 @@ pub(super) async fn plan_by_file(
     let channel = request.filter.channel.as_ref();
     let provider = (providers.into_iter().next())
         .or(request.filter.provider.as_deref())
-        .or_else(|| {
-            names
-                .channel_providers
-                .get(channel?)?
-                .first()
-                .map(String::as_str)
-        })
+        .or_else(|| names.providers_of(channel?).first().map(String::as_str))
         .unwrap_or_default()
         .to_owned();
     // Only these can be the rest. The file says nothing about the last request of a moved notification.
@@ -224,8 +218,10 @@ pub(super) async fn plan_by_file(
     rows.extend(moved(ledger, &request.filter).await?);
     let hints = export.hints(ledger, names, channel).await?;
     let mut file = export.read(&hints, &rows)?;
-    let is_other_kind =
-        names.providers.contains(&provider) && !names.smtp_senders.contains_key(&provider);
+    let is_other_kind = names
+        .providers
+        .get(&provider)
+        .is_some_and(|it| it.kind != "smtp");
     if file.relay.is_some() && is_other_kind {
         return Err(OpsError::Usage(format!("{}: {NOT_A_RELAY}", export.name)));
     }
@@ -378,8 +374,7 @@ impl ProofReport {
 
 fn log_lag(names: &ConfiguredNames, provider: &str) -> TimeDelta {
     let times = names
-        .capabilities
-        .get(provider)
+        .capability_of(provider)
         .and_then(|promise| promise.look_up.times());
     times
         .and_then(|(settle, _)| TimeDelta::from_std(settle).ok())

@@ -42,7 +42,7 @@ pub(crate) async fn rows(
         rows.retain(|row| channel == row.channel);
         return Ok(rows);
     }
-    let configured: Vec<&str> = names.channels.iter().map(String::as_str).collect();
+    let configured: Vec<&str> = names.channels.keys().map(String::as_str).collect();
     let rows = lookup::find(ledger, key, &configured).await?;
     if !rows.is_empty() {
         return Ok(rows);
@@ -58,8 +58,9 @@ fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
     let first = row.first_request_at.filter(|_| !was_resent).or(row.send_at);
     let since = age(first.unwrap_or(row.accepted_at), row.now);
     names
-        .listable
+        .providers
         .iter()
+        .filter_map(|(name, provider)| provider.is_listable.then_some(name))
         .filter(|_| row.phase == Phase::Parked)
         .filter(|name| {
             **name == row.provider
@@ -172,7 +173,7 @@ impl Explanation {
             Err(LedgerError::WrongSuppressionSecret) => None,
             entries => Some(entries?),
         };
-        let category = names.categories.get(&row.channel).map(String::as_str);
+        let category = names.category_of(&row.channel);
         let orphaned = names.describe_missing(&row);
         let closed_provider = outages.provider(&row.provider).map(describe_provider);
         let over_budget_until = budget_delay(ledger, names, &row).await?;
@@ -184,7 +185,7 @@ impl Explanation {
             message_id: message_id(ledger, names, &row).await?,
             unread_answer,
             orphaned,
-            resolver: resolver_delay(ledger, &names.channels, &row).await?,
+            resolver: resolver_delay(ledger, &names.channel_names(), &row).await?,
             worker: worker_delay(&row).filter(|_| !is_held),
             closed_provider,
             paused,
@@ -199,7 +200,7 @@ impl Explanation {
         Ok(Self {
             requests,
             history: ledger.history(row.id).await?,
-            has_channel: names.channels.contains(&row.channel),
+            has_channel: names.channels.contains_key(&row.channel),
             row,
             content,
             circumstances,
@@ -284,14 +285,13 @@ async fn message_id(
         return Ok(None);
     };
     let id = given.or_else(|| {
-        let of_provider = names.smtp_senders.get(&row.provider)?.as_ref();
-        let from = from
-            .as_ref()
-            .or(names
-                .provider_senders
-                .get(&(row.channel.clone(), row.provider.clone())))
-            .or(of_provider)
-            .or(names.senders.get(&row.channel))?;
+        let provider = names.providers.get(&row.provider);
+        let provider = provider.filter(|it| it.kind == "smtp")?;
+        let default = match names.channels.get(&row.channel) {
+            Some(channel) => provider.default_sender(&channel.overrides, channel.from.as_deref()),
+            None => provider.from.as_deref(),
+        };
+        let from = from.as_deref().or(default)?;
         let (_, domain) = mailbox::split(from).1.rsplit_once('@')?;
         Some(format!("<{}@{domain}>", row.send_key(row.generation)))
     });
@@ -304,11 +304,14 @@ async fn budget_delay(
     names: &ConfiguredNames,
     row: &Row,
 ) -> Result<Option<DateTime<Utc>>, LedgerError> {
-    let budget = names.budgets.iter().find(|(name, _)| *name == row.channel);
-    let (Some((_, budget)), Phase::Queued, Some(due)) = (budget, row.phase, row.due_at) else {
+    let budget = names
+        .channels
+        .get(&row.channel)
+        .and_then(|it| it.limits.budget);
+    let (Some(budget), Phase::Queued, Some(due)) = (budget, row.phase, row.due_at) else {
         return Ok(None);
     };
-    let usage = ledger.budget_usages(&[(&row.channel, *budget)]).await?[0];
+    let usage = ledger.budget_usages(&[(&row.channel, budget)]).await?[0];
     Ok((usage.is_exhausted && due < usage.resets_at).then_some(usage.resets_at))
 }
 

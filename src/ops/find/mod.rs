@@ -234,15 +234,12 @@ fn allowed_channels(
     kind: Kind,
     opt_outs: &[SuppressionEntry],
 ) -> Vec<String> {
-    let mut channels = names.channels.clone();
-    channels.retain(|name| {
-        let category = names.categories.get(name).map(String::as_str);
+    let allowed = names.channels.values().filter(|channel| {
+        let category = channel.consent.category.as_deref();
         let is_blocked = opt_outs.iter().any(|entry| blocks(entry, category));
-        names.sms_channels.contains(name) == (kind == Kind::Sms)
-            && (!is_blocked || names.ignores_suppression(name))
+        channel.kind == kind && (!is_blocked || channel.ignores_suppression)
     });
-    channels.sort();
-    channels
+    allowed.map(|channel| channel.name.to_string()).collect()
 }
 
 /// Without the suppression list's secret, the rest of the report is still useful.

@@ -71,8 +71,7 @@ impl StatusSnapshot {
             rest.add_waiting(outbox.waiting().map_or(0, |rows| rows.count), is_late);
         }
         for held in &self.quarantined {
-            let channel = names.queues.iter().find(|(_, queue)| **queue == held.queue);
-            let channel = channel.map(|(channel, _)| channel);
+            let channel = names.reader_of(&held.queue);
             let balance = all.iter_mut().find(|one| one.channel.as_ref() == channel);
             (balance.unwrap_or(&mut rest)).add_waiting(held.count.unsigned_abs(), true);
         }

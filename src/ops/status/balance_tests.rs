@@ -97,13 +97,13 @@ impl Day {
             skip_dead_until: None,
             expires_after: None,
         });
-        let names = ConfiguredNames {
-            channels: vec!["sms".into()],
-            channel_providers: [("sms".into(), vec!["gateway".into()])].into(),
-            queues: [("sms".into(), "nuncio.sms".into())].into(),
-            ..ConfiguredNames::default()
-        };
+        let names = ConfiguredNames::of_sms(&[("sms", &["gateway"], "")]);
         Self { status, names }
+    }
+
+    fn set_rate(&mut self, rate: Option<&str>) {
+        let gateway = self.names.providers.get_mut("gateway").expect("configured");
+        gateway.rate = rate.and_then(|rate| rate.parse().ok());
     }
 
     /// Spreads `count` final notifications over these outcomes.
@@ -344,8 +344,7 @@ fn a_queue_is_overdue_by_its_estimated_wait_and_the_finding_names_what_holds_it(
     ] {
         let mut day = Day::new(AtLeastOnce, per_minute);
         day.queue(depth);
-        let rate = rate.and_then(|rate| Some(("gateway".to_owned(), rate.parse().ok()?)));
-        day.names.rates.extend(rate);
+        day.set_rate(rate);
         let learned = learned.map(|rate| ("gateway".to_owned(), rate));
         day.status.health.learned_rates.extend(learned);
         let findings = day.status.findings(&day.names);
@@ -365,9 +364,7 @@ fn a_paced_queue_is_overdue_once_the_channel_has_been_at_its_rate_for_an_hour() 
     {
         let mut day = Day::new(AtLeastOnce, 120);
         day.queue(depth);
-        day.names
-            .rates
-            .extend("2/s".parse().map(|rate| ("gateway".to_owned(), rate)));
+        day.set_rate(Some("2/s"));
         let recent = day.status.health.cohorts[0].clone();
         day.status
             .health

@@ -50,13 +50,13 @@ impl StatusSnapshot {
         has_broker: bool,
     ) -> Vec<Source<'a>> {
         let mut all = Vec::new();
-        for channel in &names.channels {
+        for channel in names.channels.keys() {
             all.push(Source::Channel(channel));
             all.extend((!self.is_held(names, channel)).then_some(Source::Sending(channel)));
             let is_measured = self.queues.get(channel).is_some_and(|it| it.dead.is_some());
             all.extend((is_measured || !has_broker).then_some(Source::DeadLetters(channel)));
         }
-        all.extend(names.providers.iter().map(|name| Source::Provider(name)));
+        all.extend(names.providers.keys().map(|name| Source::Provider(name)));
         all.extend(names.outboxes.iter().map(|name| Source::Outbox(name)));
         all.extend((!self.queues.queues.is_empty() || !has_broker).then_some(Source::Queues));
         all.extend((!names.events.is_empty()).then_some(Source::Events));
@@ -78,7 +78,8 @@ impl StatusSnapshot {
             ..Evaluation::default()
         };
         let is_foreign = |channel| {
-            !names.channels.contains(channel) && self.health.monitored_channels.contains(channel)
+            !names.channels.contains_key(channel)
+                && self.health.monitored_channels.contains(channel)
         };
         for finding in findings {
             if finding.code == Code::NotConfigured
@@ -116,7 +117,7 @@ fn sources_of<'a>(finding: &'a HealthFinding, names: &'a ConfiguredNames) -> Vec
     let channels =
         names
             .channels
-            .iter()
+            .keys()
             .filter(|name| match (&finding.channel, &finding.provider) {
                 (Some(channel), _) => channel == *name,
                 (None, Some(provider)) => names.providers_of(name).contains(provider),
@@ -129,7 +130,7 @@ fn sources_of<'a>(finding: &'a HealthFinding, names: &'a ConfiguredNames) -> Vec
     let provider = finding
         .provider
         .as_ref()
-        .filter(|name| names.providers.contains(name));
+        .filter(|name| names.providers.contains_key(*name));
     all.extend(provider.map(|name| Source::Provider(name)));
     all.extend(finding.outbox.as_deref().map(Source::Outbox));
     all.extend(
@@ -166,12 +167,7 @@ mod tests {
 
     /// A file with one channel, whose provider is `gateway`.
     fn file(channel: &str) -> ConfiguredNames {
-        ConfiguredNames {
-            channels: vec![channel.into()],
-            providers: vec!["gateway".into()],
-            channel_providers: [(channel.into(), vec!["gateway".into()])].into(),
-            ..ConfiguredNames::default()
-        }
+        ConfiguredNames::of_sms(&[(channel, &["gateway"], "")])
     }
 
     fn finding(code: Code, channel: Option<&str>) -> HealthFinding {

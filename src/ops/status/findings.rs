@@ -191,13 +191,15 @@ impl StatusSnapshot {
             return Vec::new();
         };
         let posts_receipts = |provider: &str| {
-            (names.capabilities.get(provider)).is_none_or(|of| of.receipts != ReceiptSupport::None)
+            names
+                .capability_of(provider)
+                .is_none_or(|of| of.receipts != ReceiptSupport::None)
         };
         let acknowledgements = &self.health.acknowledgements;
         let rates = rates::evaluate(&self.health.cohorts, acknowledgements, now, posts_receipts);
         let mut all: Vec<_> = rates.iter().map(|one| rate(one, now)).collect();
         all.extend(routes::findings(&self.health, names, &rates, now));
-        let channels = names.channels.iter();
+        let channels = names.channels.keys();
         all.extend(channels.filter_map(|channel| self.backlog(names, channel, now)));
         let budgets = self.health.budgets.iter();
         all.extend(budgets.filter_map(|(channel, quota, usage)| {
@@ -218,7 +220,7 @@ impl StatusSnapshot {
         resends::add_rests(&mut all, &self.health, now);
         let waiting = self.health.waiting_resends.iter();
         all.extend(waiting.filter_map(|one| resends::waiting(one, now)));
-        for provider in &names.providers {
+        for provider in names.providers.keys() {
             for (code, level, run) in self.health.history_of(names, provider).evaluate(now) {
                 let acknowledged_at = self.health.acknowledged_at(code, None, Some(provider));
                 if run.is_none_or(|run| Some(runs::newest_affected(code, run)) > acknowledged_at) {

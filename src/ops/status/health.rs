@@ -20,6 +20,7 @@ use crate::domain::health::rates::Cohort;
 use crate::domain::health::route::RouteProfiles;
 use crate::domain::health::runs::ReconciliationHistory;
 use crate::domain::health::silence::{SendHistory, Silence};
+use crate::domain::message::notification::Kind;
 use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::control::log_controls::MissingControl;
 use crate::ledger::receipt::uptime::TimerRest;
@@ -87,38 +88,46 @@ impl HealthData {
         names: &ConfiguredNames,
         outages: &Outages,
     ) -> Result<Self, LedgerError> {
+        let (channels, providers) = (names.channel_names(), names.provider_names());
+        let settings = Vec::from_iter(names.channels.values());
         let acknowledgements = ledger.acknowledgements().await?;
         let recent = ledger
-            .cohorts(&names.channels, &names.providers, &acknowledgements)
+            .cohorts(&channels, &providers, &acknowledgements)
             .await?;
         let mut reconciliations = ledger.last_reconciliations().await?;
-        reconciliations.retain(|run| names.providers.contains(&run.provider));
-        let usages = ledger.budget_usages(&names.budgets).await?;
-        let budgets = names.budgets.iter().zip(usages);
-        let budgets = budgets.map(|((channel, budget), usage)| (channel.clone(), *budget, usage));
+        reconciliations.retain(|run| providers.contains(&run.provider));
+        let budgets = settings
+            .iter()
+            .filter_map(|it| Some((it.name.to_string(), it.limits.budget?)));
+        let budgets = Vec::from_iter(budgets);
+        let usages = ledger.budget_usages(&budgets).await?;
+        let budgets = budgets.into_iter().zip(usages);
+        let budgets = budgets.map(|((channel, budget), usage)| (channel, budget, usage));
+        let mut sms_channels = channels.clone();
+        sms_channels.retain(|name| names.channels[name].kind == Kind::Sms);
         let day_start = day_start(recent.now);
         let mut timer_rests = ledger.timer_rests().await?;
-        timer_rests.retain(|rest| names.providers.contains(&rest.provider));
+        timer_rests.retain(|rest| providers.contains(&rest.provider));
         let mut data = Self {
             budgets: budgets.collect(),
-            evidence: ledger.evidence_statuses(&names.providers).await?,
-            outcomes: ledger.outcomes_since(names, day_start).await?,
+            evidence: ledger.evidence_statuses(&providers).await?,
+            outcomes: ledger.outcomes_since(&settings, day_start).await?,
             day_start,
-            waiting_resends: ledger.waiting_resends(&names.channels).await?,
+            waiting_resends: ledger.waiting_resends(&channels).await?,
             timer_rests,
-            learned_rates: ledger.learned_rates(&names.providers).await?,
+            learned_rates: ledger.learned_rates(&providers).await?,
             failed_requests: ledger
                 .failed_requests(
-                    &names.channels,
+                    &channels,
                     &outages.stopped_channels(names),
                     recent.now - TRIPPED_FAILING_FOR,
                 )
                 .await?,
-            dense_ranges: ledger.dense_ranges(&names.sms_channels).await?,
-            broker_incidents: ledger.broker_incidents(&names.channels).await?,
+            dense_ranges: ledger.dense_ranges(&sms_channels).await?,
+            broker_incidents: ledger.broker_incidents(&channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
-            missing_controls: ledger.missing_controls(&names.providers).await?,
-            intake_refusals: ledger.intake_refusals(&names.channels, None).await?,
+            missing_controls: ledger.missing_controls(&providers).await?,
+            intake_refusals: ledger.intake_refusals(&channels, None).await?,
             is_prune_overdue: match names.keep {
                 Some(keep) => {
                     ledger
@@ -129,7 +138,7 @@ impl HealthData {
                 }
                 None => false,
             },
-            held_by_gaps: ledger.count_held_by_gaps(&names.channels).await?,
+            held_by_gaps: ledger.count_held_by_gaps(&channels).await?,
             monitored_channels: ledger.monitored_channels().await?,
             now: Some(recent.now),
             routes: ledger.route_profiles().await?,
@@ -140,13 +149,14 @@ impl HealthData {
             contradictions: ledger.recent_contradictions().await?,
             unresolved: ledger.unresolved_reconciliations().await?,
             send_histories: match recent.counted_until {
-                Some(until) => ledger.send_histories(&names.channels, until).await?,
+                Some(until) => ledger.send_histories(&channels, until).await?,
                 None => Vec::new(),
             },
             ..Self::default()
         };
         for status in &mut data.evidence {
-            status.receipts.is_configured = names.with_receipts.contains(&status.provider);
+            let provider = names.providers.get(&status.provider);
+            status.receipts.is_configured = provider.is_some_and(|it| it.has_receipts);
         }
         let has_effect = |ack: &Acknowledgement| {
             let channel = ack.channel.as_deref().filter(|_| ack.code == Silent);
@@ -189,9 +199,9 @@ impl HealthData {
             if !matches!(ack.code, Unsent | Dropped) || ack.at < self.day_start {
                 continue;
             }
-            let (since, mut only) = (ack.next_minute(), names.clone());
-            only.channels = Vec::from_iter(ack.channel.clone());
-            for mut newer in ledger.outcomes_since(&only, since).await? {
+            let only = ack.channel.as_ref().and_then(|it| names.channels.get(it));
+            let since = ack.next_minute();
+            for mut newer in ledger.outcomes_since(only.as_slice(), since).await? {
                 // Until that minute begins, statistics return the current one.
                 newer.groups.retain(|_| Some(since) <= self.now);
                 self.newer_outcomes.push((ack.code, newer, since));
@@ -229,8 +239,9 @@ impl HealthData {
         provider: &str,
     ) -> ReconciliationHistory<'_> {
         let is_for_provider = |run: &&Reconciliation| run.provider == provider;
+        let settings = names.providers.get(provider);
         ReconciliationHistory {
-            is_continuous: names.reconciled.iter().any(|name| name == provider),
+            is_continuous: settings.is_some_and(|it| it.reconcile.is_some()),
             last: self.reconciliations.iter().find(is_for_provider),
             continuous: self.continuous.iter().find(is_for_provider),
             contradicted: self.contradictions.iter().find(is_for_provider),
@@ -244,7 +255,7 @@ pub(super) async fn read_expiries(
     names: &ConfiguredNames,
     outages: &Outages,
 ) -> Result<Vec<ChannelExpiry>, LedgerError> {
-    let channels = names.channels.iter().map(|channel| {
+    let channels = names.channels.keys().map(|channel| {
         let stop = outages.stop_of(names, channel);
         (channel.as_str(), stop.map(|stop| stop.since))
     });

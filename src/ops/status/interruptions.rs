@@ -57,7 +57,8 @@ impl StatusSnapshot {
         } else {
             format!("nuncio list --phase queued --provider {name}")
         };
-        let holds_messages = names.channel_providers.iter().any(|(channel, providers)| {
+        let holds_messages = names.channels.keys().any(|channel| {
+            let providers = names.providers_of(channel);
             providers.contains(&provider.provider)
                 && !providers
                     .iter()
@@ -93,10 +94,7 @@ impl StatusSnapshot {
         // A cohort of that age spans five minutes, and counts while any of it is within the hour.
         let since = now - TimeDelta::minutes(65);
         self.quarantined.iter().find_map(|held| {
-            let (channel, _) = names
-                .queues
-                .iter()
-                .find(|(_, queue)| **queue == held.queue)?;
+            let channel = names.reader_of(&held.queue)?;
             let cohorts = self.health.cohorts.iter();
             let recent = cohorts.filter(|one| one.channel == *channel && one.start > since);
             let counts = self.channels.iter().find(|one| one.channel == *channel);
@@ -259,10 +257,7 @@ mod tests {
     #[test]
     fn the_quarantine_is_critical_while_it_receives_more_than_its_channel_sends() {
         let now = DateTime::UNIX_EPOCH;
-        let names = ConfiguredNames {
-            queues: [("sms".into(), "nuncio.sms".into())].into(),
-            ..ConfiguredNames::default()
-        };
+        let names = ConfiguredNames::of_sms(&[("sms", &["gateway"], "")]);
         for (recent, (channel, sent, minutes_ago), later, stale_hours, expected) in [
             (20, ("sms", 0, 1), 0, 0, Warning),
             (21, ("sms", 20, 1), 0, 0, Critical),
@@ -321,11 +316,8 @@ mod tests {
             ("down", 0, 0, None, Warning),
             ("down", 0, 0, Some("unreachable"), Critical),
         ] {
-            let listed = providers.split(' ').map(str::to_owned).collect();
-            let names = ConfiguredNames {
-                channel_providers: [("sms".into(), listed)].into(),
-                ..ConfiguredNames::default()
-            };
+            let listed = Vec::from_iter(providers.split(' '));
+            let names = ConfiguredNames::of_sms(&[("sms", &listed, "")]);
             let mut status = StatusSnapshot::default();
             status.queues.error = broker_error.map(str::to_owned);
             status.channels.push(ChannelCounts {

@@ -146,11 +146,13 @@ impl StatusSnapshot {
                 }
             }
             StatusSection::Channels => {
-                self.channels = ledger.channel_counts(&names.channels).await?
+                self.channels = ledger.channel_counts(&names.channel_names()).await?
             }
             StatusSection::Stuck => self.stuck = ledger.stuck_groups(filter).await?,
             // Channels share a provider's limits, so its whole backlog determines the time left.
-            StatusSection::Backlogs => self.backlogs = ledger.backlog(&names.channels).await?,
+            StatusSection::Backlogs => {
+                self.backlogs = ledger.backlog(&names.channel_names()).await?
+            }
             StatusSection::MissingTemplates => {
                 let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
                 self.missing_templates = ledger.missing_templates(channel, provider).await?;
@@ -159,8 +161,8 @@ impl StatusSnapshot {
             StatusSection::Processes => self.processes = ledger.processes().await?,
             StatusSection::Quarantined => {
                 // A channel that is not configured has no queue.
-                let queue = |channel| names.queues.get(channel).map_or("", String::as_str);
-                let queue = filter.channel.as_ref().map(queue);
+                let queue = |channel| names.queue_of(channel).map_or("", String::as_str);
+                let queue = filter.channel.as_deref().map(queue);
                 self.quarantined = ledger.held_by_queue(queue).await?;
                 self.quarantined_on.clone_from(&filter.channel);
             }

@@ -120,7 +120,7 @@ impl Outages {
     }
 
     pub(crate) fn stopped_channels<'n>(&self, names: &'n ConfiguredNames) -> Vec<&'n str> {
-        let channels = names.channels.iter().map(String::as_str);
+        let channels = names.channels.keys().map(String::as_str);
         (channels.filter(|name| self.is_stopped(names, name))).collect()
     }
 }

@@ -56,7 +56,8 @@ impl StatusSnapshot {
         let reaches = |per_minute, rate: f64| per_minute as f64 >= rate * 60.0 * PACED_SHARE;
         let per_minute = sent(self.progress(names, channel, now));
         let providers = names.providers_of(channel);
-        let rate = providers.first().and_then(|name| names.rates.get(name));
+        let rate_of = |name| names.providers.get(name)?.rate;
+        let rate = providers.first().and_then(rate_of);
         let is_paced = rate.is_some_and(|rate| reaches(per_minute, rate.per_second()));
         let last_hour = self.health.cohorts.iter();
         let last_hour =
@@ -67,8 +68,7 @@ impl StatusSnapshot {
         let limit = providers.iter().find_map(|name| {
             let cohorts = (self.health.cohorts.iter()).filter(|one| one.provider == *name);
             let shared = sent(Progress::measure(cohorts, now));
-            let configured = names.rates.get(name);
-            if let Some(rate) = configured.filter(|rate| reaches(shared, rate.per_second())) {
+            if let Some(rate) = rate_of(name).filter(|rate| reaches(shared, rate.per_second())) {
                 return Some(format!("Provider {name} is at its `rate` of {rate}."));
             }
             let (_, rate) = self

@@ -34,7 +34,7 @@ pub(super) fn findings(
             (ack.code, ack.provider.as_deref()) == (code, Some(provider))
                 && ack.next_minute() > episode.last_bad_at
         });
-        if names.providers.contains(&route.provider) && !is_reported && !is_acknowledged {
+        if names.providers.contains_key(&route.provider) && !is_reported && !is_acknowledged {
             by_provider
                 .entry((code, provider))
                 .or_default()

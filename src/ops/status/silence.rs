@@ -84,7 +84,7 @@ impl StatusSnapshot {
         let held = self
             .quarantined
             .iter()
-            .find(|one| names.queues.get(channel) == Some(&one.queue));
+            .find(|one| names.queue_of(channel) == Some(&one.queue));
         let refusals = self
             .health
             .intake_refusals

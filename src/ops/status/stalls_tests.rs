@@ -42,10 +42,7 @@ fn status(pause: Option<(PauseTarget, i64)>) -> StatusSnapshot {
 }
 
 fn has(status: &StatusSnapshot, code: FindingCode) -> bool {
-    let names = ConfiguredNames {
-        channel_providers: [("sms".into(), vec!["sms".into()])].into(),
-        ..ConfiguredNames::default()
-    };
+    let names = ConfiguredNames::of_sms(&[("sms", &["sms"], "")]);
     status.stalls(&names).iter().any(|one| one.code == code)
 }
 

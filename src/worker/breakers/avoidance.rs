@@ -240,7 +240,7 @@ fn test_request(provider: &Provider) -> Option<Request> {
     provider
         .current_adapter()
         .credentials_test()
-        .filter(|_| provider.kind() != Some("http"))
+        .filter(|_| provider.kind != "http")
 }
 
 /// Makes a request that sends nothing. A provider that has none passes.

@@ -41,8 +41,8 @@ pub(super) struct ResendLane {
 impl ResendLane {
     pub fn new(lane: Arc<Lane>, stop: CancellationToken) -> Self {
         let mut channel = Channel::clone(&lane.channel);
-        channel.limits.per_recipient = None;
-        channel.limits.budget = channel.limits.budget.map(usable_budget);
+        channel.settings.limits.per_recipient = None;
+        channel.settings.limits.budget = channel.limits.budget.map(usable_budget);
         Self {
             lane,
             channel,

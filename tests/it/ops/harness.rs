@@ -319,11 +319,19 @@ impl Harness {
 
 /// The channels and providers that these tests treat as configured.
 pub fn names() -> ConfiguredNames {
-    ConfiguredNames {
-        channels: vec!["mail".into(), "sms".into()],
-        providers: vec!["gateway".into()],
-        ..ConfiguredNames::default()
-    }
+    let text = r#"
+        channels.mail = { kind = "email", policy = "at-most-once", providers = ["gateway"] }
+        channels.sms = { kind = "sms", policy = "at-most-once", providers = ["gateway"] }
+        database.url = "postgres://localhost/unused"
+        broker.url = "amqp://localhost"
+        [providers.gateway]
+        kind = "http"
+        send.url = "https://gateway.example/send"
+        send.form = { to = "{{ to }}", text = "{{ text }}" }
+        send.answers = [{ id = "$.id", means = "accepted" }]
+    "#;
+    let config = nuncio::config::parse("nuncio.toml", text, &|_| None);
+    config.expect("valid").names
 }
 
 /// A configuration without a broker, which commands must tolerate and report.
