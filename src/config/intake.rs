@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use toml_span::value::ValueInner;
 
+use super::ConfiguredNames;
 use super::process::address;
 use super::smtp::{self, SmtpConfig};
 use super::types::Channel;
@@ -45,7 +46,8 @@ pub struct Caller {
 /// `None` disables both listeners.
 pub(super) fn intake(
     file: &mut Section<'_, '_>,
-    channels: &[Arc<Channel>],
+    names: &ConfiguredNames,
+    running: &[Arc<Channel>],
 ) -> Option<IntakeConfig> {
     // A top-level key, so that `nuncio init` can set it without enabling the listener.
     let decode_ce_headers = file.optional("decode_ce_headers", boolean);
@@ -56,7 +58,7 @@ pub(super) fn intake(
     let listen = listen.or((!section.has("smtp")).then_some(default));
     let tokens = section.section("tokens");
     let has_tokens = tokens.is_some();
-    let callers = tokens.map_or(Some(Vec::new()), |tokens| read_callers(tokens, channels));
+    let callers = tokens.map_or(Some(Vec::new()), |tokens| read_callers(tokens, names));
     if has_tokens && callers.as_ref().is_some_and(Vec::is_empty) {
         section.error(
             "tokens",
@@ -67,7 +69,7 @@ pub(super) fn intake(
         section.error("listen", NEEDS_TOKENS);
     }
     let smtp = section.section("smtp");
-    let smtp = smtp.map(|smtp| smtp::read(smtp, channels, has_tokens));
+    let smtp = smtp.map(|smtp| smtp::read(smtp, names, running, has_tokens));
     section.finish();
     Some(IntakeConfig {
         listen,
@@ -77,19 +79,13 @@ pub(super) fn intake(
     })
 }
 
-fn read_callers(tokens: Section<'_, '_>, channels: &[Arc<Channel>]) -> Option<Vec<Caller>> {
+fn read_callers(tokens: Section<'_, '_>, names: &ConfiguredNames) -> Option<Vec<Caller>> {
+    let known = || names.channels.values().map(|channel| &channel.name);
     let callers = tokens.read_tables(name, |entry_name, mut section| {
         let tokens = section.required("sha256", |value| one_or_more(value, hash));
-        let all = || {
-            channels
-                .iter()
-                .map(|channel| channel.name.clone())
-                .collect()
-        };
         let named = section.optional("channels", |value| {
             one_or_more(value, |value| {
                 let named = string(value)?;
-                let known = || channels.iter().map(|channel| &channel.name);
                 let found = known().find(|name| ***name == *named).cloned();
                 found.ok_or_else(|| unknown_name("channel", &named, known().map(|name| &**name)))
             })
@@ -100,7 +96,7 @@ fn read_callers(tokens: Section<'_, '_>, channels: &[Arc<Channel>]) -> Option<Ve
         Some(Caller {
             name: entry_name.into(),
             tokens: tokens?,
-            channels: named.map_or_else(all, |named| named.into_iter().collect()),
+            channels: named.map_or_else(|| known().cloned().collect(), BTreeSet::from_iter),
             rate,
             suppressions: suppressions.unwrap_or_default(),
         })

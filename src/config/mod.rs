@@ -151,7 +151,7 @@ fn read(mut file: Section<'_, '_>) -> Option<Config> {
             .map_or(Vec::new(), |it| it.destinations.clone()),
         keep: Some(retention.keep),
     };
-    let intake = intake::intake(&mut file, &channels);
+    let intake = intake::intake(&mut file, &names, &channels);
     let console = console::console(&mut file);
     let smtp = intake.as_ref().and_then(|intake| intake.smtp.as_ref());
     let listeners = [

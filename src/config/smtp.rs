@@ -4,9 +4,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::ConfiguredNames;
 use super::intake::NEEDS_TOKENS;
 use super::process::address;
 use super::types::Channel;
+use crate::domain::message::notification::Kind;
 use crate::section::Section;
 use crate::section::values::{boolean, string, unknown_name};
 
@@ -30,9 +32,11 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
+/// Only the `running` channels have their rules.
 pub(super) fn read(
     mut section: Section<'_, '_>,
-    channels: &[Arc<Channel>],
+    names: &ConfiguredNames,
+    running: &[Arc<Channel>],
     has_tokens: bool,
 ) -> SmtpConfig {
     let default = SocketAddr::from((Ipv4Addr::LOCALHOST, 2525));
@@ -41,15 +45,20 @@ pub(super) fn read(
     let listen_tls = section.optional("listen_tls", address);
     let channel = section.optional("channel", |value| {
         let named = string(value)?;
-        if channels
-            .iter()
-            .any(|it| *it.name == named && it.rules.is_some())
-        {
+        let has_rules = |name: &str| {
+            running
+                .iter()
+                .any(|it| *it.name == *name && it.rules.is_some())
+        };
+        if has_rules(&named) {
             return Err(format!(
                 "{named} has rules, so it takes only events: use a channel without rules"
             ));
         }
-        let email = channels.iter().filter(|it| it.takes_smtp());
+        let email = names
+            .channels
+            .values()
+            .filter(|it| it.kind == Kind::Email && !has_rules(&it.name));
         let names = email.map(|channel| &channel.name);
         let found = names.clone().find(|name| ***name == *named).cloned();
         found.ok_or_else(|| unknown_name("email channel", &named, names.map(|name| &**name)))

@@ -95,3 +95,32 @@ fn key_optional_excuses_only_an_unset_variable_of_the_suppression_key() {
         assert!(errors.contains("GRID is not set"), "{errors}");
     }
 }
+
+#[test]
+fn ledger_commands_tolerate_mistakes_in_what_they_do_not_load() {
+    let env = |name: &str| (name == "NUNCIO_DATABASE_URL").then(|| "postgres://db/nuncio".into());
+    let token = format!("sha256 = \"{}\"", "0".repeat(64));
+    let (channel, provider) = ("resolve_within = \"1d\"", "api_key = \"env:GRID\"");
+    let after = |line: &str, more: &str| FILE.replace(line, &format!("{line}\n{more}"));
+    for text in [
+        FILE.to_owned(),
+        FILE.replace("env:GRID\"", "file:relative\""),
+        FILE.replace("env:GRID\"", "${GRID}\""),
+        after(
+            channel,
+            "rules = [{ template = 'absent', to = '{{', typo = 1 }]",
+        ),
+        after(provider, "other_senders = ['shop@example.com']"),
+        after(provider, "from = 'ACME'"),
+        format!("{FILE}[intake.tokens.shop]\n{token}\nchannels = ['mail']"),
+        format!("{FILE}[intake.smtp]\nchannel = 'mail'"),
+    ] {
+        let outline = outline::parse("nuncio.toml", &text, &env);
+        let names = outline.unwrap_or_else(|errors| panic!("{errors}")).names;
+        assert_eq!(names.channels["mail"].policy, Policy::AtMostOnce);
+        assert_eq!(names.providers_of("mail"), ["grid"]);
+        assert!(names.providers["grid"].has_receipts);
+        assert_eq!(names.outboxes, ["shop"]);
+        assert_eq!(names.events.len(), 2);
+    }
+}

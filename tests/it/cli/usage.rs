@@ -115,6 +115,16 @@ async fn ledger_commands_need_no_provider_secrets() {
         &["suppress", "list"],
         &["migrate"],
         &["prune"],
+        &[
+            "pause",
+            "--provider",
+            "sms-otp",
+            "--by",
+            "ann",
+            "--reason",
+            "incident",
+            "--yes",
+        ],
     ] {
         assert_eq!(world.nuncio(&config, line).await.code, Some(0), "{line:?}");
     }
