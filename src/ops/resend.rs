@@ -134,7 +134,7 @@ impl ResendCheck {
             let is_exhausted = ledger.is_recipient_exhausted(
                 &notification,
                 Quota { limit, ..quota },
-                settings.latest_only,
+                channel.latest_only,
             );
             facts.over_recipient_limit = is_exhausted.await?;
         }

@@ -260,9 +260,14 @@ impl Harness {
     pub async fn list(&self, line: &[&str]) -> String {
         let args = args::<list::ListArgs>(line);
         let mut out = Vec::new();
+        // No channel depends on a provider here, so an outage stops none.
+        let mut names = names();
+        for channel in names.channels.values_mut() {
+            channel.provider_names.clear();
+        }
         let code = list::run(
             &self.ledger,
-            &names(),
+            &names,
             async |_| Ok(Vec::new()),
             &args,
             &mut non_interactive(&mut out),
@@ -331,7 +336,11 @@ pub fn names() -> ConfiguredNames {
         send.answers = [{ id = "$.id", means = "accepted" }]
     "#;
     let config = nuncio::config::parse("nuncio.toml", text, &|_| None);
-    config.expect("valid").names
+    let mut names = config.expect("valid").names;
+    // The tests insert receipts and old rows themselves.
+    names.providers.get_mut("gateway").unwrap().capability = None;
+    names.keep = None;
+    names
 }
 
 /// A configuration without a broker, which commands must tolerate and report.
