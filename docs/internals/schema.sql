@@ -386,6 +386,36 @@ begin
     return new;
 end $$;
 
+CREATE FUNCTION public.has_newer_message(of_channel text, hash bytea, own uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    AS $$
+declare
+    -- Messages that are posted together arrive within this time, and AMQP timestamps have whole seconds.
+    margin constant interval := interval '3 seconds';
+    latest record;
+begin
+    select notification_id, asked_at into latest from recipient_message
+    where recipient = hash and channel = of_channel order by asked_at desc limit 1;
+    if not found or latest.notification_id = own then
+        return false;
+    end if;
+    return exists (
+        select from entry older, lateral (
+            select notification_id from recipient_message
+            where recipient = hash and channel = of_channel
+                -- One that had expired by then was lost, not overtaken.
+                and asked_at <= coalesce(older.expires_at, 'infinity')
+                -- It has no record if it arrived before the setting.
+                and asked_at >= margin + coalesce((
+                    select asked_at from recipient_message where recipient = hash and notification_id = own
+                    order by asked_at desc limit 1), older.accepted_at)
+            offset 0) newer
+        where older.id = own and (
+            select phase not in ('failed', 'suppressed', 'cancelled') and coalesce(send_at <= now(), true)
+            from entry where id = newer.notification_id));
+end $$;
+
 CREATE FUNCTION public.in_period(at timestamp with time zone, since timestamp with time zone, since_ago double precision, until timestamp with time zone, until_ago double precision) RETURNS boolean
     LANGUAGE sql STABLE PARALLEL SAFE
     AS $$
@@ -747,6 +777,21 @@ CREATE FUNCTION public.quota_reservations(of_channel text, recipient_hash bytea,
         and other.id <> except_id and other.at > now() - make_interval(secs => period_seconds)
 $$;
 
+CREATE FUNCTION public.quota_usage(of_channel text, recipient_hash bytea, except_id uuid, period_seconds double precision, quota bigint, is_lenient boolean) RETURNS TABLE(id uuid, at timestamp with time zone, state text)
+    LANGUAGE sql STABLE
+    AS $$
+    select id, at, case when has_failed and row_number() over (partition by has_failed order by at, id) <= quota
+        then 'tolerated' else state end
+    from (
+        select r.*, case when is_lenient and r.state = 'used' then (
+            select n.phase <> 'sent' or n.delivery is distinct from 'delivered' and (
+                select bool_and((delivery = 'undelivered' and cause in ('route', 'unclear')) is true)
+                from notification_requests(n.id) where outcome = 'accepted')
+            from notification n where n.id = r.id) end as has_failed
+        from quota_reservations(of_channel, recipient_hash, except_id, period_seconds, quota) r
+        offset 0) reservations
+$$;
+
 CREATE FUNCTION public.reconcile_position(recipient text, id text) RETURNS bigint
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -835,6 +880,17 @@ CREATE FUNCTION public.record_owners(provider text, provider_id text, recipient 
 $_$;
 
 COMMENT ON FUNCTION public.record_owners(provider text, provider_id text, recipient text) IS 'The notifications that are known to have the id of a record in a provider''s log.';
+
+CREATE FUNCTION public.record_recipient_messages(of_channel text, notifications uuid[], hashes bytea[], timestamps timestamp with time zone[], inserted uuid[]) RETURNS boolean
+    LANGUAGE plpgsql
+    SET plan_cache_mode TO 'force_generic_plan'
+    AS $$
+begin
+    insert into recipient_message (notification_id, channel, recipient, asked_at)
+    select id, of_channel, hash, least(occurred_at, now())
+    from unnest(notifications, hashes, timestamps) u(id, hash, occurred_at) where id = any(inserted);
+    return true;
+end $$;
 
 CREATE FUNCTION public.record_removals(of_kind text, of_category text, actor text, explanation text, hashes bytea[], addresses text[]) RETURNS bigint[]
     LANGUAGE sql
@@ -926,6 +982,50 @@ CREATE FUNCTION public.requested_duplicates(possible_duplicates integer, sends i
     select case when doubt_generation = gap_generation() then possible_duplicates
         else least(possible_duplicates, greatest(sends - 1, 0)) end
 $$;
+
+CREATE FUNCTION public.reserve_quotas(of_channel text, notifications uuid[], hashes bytea[], quota bigint, seconds double precision, is_lenient boolean) RETURNS text[]
+    LANGUAGE plpgsql
+    SET plan_cache_mode TO 'force_generic_plan'
+    AS $$
+declare
+    period constant interval := make_interval(secs => seconds);
+    states text[];
+begin
+    if cardinality(array_remove(hashes, null)) = 0 then
+        return null;
+    end if;
+    with request as (
+        select * from unnest(notifications, hashes) with ordinality r(id, hash, n)
+    ), known as materialized (
+        select r.n, k.* from request r, lateral (
+            select * from quota_usage(of_channel, r.hash, r.id, seconds, quota, is_lenient) offset 0) k
+    ), reserved as (
+        insert into recipient_quota as q (channel, recipient, ids, times, until)
+        select of_channel, hash, array[id], array[now()], now() + period from request where hash is not null
+        order by hash
+        -- `q` may be newer than `known`. A reservation that was renewed in between has another time.
+        on conflict (channel, recipient) do update set
+            until = excluded.until,
+            (ids, times) = (
+                select array_agg(id order by n), array_agg(at order by n) from (
+                    select * from unnest(q.ids, q.times) with ordinality as other(id, at, n)
+                    where id <> excluded.ids[1] and at > now() - period
+                        and (id, at) not in (select id, at from known where state = 'free')
+                    union all select excluded.ids[1], now(), 0) kept)
+        where quota > (
+            select count(*) from unnest(q.ids, q.times) as other(id, at)
+            where id <> excluded.ids[1] and at > now() - period
+                and (id, at) not in (select id, at from known where state in ('free', 'tolerated')))
+        returning q.recipient
+    )
+    select array_agg(case
+        when hash is null then null
+        when hash in (select recipient from reserved) then 'reserved'
+        when (select count(*) from known k where k.n = r.n and k.state = 'used') >= quota then 'exhausted'
+        else 'pending' end order by n)
+    into states from request r;
+    return states;
+end $$;
 
 CREATE FUNCTION public.reserve_recipients(of_channel text, notifications uuid[], hashes bytea[], quota bigint, seconds double precision) RETURNS text[]
     LANGUAGE plpgsql
@@ -1189,6 +1289,19 @@ CREATE FUNCTION public.unknown_request_hash() RETURNS bytea
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$ select ''::bytea $$;
 
+CREATE FUNCTION public.waiting_recipients(of_channel text, hashes bytea[], seconds double precision) RETURNS bytea[]
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    AS $$
+begin
+    return array(
+        select hash from unnest(hashes) hash, lateral (
+            select notification_id from recipient_message
+            where recipient = hash and asked_at > now() - make_interval(secs => seconds) and channel = of_channel
+            order by asked_at desc limit 1) latest
+        where (select delivery from entry where id = latest.notification_id) is distinct from 'delivered');
+end $$;
+
 CREATE FUNCTION public.wal_timeline() RETURNS text
     LANGUAGE sql
     AS $$select left(pg_walfile_name(pg_current_wal_lsn()), 8)$$;
@@ -1233,6 +1346,14 @@ ALTER TABLE ONLY public.acceptance ALTER COLUMN provider_ids SET STORAGE EXTERNA
 ALTER TABLE ONLY public.acceptance REPLICA IDENTITY FULL;
 
 COMMENT ON TABLE public.acceptance IS 'Batches of accepted first attempts. Part of the view "notification".';
+
+CREATE TABLE public.account_refusal (
+    provider text NOT NULL,
+    refused_at timestamp with time zone DEFAULT now() NOT NULL,
+    probe uuid
+);
+
+COMMENT ON TABLE public.account_refusal IS 'Providers whose receipts blamed the account, and that have delivered no later message.';
 
 CREATE TABLE public.acknowledgement (
     code text NOT NULL,
@@ -2139,6 +2260,10 @@ CREATE TABLE public.provider_request (
     resend_reason text,
     attempt integer DEFAULT 0 NOT NULL,
     due_at timestamp with time zone,
+    blames_account boolean,
+    expects_receipt boolean,
+    wait text,
+    waiting_since timestamp with time zone,
     CONSTRAINT pending_request_is_due CHECK (((outcome <> 'pending'::text) OR (due_at IS NOT NULL))),
     CONSTRAINT reason_exactly_for_a_delivery_resend CHECK (((resend_reason IS NOT NULL) = (sends = 0))),
     CONSTRAINT request_is_whole CHECK (((num_nulls(provider, send_key, requested_at, ended_at) = 0) OR ((num_nulls(provider, send_key, requested_at, ended_at) = 4) AND (outcome = ANY (ARRAY['pending'::text, 'not_sent'::text])))))
@@ -2281,7 +2406,8 @@ CREATE TABLE public.receipt_cause (
     provider text NOT NULL,
     message text NOT NULL,
     cause text NOT NULL,
-    received_at timestamp with time zone DEFAULT now() NOT NULL
+    received_at timestamp with time zone DEFAULT now() NOT NULL,
+    blames_account boolean
 );
 
 ALTER TABLE ONLY public.receipt_cause REPLICA IDENTITY FULL;
@@ -2325,7 +2451,8 @@ ALTER TABLE public.receipt ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
 CREATE TABLE public.receipt_uptime (
     provider text NOT NULL,
     since timestamp with time zone DEFAULT now() NOT NULL,
-    until timestamp with time zone DEFAULT now() NOT NULL
+    until timestamp with time zone DEFAULT now() NOT NULL,
+    last_receipt_at timestamp with time zone
 )
 WITH (fillfactor='10');
 
@@ -2364,6 +2491,20 @@ ALTER TABLE public.recipient_event ALTER COLUMN id ADD GENERATED ALWAYS AS IDENT
     NO MAXVALUE
     CACHE 1
 );
+
+CREATE TABLE public.recipient_message (
+    notification_id uuid NOT NULL,
+    channel text NOT NULL,
+    recipient bytea NOT NULL,
+    asked_at timestamp with time zone NOT NULL,
+    diverted_to text,
+    diverted_after uuid,
+    CONSTRAINT diversion_is_whole CHECK (((diverted_to IS NULL) = (diverted_after IS NULL)))
+);
+
+ALTER TABLE ONLY public.recipient_message REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.recipient_message IS 'When each notification of a channel with latest_only was asked for, by recipient.';
 
 CREATE TABLE public.recipient_quota (
     channel text NOT NULL,
@@ -2553,7 +2694,8 @@ COMMENT ON TABLE public.reschedule IS 'Which message last set the times of a res
 CREATE TABLE public.resending_channel (
     channel text NOT NULL,
     undelivered_since timestamp with time zone,
-    late_since timestamp with time zone
+    late_since timestamp with time zone,
+    has_spare boolean
 );
 
 ALTER TABLE ONLY public.resending_channel REPLICA IDENTITY FULL;
@@ -2846,6 +2988,9 @@ CREATE TABLE public.without_form (
 
 COMMENT ON TABLE public.without_form IS 'Queued notifications whose request could not be built. A row is obsolete after a later attempt.';
 
+ALTER TABLE ONLY public.account_refusal
+    ADD CONSTRAINT account_refusal_pkey PRIMARY KEY (provider);
+
 ALTER TABLE ONLY public.budget_charge
     ADD CONSTRAINT budget_charge_pkey PRIMARY KEY (notification_id, sends);
 
@@ -3108,6 +3253,8 @@ CREATE INDEX provider_request_id ON public.provider_request USING btree (provide
 
 CREATE INDEX provider_request_recorded ON public.provider_request USING btree (recorded_at);
 
+CREATE INDEX provider_request_unreported ON public.provider_request USING btree (provider, requested_at) WHERE ((resend_reason = 'late'::text) AND expects_receipt AND (delivery IS NULL));
+
 CREATE INDEX quarantined_event_of_message ON public.quarantined_event USING btree (digest);
 
 CREATE INDEX quarantined_key_of_message ON public.quarantined_key USING btree (digest);
@@ -3129,6 +3276,14 @@ CREATE INDEX receipt_received ON public.receipt USING brin (received_at);
 CREATE INDEX recent_text_until ON public.recent_text USING btree (until);
 
 CREATE INDEX recipient_event_waiting ON public.recipient_event USING btree (destination, id);
+
+CREATE INDEX recipient_message_asked ON public.recipient_message USING btree (asked_at);
+
+CREATE INDEX recipient_message_diverted ON public.recipient_message USING btree (notification_id) WHERE (diverted_to IS NOT NULL);
+
+CREATE INDEX recipient_message_of_recipient ON public.recipient_message USING btree (recipient, asked_at);
+
+CREATE INDEX recipient_message_rescue ON public.recipient_message USING btree (diverted_after) WHERE (diverted_after IS NOT NULL);
 
 CREATE INDEX recipient_quota_until ON public.recipient_quota USING btree (until);
 

@@ -220,7 +220,7 @@ fn one_worker_claims_each_hours_test_and_only_recent_sends_replace_it() {
     on_a_fresh_ledger(async |h| {
         let claim = async || {
             h.ledger
-                .claim_credentials_test("spare", HOUR)
+                .claim_credentials_test("spare", HOUR, true)
                 .await
                 .unwrap()
         };
