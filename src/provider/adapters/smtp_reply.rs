@@ -99,6 +99,12 @@ pub(super) fn parse_code(word: &str) -> Option<Code> {
     (matches!(code.0, 4 | 5) && parts.next().is_none()).then_some(code)
 }
 
+/// Whether a text has the reply code or enhanced status code of a failure, and so may be a reply.
+pub(super) fn has_code(text: &str) -> bool {
+    tokens(text)
+        .any(|word| matches!(word.parse::<u16>(), Ok(400..600)) || parse_code(word).is_some())
+}
+
 /// The first enhanced status code in a reply.
 pub(super) fn enhanced_code(reply: &str) -> Option<&str> {
     tokens(reply).find(|word| parse_code(word).is_some())

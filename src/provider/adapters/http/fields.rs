@@ -82,8 +82,10 @@ impl StatusMap {
     /// The error code is more specific than the status.
     fn cause(&self, name: Option<&str>, code: Option<&str>) -> Option<FailureCause> {
         let listed = |name: &str| self.causes.get(&name.to_lowercase()).copied();
+        // The phrases of mail servers mean something else at an SMS gateway.
+        let reply = code.filter(|code| smtp_reply::has_code(code));
         code.and_then(listed)
-            .or_else(|| code.and_then(smtp_reply::cause))
+            .or_else(|| reply.and_then(smtp_reply::cause))
             .or_else(|| name.and_then(listed))
     }
 }
