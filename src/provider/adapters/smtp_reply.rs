@@ -162,7 +162,8 @@ impl Words {
             .filter(|token| !is_name(token));
         let words = prose.flat_map(|token| token.split(|c: char| !c.is_alphanumeric()));
         let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-        Self(format!(" {} ", words.join(" ")))
+        // A user who is "not listed" in a directory is on no blocklist.
+        Self(format!(" {} ", words.join(" ")).replace(" not listed ", " unlisted "))
     }
 
     fn has(&self, phrases: &str) -> bool {
@@ -208,6 +209,7 @@ mod tests {
         ("552 5.3.4 too large", Some(Refused), false),
         ("5.3.0 smtp; 5.1.0 - error 550-'5.7.1 no'", Some(Refused), false),
         ("552 mailbox is over quota", Some(Recipient), false),
+        ("host [192.0.2.7] said: 550 5.1.1 user not listed in the directory", Some(Recipient), false),
         ("5.3.0 smtp; 550 no such user", Some(Recipient), false),
         ("550 5.7.1 <spf@dmarc.example> No such user! https://example.org/spam/rbl", Some(Recipient), false),
         ("554 4.4.7 expired <421 4.4.0 unable to look up DNS for typo.example>", Some(Recipient), false),
