@@ -41,6 +41,8 @@ const FACTS: VendorFacts = VendorFacts {
     expiry_codes: &[
         "EC_VP_EXPIRED",
         "EC_VALIDITY_EXPIRED",
+        // An earlier spelling.
+        "EC_VALIDITYEXPIRED",
         "EC_MESSAGE_CANCELED",
     ],
     suppression: SuppressionScope::Sender,
