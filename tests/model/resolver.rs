@@ -232,6 +232,7 @@ fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change)
         && (is_first || next.recovered)
         && takeover.possible_duplicates < scenario.max_possible_duplicates
         && takeover.sends < scenario.max_sends
+        && !next.overtaken
         && !(takeover.is_released || next.expired || next.paused > 0 || change.requested);
     if let Some(deadline) = scenario
         .deadline
