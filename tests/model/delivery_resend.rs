@@ -98,6 +98,8 @@ struct State {
     is_account_refused: bool,
     is_claimed_without_credit: bool,
     is_claimed_after_failure: bool,
+    /// A worker that froze for longer than [`RECEIPT_WAIT`] recorded its acceptance after the row's `undelivered`.
+    is_accepted_after_failure: bool,
     is_opted_out: bool,
     is_restored: bool,
     must_stop: bool,
@@ -116,7 +118,9 @@ impl State {
     /// The final delivery that the row must show once the resend is closed.
     fn expected_delivery(&self) -> Option<Delivery> {
         let outcome = self.ledger.resend().map(|it| it.outcome);
-        let may_have_arrived = !self.takes_receipts && outcome == Some(RequestOutcome::Accepted);
+        let may_have_arrived = !self.takes_receipts
+            && outcome == Some(RequestOutcome::Accepted)
+            && !self.is_accepted_after_failure;
         match self.reported {
             [Some(Delivered), _] | [_, Some(Delivered)] => Some(Delivered),
             [first, _] => first.filter(|_| !may_have_arrived),
@@ -171,13 +175,15 @@ impl DeliveryResend {
                 }
                 return Some(Worker::Responded(lease, response));
             }
-            (Worker::Responded(lease, Response::Accepted), _) => (
-                lease,
-                Outcome::Accepted {
+            (Worker::Responded(lease, Response::Accepted), _) => {
+                state.is_accepted_after_failure |=
+                    !state.takes_receipts && ledger.row.delivery == Some(Undelivered);
+                let accepted = Outcome::Accepted {
                     provider_id: None,
                     already: false,
-                },
-            ),
+                };
+                (lease, accepted)
+            }
             (Worker::Responded(lease, Response::Lost(_)), _)
                 if self.0 != Some(Mutation::RetriesDoubt) =>
             {
@@ -240,6 +246,7 @@ impl Model for DeliveryResend {
                 is_account_refused: false,
                 is_claimed_without_credit: false,
                 is_claimed_after_failure: false,
+                is_accepted_after_failure: false,
                 is_opted_out: false,
                 is_restored: false,
                 must_stop: false,
