@@ -109,7 +109,7 @@ async fn every_twilio_status_is_mapped() {
         ("undelivered 30005", "undelivered 30005"),
         ("failed 21610", "undelivered 21610 opted_out"),
         ("failed 30002", "undelivered 30002 account"),
-        ("failed 21704", "undelivered 21704 account"),
+        ("failed 21704", "undelivered 21704 sender"),
         ("failed 21606", "undelivered 21606 route"),
         ("failed 30037", "undelivered 30037 account"),
         ("undelivered 30034", "undelivered 30034 route"),

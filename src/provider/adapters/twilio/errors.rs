@@ -10,7 +10,7 @@ pub(super) fn meaning(code: &str) -> Option<Meaning> {
         21609 | 30002 | 30037 => Meaning::ACCOUNT,
         // The Messaging Service has no numbers, so it reaches no country.
         21704 => Meaning {
-            scope: ReceiptScope::Account,
+            scope: ReceiptScope::Sender,
             ..Meaning::SENDER
         },
         // The sender does not exist, is not allowed on a trial account, or belongs to another account or region.
