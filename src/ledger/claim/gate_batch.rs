@@ -168,18 +168,21 @@ impl Ledger {
                 select part, name from pause where ended_at is null and coalesce(until > now(), true)
             ), facts as materialized (
                 select r.n, r.hash, r.reserves, r.units,
-                    (select true from suppression_under($3, r.hash)) is true
-                        or $4::text is not null and (select true from category_suppression
-                            where recipient = r.hash and kind = $3 and category = $4 limit 1) is true as suppressed,
+                    -- Subqueries keep the plan cached where a null would simplify it: see `schema::session`.
+                    (select true from suppression_under(list.kind, r.hash)) is true
+                        or list.category is not null and (select true from category_suppression
+                            where recipient = r.hash and kind = list.kind and category = list.category limit 1) is true
+                        as suppressed,
                     r.stream is not null and exists (select from stream where channel = $1 and name = r.stream
                         and is_behind_stream(r.seq, r.id, seq, taken_by)) as superseded,
-                    $19 and has_newer_message($1, r.hash, r.id) as has_newer,
+                    (select $19::bool) and has_newer_message($1, r.hash, r.id) as has_newer,
                     exists (select from paused where part = 'channel' and name = $1) as channel_paused,
                     exists (select from paused where part = 'provider' and name = $2) as provider_paused,
                     exists (select from paused where part = 'prefix' and starts_with(r.number, name)) as range_blocked
                 from unnest((select $5::uuid[]), (select $6::bytea[]), (select $7::text[]), (select $8::text[]),
                         (select $9::bigint[]), (select $10::bool[]), (select $11::bigint[]))
-                    with ordinality r(id, hash, number, stream, seq, reserves, units, n)
+                    with ordinality r(id, hash, number, stream, seq, reserves, units, n),
+                    (select $3::text as kind, $4::text as category offset 0) list
             ), request as (
                 select *,
                     not (suppressed or superseded or has_newer or channel_paused or provider_paused or range_blocked) as passes
