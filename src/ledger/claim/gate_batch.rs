@@ -1,13 +1,13 @@
 //! The [send gate](crate::domain::gate)'s statement, which reads the facts of many requests and applies their limits.
 //!
-//! Queries that arrive during a statement share the next one, so a single message waits for nothing.
+//! Queries that arrive during a statement or shortly after it share the next one, so a single message waits for nothing.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::gate::{BudgetState, Snapshot};
 use super::quota::{BudgetCharge, RecipientQuota, RequestId, period_seconds};
@@ -17,6 +17,13 @@ use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// Queries per statement, which bounds how long it holds the budget's row.
 const MAX_BATCH: usize = 256;
+
+/// The shortest time between the starts of two statements with a small batch. A statement costs Postgres as much as
+/// several more queries in it, so at a steady rate this trades a few milliseconds of delay for fewer commits.
+const SMALL_BATCH_INTERVAL: Duration = Duration::from_millis(20);
+
+/// This many queries end that wait, so that it does not lower the rate of a backlog.
+const LARGE_BATCH: usize = 4;
 
 /// What all queries of a statement share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -74,6 +81,8 @@ impl GateQuery {
 pub(crate) struct GateQueues {
     /// Terms have an entry while a task runs their statements.
     waiting: HashMap<GateTerms, Vec<WaitingQuery>>,
+    /// Notified when a queue has a [`LARGE_BATCH`].
+    filled: Arc<Notify>,
     /// The database's clock as of the latest statement.
     clock: Option<(DateTime<Utc>, Instant)>,
 }
@@ -101,13 +110,14 @@ impl Ledger {
             tokio::spawn(self.clone().run_gate_queue(terms.clone()));
             Vec::new()
         };
-        let waiting = (query, reply);
-        self.gate_queues
-            .lock()
-            .waiting
-            .entry(terms)
-            .or_insert_with_key(start)
-            .push(waiting);
+        {
+            let queues = &mut *self.gate_queues.lock();
+            let waiting = queues.waiting.entry(terms).or_insert_with_key(start);
+            waiting.push((query, reply));
+            if waiting.len() == LARGE_BATCH {
+                queues.filled.notify_waiters();
+            }
+        }
         // The task ends without a reply only when the runtime shuts down.
         let result = result.await.map_err(|_| sqlx::Error::WorkerCrashed)?;
         result.map_err(LedgerError::Batch)
@@ -120,6 +130,7 @@ impl Ledger {
     }
 
     async fn run_gate_queue(self, terms: GateTerms) {
+        let filled = self.gate_queues.lock().filled.clone();
         loop {
             // The other send tasks of a claim are about to arrive.
             tokio::task::yield_now().await;
@@ -132,6 +143,7 @@ impl Ledger {
                 }
                 batch.into_iter().unzip()
             };
+            let next_start = tokio::time::Instant::now() + SMALL_BATCH_INTERVAL;
             match self.query_gate_batch(&terms, &queries).await {
                 Ok(snapshots) => {
                     for (reply, snapshot) in replies.into_iter().zip(snapshots) {
@@ -148,6 +160,11 @@ impl Ledger {
                     }
                     return;
                 }
+            }
+            let is_filled = filled.notified();
+            let waiting = self.gate_queues.lock().waiting.get(&terms).map(Vec::len);
+            if queries.len().max(waiting.unwrap_or_default()) < LARGE_BATCH {
+                let _ = tokio::time::timeout_at(next_start, is_filled).await;
             }
         }
     }

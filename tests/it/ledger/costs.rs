@@ -5,6 +5,7 @@ use std::sync::Arc;
 use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::ledger::claim::gate_batch::{GateQuery, GateTerms};
 use nuncio::ledger::claim::{ClaimTerms, NewClaim};
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::status::pending::StreamCheck;
@@ -38,11 +39,14 @@ async fn queue(world: &World, terms: ClaimTerms, keys: impl Iterator<Item = u32>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn polls_and_single_receipts_reuse_their_plans() {
+async fn polls_gates_and_single_receipts_reuse_their_plans() {
     let world = World::new().await;
     let ledger = open(&world, 1);
     let sent = claim("sent");
-    let reference = sent.notification.id;
+    let (reference, query) = (
+        sent.notification.id,
+        GateQuery::facts_of(&sent.notification),
+    );
     let claimed = ledger.claim(&terms(), &[sent], Uuid::new_v4()).await;
     claimed.expect("claimed");
     // Only a session can see its own prepared statements.
@@ -76,6 +80,10 @@ async fn polls_and_single_receipts_reuse_their_plans() {
         recorder.receive(&batch).await.expect("recorded");
         let poll = recorder.ledger.pending_work(&[("sms", StreamCheck::Skip)]);
         poll.await.expect("polled");
+        let gate = recorder
+            .ledger
+            .query_gate(GateTerms::default(), query.clone());
+        gate.await.expect("read");
     }
     // Postgres plans the first five executions in any case.
     let most = query_count(&world, "select max(custom_plans) from planned").await;
