@@ -80,7 +80,7 @@ impl FailureCause {
         match self {
             Self::Route => "a fault of the network, account or sender",
             Self::Recipient => "the recipient cannot be reached",
-            Self::Refused => "refused by the recipient or a filter",
+            Self::Refused => "refused by the recipient, a filter or the account's limits",
             Self::Unclear => "the provider does not know the cause",
         }
     }

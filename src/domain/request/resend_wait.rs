@@ -43,7 +43,7 @@ impl ResendWait {
             Self::Pause => "the end of a pause",
             Self::Window => "the `send_window`",
             Self::Budget => "the `budget`",
-            Self::Rate => "a rate limit",
+            Self::Rate => "the provider to take more messages",
             Self::Spare => "a healthy spare",
         }
     }

@@ -111,7 +111,7 @@ impl Ledger {
                     order by sends desc limit 1) r
                    left join lateral (
                     select provider, requested_at, delivery_at from provider_request
-                    where notification_id = u.id and resend_reason is not null and delivery = 'delivered'
+                    where notification_id = u.id and resend_reason is not null and provider <> $1 and delivery = 'delivered'
                     union all
                     select d.provider, d.requested_at, d.delivery_at from recipient_message m, lateral (
                         select * from notification_requests(m.notification_id) offset 0) d

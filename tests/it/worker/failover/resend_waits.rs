@@ -12,9 +12,9 @@ use super::breaker::always;
 use super::delivery_resends::Shop;
 use super::requests::requests;
 use super::resends::operate;
-use super::routes::{american, execute};
+use super::routes::{american, execute, ledger};
 use super::routing::sent;
-use crate::harness::{HttpClient, wait_until};
+use crate::harness::{HttpClient, World, wait_until};
 use crate::receipts::postmark::receipts_url;
 
 const WAIT_A_MINUTE: &str = "update provider_request set waiting_since = now() - interval '1 min',
@@ -161,6 +161,10 @@ async fn without_credit_resends_wait_until_the_provider_delivers_a_later_message
     assert_eq!(shop.status("probe").await, (Some(Delivered), 1));
     assert_eq!(shop.status("first").await, (Some(Delivery::Accepted), 1));
     assert_eq!(sent(&shop.world.sandbox).await, 7);
+    // That delivery is no reason to avoid the route.
+    let probe = World::reference("sms", "probe");
+    let progress = ledger(&shop.world).request_progress("sms", &[probe]).await;
+    assert_eq!(progress.unwrap()[&probe].resent_by, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
