@@ -194,7 +194,7 @@ pub(super) async fn run(
             }
         }
     }
-    let is_complete = changed > 0 && changed as usize == plan.changes.len();
+    let is_complete = changed + stopped > 0 && changed as usize == plan.changes.len();
     Ok(if is_complete || dry_run {
         DONE
     } else {

@@ -46,16 +46,20 @@ pub(crate) async fn plan(
     match &request.action {
         BulkAction::All(Decision::LiftBounces) => plan.add_bounces(ledger, request).await?,
         BulkAction::All(decision) => {
-            let mut selected =
-                rows(ledger, &request.filter, phases(decision.action(), request)).await?;
+            let filter = &request.filter;
+            let cancels_resends = *decision == Decision::Cancel && includes_resendable(filter);
+            let mut selected = Vec::new();
+            if !cancels_resends || filter.phases != [Phase::Sent] {
+                selected = rows(ledger, filter, phases(decision.action(), request)).await?;
+            }
             if *decision == Decision::Resend {
-                add_withheld_failures(ledger, &request.filter, &mut selected).await?;
+                add_withheld_failures(ledger, filter, &mut selected).await?;
             }
             for row in selected {
                 plan.add(names, request, row, decision.clone());
             }
-            if *decision == Decision::Cancel && request.filter.phases.is_empty() {
-                plan.add_resendable(ledger, &request.filter).await?;
+            if cancels_resends {
+                plan.add_resendable(ledger, filter).await?;
             }
         }
         BulkAction::ByFile(file) => {
@@ -130,7 +134,7 @@ impl BulkPlan {
         }
         let filter = Filter {
             phases: vec![Phase::Sent],
-            subset: Some(Subset::Resendable),
+            subset: filter.subset.or(Some(Subset::Resendable)),
             ..filter.clone()
         };
         for row in ledger.rows(&filter, MAX_NOTIFICATIONS).await? {
@@ -201,6 +205,14 @@ impl BulkPlan {
             }
         }
         Ok(())
+    }
+}
+
+/// Whether a filter's phases include sent notifications, without narrowing them to something else than their resends.
+fn includes_resendable(filter: &Filter) -> bool {
+    match filter.subset {
+        Some(subset) => [Subset::Resendable, Subset::ResendWaiting].contains(&subset),
+        None => filter.phases.is_empty() || filter.phases.contains(&Phase::Sent),
     }
 }
 

@@ -175,11 +175,25 @@ async fn a_bulk_cancel_stops_the_future_resends_of_sent_messages() {
     }
     shop.report("wrong/delivered", 0, Delivered).await;
     let cancel = "cancel --channel sms --key-prefix wrong/ --reason wrong --by ann --yes --expect";
-    for (expect, stopped) in [(5, 0), (0, 1), (0, 0)] {
+    for (expect, stopped) in [
+        ("0 --dry-run --phase resendable", 1),
+        ("0 --dry-run --phase queued,sent", 1),
+        ("0 --dry-run --phase queued", 0),
+        ("5", 0),
+        ("0", 1),
+        ("0", 0),
+    ] {
         let report = shop.json(&format!("{cancel} {expect}")).await;
         let counts = json!([report["fit"], report["changed"], report["stopped_resends"]]);
         assert_eq!(counts, json!([0, 0, stopped]), "{report}");
     }
+    shop.send("late", &american(3)).await;
+    operate(
+        &shop.world,
+        &shop.config,
+        &["cancel", "--channel", "sms", "--key-prefix", "late"],
+    )
+    .await;
     for key in ["wrong/open", "right"] {
         shop.report(key, 0, Undelivered).await;
     }
