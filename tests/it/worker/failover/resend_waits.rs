@@ -17,9 +17,6 @@ use super::routing::sent;
 use crate::harness::{HttpClient, World, wait_until};
 use crate::receipts::postmark::receipts_url;
 
-const WAIT_A_MINUTE: &str = "update provider_request set waiting_since = now() - interval '1 min',
-    recorded_at = recorded_at - interval '1 min', due_at = now() where outcome = 'pending'";
-
 impl Shop {
     async fn json(&self, command: &str) -> Value {
         let arguments = Vec::from_iter(command.split(' ').chain(["--json"]));
@@ -63,7 +60,9 @@ async fn a_resend_is_dropped_after_a_minute_without_a_healthy_spare_and_an_opera
     shop.report("k", 0, Undelivered).await;
     shop.wait_for_resend("k", Pending).await;
     wait_until("the resend is dropped", async || {
-        execute(&shop.world, WAIT_A_MINUTE).await;
+        // Repeated, because the worker may write the record at the same time.
+        let age = "update provider_request set waiting_since = now() - interval '1 min' where outcome = 'pending'";
+        execute(&shop.world, age).await;
         (shop.status("k").await == (Some(Undelivered), 1)).then_some(())
     })
     .await;
@@ -90,7 +89,8 @@ async fn a_resend_is_dropped_after_a_minute_without_a_healthy_spare_and_an_opera
 async fn resends_outlast_a_pause_as_a_finding_unless_an_operator_replaces_them() {
     let mut shop = Shop::start("").await;
     shop.fail_during_pause(&["kept", "replaced"]).await;
-    execute(&shop.world, WAIT_A_MINUTE).await;
+    let age = "update provider_request set recorded_at = recorded_at - interval '1 min' where outcome = 'pending'";
+    execute(&shop.world, age).await;
     assert_eq!(
         shop.findings("resends_waiting").await,
         json!([["warning", "pause", 2]])
