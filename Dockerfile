@@ -4,6 +4,8 @@ FROM rust:1.95-slim-bookworm AS build
 WORKDIR /nuncio
 # For jemalloc.
 RUN apt-get update && apt-get install -y --no-install-recommends make && rm -rf /var/lib/apt/lists/*
+# jemalloc aborts on larger memory pages than it was built for, and arm64 kernels use up to 64 KiB.
+ENV AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE=16
 
 # Build the dependencies with empty sources, so that this layer depends only on Cargo.toml and Cargo.lock.
 COPY Cargo.toml Cargo.lock ./

@@ -22,13 +22,19 @@ jobs:
       # Killed servers must be reaped, and Postgres and Chromium need shared memory.
       options: --init --shm-size 1g
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/run
+      # The cache would keep their directories without the files, and Python imports an empty directory.
+      - name: Keep the test tools out of the cache
+        run: find target -mindepth 1 -maxdepth 1 -type d ! -name debug -exec rm -rf {} +

@@ -3,53 +3,94 @@ name: Release
 on:
   push:
     tags: ["v[0-9]*"]
+    # A tag cannot read the cache of an earlier tag, only that of main. `paths` does not apply to tags.
+    branches: [main]
+    paths: [Cargo.lock, Cargo.toml, "packaging/**", scripts/package, .github/workflows/release.yml]
 
 permissions:
   contents: read
 
 jobs:
   packages:
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     # The programs need the glibc that they were built with, or a later one.
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag is the version in Cargo.toml
+        if: github.ref_type == 'tag'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: scripts/package deb tarball
-      - uses: actions/upload-artifact@v5
+      - uses: Swatinem/rust-cache@v2
         with:
-          name: packages
-          path: target/package-out
+          key: ${{ matrix.arch }}
+          save-if: ${{ github.ref_type == 'branch' }}
+      - run: scripts/package deb tarball
+      - uses: actions/upload-artifact@v7
+        with:
+          name: packages-${{ matrix.arch }}
+          path: |
+            target/package-out/*.deb
+            target/package-out/*.tar.gz
           if-no-files-found: error
 
-  publish:
+  images:
+    if: github.ref_type == 'tag'
     needs: packages
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: scripts/package image
+      - run: docker run --rm "nuncio:${GITHUB_REF_NAME#v}" --version
+      - name: Push this architecture's image
+        env:
+          ARCH: ${{ matrix.arch }}
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:$version-$ARCH
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          docker tag "nuncio:$version" "$image"
+          docker push "$image"
+
+  publish:
+    needs: images
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
     permissions:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v8
         with:
-          persist-credentials: false
-      - run: scripts/package image
-      - uses: actions/download-artifact@v6
-        with:
-          name: packages
-          path: target/package-out
-      - name: Push the image and draft the release
+          pattern: packages-*
+          merge-multiple: true
+      - run: sha256sum -- *.deb *.tar.gz >SHA256SUMS
+      - name: Push the multi-architecture image and draft the release
         env:
+          GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}
         run: |
-          version=${GITHUB_REF_NAME#v}
-          image=ghcr.io/${GITHUB_REPOSITORY,,}:$version
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          docker tag "nuncio:$version" "$image"
-          docker push "$image"
-          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "Image: $image" target/package-out/*
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "Image: $image" ./*
