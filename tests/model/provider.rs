@@ -146,6 +146,10 @@ impl Provider {
             .into_iter()
             .map(|response| (self.clone(), response, 1))
             .collect();
+        if scenario.fails_over {
+            // It uses an attempt, and can move a resend to an avoided provider.
+            all.push((self.clone(), Observed::NotSent(NotSent::NotProcessed), 1));
+        }
         if !scenario.assumes(Assumption::NotProcessedIsTrue) {
             all.push((self.with(scenario, flight, true, None), throttled, 1));
         }

@@ -37,7 +37,7 @@ pub struct Binding {
     pub turn: Option<usize>,
     /// Set if it is in doubt.
     pub resend: Option<Resend>,
-    /// The last attempt has chosen its provider as a last resort.
+    /// The last attempt has chosen its provider, possibly as a last resort.
     pub is_routed: bool,
 }
 
@@ -81,6 +81,8 @@ impl Candidates<'_> {
     pub fn for_claim(self, row: Binding) -> Choice {
         let own = self.own(row);
         let (trial, preferred) = match row.resend {
+            // The spare that has just failed it may still count as healthy.
+            Some(_) if row.is_routed && self.0[own].responds() => (None, Vec::new()),
             Some(resend) => (None, self.for_resend(own, resend)),
             None if row.is_routed => (None, Vec::new()),
             None => self.for_retry(own),
@@ -119,12 +121,13 @@ impl Candidates<'_> {
             .unwrap_or_else(|| self.first())
     }
 
-    /// The other providers that serve it and have not refused it: the healthy first, in failover order from `own`.
+    /// The other providers that serve it and have not refused it, in failover order from `own`: first the healthy, then
+    /// those that respond.
     #[must_use]
     pub fn spares(self, own: usize) -> Vec<usize> {
         let mut spares: Vec<usize> = self.round_from(own).skip(1).collect();
         spares.retain(|index| self.0[*index].serves && !self.0[*index].has_refused);
-        spares.sort_by_key(|index| !self.0[*index].is_healthy());
+        spares.sort_by_key(|index| (!self.0[*index].is_healthy(), !self.0[*index].responds()));
         spares
     }
 
@@ -211,11 +214,14 @@ impl Candidates<'_> {
     }
 
     fn failover(self, attempt: Attempt, resend: Resend, cause: NotSent) -> Failover {
+        // An avoided provider that passes its tests is better than one that certainly fails.
+        let has_failed = matches!(cause, NotSent::Unreachable | NotSent::NotProcessed);
         if attempt.in_doubt {
             let spare = attempt.another.filter(|spare| {
                 let spare = self.0[*spare];
-                let is_last_resort =
-                    cause == NotSent::Unattributed && spare.availability == Availability::Available;
+                let is_last_resort = (has_failed && spare.responds())
+                    || (cause == NotSent::Unattributed
+                        && spare.availability == Availability::Available);
                 // After an account's limit, waiting for an unavailable provider is better than staying.
                 is_last_resort || spare.is_healthy() || cause == NotSent::AccountLimit
             });
@@ -226,8 +232,6 @@ impl Candidates<'_> {
         }
         let (mut providers, mut first) = (self.usable(), self.first());
         // An avoided provider is the last resort after a refusal, but not while a spare is only slow.
-        // One that passes its tests is also better than a provider that certainly fails.
-        let has_failed = matches!(cause, NotSent::Unreachable | NotSent::NotProcessed);
         let preferred = self.prefer(&providers, if has_failed { TRIAL_PENALTY } else { 0 });
         let takes_any = matches!(
             cause,

@@ -115,6 +115,7 @@ fn a_resend_moves_only_if_it_is_counted_and_unpinned_and_a_spare_is_better() {
         (&[DOWN, UP], PINNED, 0),
         (&[DOWN, UP], Resend::default(), 0),
         (&[UP, TRIAL], FAILED, 0),
+        (&[TRIAL, UP], CRASHED, 1),
         (&[AVOIDED, TRIAL], FAILED, 1),
         (&[AVOIDED, TRIAL, UP], FAILED, 2),
         (&[DOWN, AVOIDED, PROBE, REFUSED, FOREIGN], FAILED, 0),
@@ -151,6 +152,38 @@ fn failover_uses_an_avoided_provider_only_after_a_refusal_or_if_it_passes_its_te
         assert_eq!(change.next_provider, expected, "{providers:?} {cause:?}");
     }
     assert!(fail(&[TRIAL, UP], 1, None, Unreachable).checked);
+}
+
+#[test]
+fn a_resend_leaves_a_provider_that_certainly_fails_for_one_that_passes_its_tests() {
+    use NotSent::{NotProcessed, Throttled, Unreachable};
+    let deduplicated = Resend {
+        is_deduplicated: true,
+        ..CRASHED
+    };
+    // It fails at provider 1. The result is the provider of its next claim.
+    for (providers, resend, cause, expected) in [
+        (&[TRIAL, UP][..], CRASHED, NotProcessed, 0),
+        (&[TRIAL, UP], CRASHED, Unreachable, 0),
+        (&[TRIAL, UP], CRASHED, Throttled, 1),
+        (&[TRIAL, UP], PINNED, NotProcessed, 1),
+        (&[TRIAL, UP], Resend::default(), NotProcessed, 1),
+        (&[AVOIDED, UP], CRASHED, NotProcessed, 1),
+        (&[TRIAL, UP, AVOIDED], CRASHED, NotProcessed, 0),
+        (&[UP, UP, TRIAL], CRASHED, NotProcessed, 0),
+        (&[UP, UP], deduplicated, NotProcessed, 0),
+        (&[UP, UP], deduplicated, Unreachable, 1),
+        (&[UP, AVOIDED], CRASHED, NotSent::Paused, 0),
+    ] {
+        let change = fail(providers, 1, Some(resend), cause);
+        let row = Binding {
+            turn: change.next_provider.or(Some(1)),
+            resend: Some(resend),
+            is_routed: change.checked,
+        };
+        let chosen = claim(providers, row, false);
+        assert_eq!(chosen, expected, "{providers:?} {resend:?} {cause:?}");
+    }
 }
 
 #[test]

@@ -65,13 +65,16 @@ impl Resend {
         self.may_move() && (!is_own_healthy || (self.follows_failure && !self.is_deduplicated))
     }
 
-    /// Whether it goes on to a healthy spare after an attempt that sent nothing.
+    /// Whether it goes on to a spare after an attempt that sent nothing.
     #[must_use]
     pub fn fails_over(self, cause: NotSent) -> bool {
-        // A provider that refuses it does not deduplicate it.
+        // A provider that refuses it does not deduplicate it, and one that does not process it uses up its attempts.
         self.may_move()
             && (!self.is_deduplicated
-                || matches!(cause, NotSent::Unattributed | NotSent::AccountLimit))
+                || matches!(
+                    cause,
+                    NotSent::Unattributed | NotSent::AccountLimit | NotSent::NotProcessed
+                ))
     }
 
     /// Whether any other provider may get it.

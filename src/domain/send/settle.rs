@@ -45,7 +45,7 @@ pub struct Attempt {
     pub in_doubt: bool,
     /// The provider that it was made to, by its index in the channel.
     pub provider: usize,
-    /// The failover target; see [`super::route::after`]. In doubt: a healthy spare, if the resend
+    /// The failover target; see [`super::route::after`]. In doubt: a spare, if the resend
     /// [fails over](super::route::Resend::fails_over).
     pub another: Option<usize>,
 }
@@ -112,10 +112,8 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
             cause, retry_after, ..
         } if attempt.in_doubt => {
             let has_sends_left = !cause.uses_attempt() || attempt.sends < attempt.max_sends;
-            let spare = attempt
-                .another
-                .filter(|_| cause.is_provider_specific() && has_sends_left);
-            if cause.uses_attempt() && spare.is_none() {
+            let spare = attempt.another.filter(|_| cause.is_provider_specific());
+            if !has_sends_left {
                 stays_in_doubt(*retry_after)
             } else if *cause == NotSent::ProviderLeft || final_phase(*cause).is_some() {
                 // It must not be sent again after all: the resolver decides.
@@ -124,7 +122,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
                     ..stays_in_doubt(*retry_after)
                 }
             } else {
-                // The decision to send it again stands.
+                // The decision to send it again stands. The resolver would count another possible duplicate.
                 Change {
                     wait: match spare {
                         Some(spare) if spare > attempt.provider => Some(Duration::ZERO),
@@ -285,6 +283,18 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_resend_that_is_not_processed_uses_an_attempt_and_keeps_its_key_and_count() {
+        let change = decide(attempt(2, true), &not_sent(NotSent::NotProcessed, Some(7)));
+        let retry = Change {
+            wait: Some(Duration::from_secs(7)),
+            doubt: DoubtAfter::Kept,
+            checked: true,
+            ..Change::to(Phase::Queued)
+        };
+        assert_eq!(change, retry);
     }
 
     #[test]

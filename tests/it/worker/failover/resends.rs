@@ -94,6 +94,38 @@ async fn at_the_deadline_the_spare_sends_what_neither_log_nor_replay_has_settled
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_returns_from_a_dead_spare_to_an_avoided_provider_and_is_counted_once() {
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).max_sends(10);
+    let (world, spare, config) = with_spare(channel).await;
+    let on_trial = "insert into failing_provider (provider, record)
+        select 'sms', jsonb_build_object('failures', 2, 'avoidance', jsonb_build_object(
+            'since', now(), 'responds', true, 'trials_from', now(), 'next_test', later, 'next_trial', later))
+        from (values (now() + interval '1 hour')) as v(later)";
+    execute(&world, on_trial).await;
+    let faults = [vec![Fault::Fail500], vec![Fault::Refuse503; 9]].concat();
+    spare.script([("*", faults)]).await;
+    let row = &run(&world, &config, 1).await[0];
+    assert_eq!((row.phase, &*row.provider), (Sent, "sms"));
+    assert_eq!(
+        (row.sends, row.generation, row.possible_duplicates),
+        (3, 2, 1)
+    );
+    assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_that_is_not_processed_is_retried_up_to_max_sends_and_counted_once() {
+    for (max_sends, phase) in [(4, Sent), (3, Parked)] {
+        let world = World::new().await;
+        let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).max_sends(max_sends);
+        let faults = vec![Fault::Fail500, Fault::Refuse503, Fault::Refuse503];
+        world.sandbox.script([("*", faults)]).await;
+        let row = &run(&world, &world.config().channel(channel), 1).await[0];
+        assert_eq!((row.phase, row.possible_duplicates), (phase, 1));
+    }
+}
+
 /// One lookup at a time would take longer than a test waits.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_without_capacity_delays_no_resend_beyond_one_request_timeout() {
