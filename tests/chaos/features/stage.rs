@@ -357,11 +357,14 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Ages leases and the circuit breakers' pauses. Those reach a minute, so two probes that meet scripted faults would
-    /// otherwise outlast the wait for progress.
+    /// Ages leases and the circuit breakers' pauses, and ends the waits for trials. Those reach minutes, so two requests
+    /// that meet scripted faults would otherwise outlast the wait for progress. An avoided provider stays avoided.
     async fn skip_time(&self) {
         self.world.advance_time(TIME_SKIP).await;
-        sqlx::query("update closed_provider set opens_at = opens_at - $1")
+        sqlx::query("with on_trial as (
+                update failing_provider set record = jsonb_set(record, '{avoidance,trials_from}', to_jsonb(now()))
+                where (record #>> '{avoidance,trials_from}')::timestamptz > now())
+             update closed_provider set opens_at = opens_at - $1")
             .bind(TIME_SKIP)
             .execute(&self.world.database.pool)
             .await
