@@ -32,9 +32,12 @@ const LISTED: &str =
     "block list,blocklist,blocklisted,black list,blacklist,blacklisted,listed,spamhaus";
 const REJECTED: &str = "blocked,banned,reputation,not accepted,not allowed";
 const FILTER: &str = "spam,unsolicited,suspicious,virus,malware,phishing,spoofed,spoofing,content,filtered,surbl,uribl";
-/// The mailbox or its domain.
-const MAILBOX: &str = "no such user,no such recipient,no such mailbox,user unknown,unknown user,user not found,\
-    unknown recipient,recipient unknown,recipient not found,invalid recipient,invalid mailbox,does not exist,\
+/// These are about the recipient, unless the reply has one of [`SENDER`].
+const UNKNOWN_USER: &str = "no such user,no such recipient,no such mailbox,user unknown,unknown user,user not found,\
+    unknown recipient,recipient unknown,recipient not found,invalid recipient";
+const SENDER: &str = "sender,mail from,from address,return path";
+/// Other faults of the mailbox or its domain.
+const MAILBOX: &str = "invalid mailbox,does not exist,\
     doesn t have a,no longer valid,mailbox not found,mailbox unavailable,mailbox is disabled,account is disabled,\
     mailbox full,mailbox is full,over quota,overquota,quota exceeded,relaying denied,relay access denied,\
     unable to look up dns,unable to lookup dns,domain not found,domain name not found,no mx";
@@ -51,7 +54,7 @@ pub(crate) fn cause(reply: &str) -> Option<FailureCause> {
     let is_block = words.has(BLOCKED_SENDER) && !words.has(AUTHENTICATION);
     Some(if is_block || words.has(PERSONAL_BLOCK) {
         Refused
-    } else if words.blame_route() {
+    } else if blames_route(reply, &words) {
         Route
     } else if names_sending_limit(reply) {
         // The mailbox may be the one that gets too much.
@@ -59,7 +62,7 @@ pub(crate) fn cause(reply: &str) -> Option<FailureCause> {
         if is_mailbox { Recipient } else { Route }
     } else if words.has(FILTER) {
         Refused
-    } else if words.has(MAILBOX) {
+    } else if words.has(UNKNOWN_USER) || words.has(MAILBOX) {
         Recipient
     } else {
         return by_code.or(words.has(POLICY).then_some(Refused));
@@ -69,10 +72,22 @@ pub(crate) fn cause(reply: &str) -> Option<FailureCause> {
 /// Whether the reply blames the sender or its server. It then says nothing about the mailbox, even as a hard bounce.
 pub(crate) fn blames_sender(reply: &str) -> bool {
     let words = Words::of(reply);
-    let by_phrase = words.has(BLOCKED_SENDER) || words.blame_route();
+    let by_phrase = words.has(BLOCKED_SENDER) || blames_route(reply, &words);
     by_phrase && !words.has(PERSONAL_BLOCK)
         || names_sending_limit(reply)
         || codes(reply).any(is_sender_code)
+}
+
+/// If both code and phrase report an unknown recipient, a mention of SPF or the client is incidental.
+fn blames_route(reply: &str, words: &Words) -> bool {
+    let has_mailbox_code = matches!(codes(reply).next_back(), Some((5, 1, 1 | 10)));
+    if has_mailbox_code && words.has(UNKNOWN_USER) && !words.has(SENDER) {
+        return false;
+    }
+    words.has(AUTHENTICATION)
+        || words.has(BLOCKED_SERVER)
+        || words.has(SERVER) && words.has(REJECTED)
+        || (words.has(SERVER) || words.has(IP_ADDRESS)) && words.has(LISTED)
 }
 
 /// By the type and subtype of a bounce at SES, or at Resend, which sends through it. `General` and `Undetermined` say
@@ -170,13 +185,6 @@ impl Words {
         let mut phrases = phrases.split(',');
         phrases.any(|phrase| self.0.contains(&format!(" {phrase} ")))
     }
-
-    fn blame_route(&self) -> bool {
-        self.has(AUTHENTICATION)
-            || self.has(BLOCKED_SERVER)
-            || self.has(SERVER) && self.has(REJECTED)
-            || (self.has(SERVER) || self.has(IP_ADDRESS)) && self.has(LISTED)
-    }
 }
 
 #[cfg(test)]
@@ -208,6 +216,11 @@ mod tests {
         ("550 Blocked", Some(Refused), false),
         ("552 5.3.4 too large", Some(Refused), false),
         ("5.3.0 smtp; 5.1.0 - error 550-'5.7.1 no'", Some(Refused), false),
+        ("550 5.1.1 user unknown (SPF: pass)", Some(Recipient), false),
+        ("550 5.1.10 recipient not found; client host [192.0.2.7]", Some(Recipient), false),
+        ("550 5.1.1 Sender address rejected: User unknown", Some(Route), true),
+        ("550 5.1.1 PTR record does not exist", Some(Route), true),
+        ("550 5.7.1 unknown user, or SPF fails", Some(Route), true),
         ("552 mailbox is over quota", Some(Recipient), false),
         ("host [192.0.2.7] said: 550 5.1.1 user not listed in the directory", Some(Recipient), false),
         ("5.3.0 smtp; 550 no such user", Some(Recipient), false),
