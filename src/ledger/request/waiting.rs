@@ -92,19 +92,26 @@ impl Ledger {
         Ok(())
     }
 
-    /// Lets the newest resend that waits for this provider's account test it. Returns whether there is one.
+    /// Lets the newest resend that waits for this provider's account test it. Returns whether there is one. An overtaken
+    /// code is skipped, since it would make no request.
     pub async fn release_probe_resend(&self, provider: &str) -> Result<bool, LedgerError> {
+        let key = self.list_key().await?;
         let query = sqlx::query_scalar!(
             r#"with newest as (
-                select notification_id as id from provider_request
-                where due_at is not null and outcome = 'pending' and wait = 'credit'
-                    and (select provider = $1 from entry where id = notification_id)
-                order by recorded_at desc limit 1
+                select waiting.id from (
+                    select notification_id as id from provider_request
+                    where due_at is not null and outcome = 'pending' and wait = 'credit'
+                    order by recorded_at desc offset 0) waiting
+                where (select provider = $1 and not has_newer_message(channel, suppression_hash(recipient, $2, $3), id)
+                    from entry where id = waiting.id)
+                limit 1
              ), released as (
                 update account_refusal set probe = id from newest where provider = $1
              )
              select id as "id!" from newest"#,
             provider,
+            key.inner(),
+            key.outer(),
         );
         let released = self.fetch_all(query).await?;
         if !released.is_empty() {

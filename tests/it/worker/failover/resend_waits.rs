@@ -168,6 +168,35 @@ async fn without_credit_resends_wait_until_the_provider_delivers_a_later_message
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_overtaken_code_is_not_released_to_test_an_account() {
+    let shop = Shop::start("latest_only = true\nexpires_after = \"1h\"").await;
+    shop.spare.plan(always(Fault::Refuse503)).await;
+    for (index, key) in (0..).zip(["valid", "overtaken", "newer"]) {
+        shop.send(key, &american(index)).await;
+    }
+    for key in ["valid", "overtaken"] {
+        shop.report_about(key, 0, Undelivered, ReceiptScope::Account)
+            .await;
+        shop.wait_for_resend(key, Pending).await;
+    }
+    // A worker would drop the resend at its next try.
+    shop.worker.stop().await;
+    let overtake = "update recipient_message set asked_at = asked_at + interval '3 s', recipient = (
+            select m.recipient from recipient_message m join entry on id = notification_id where key = 'overtaken')
+        where notification_id = (select id from entry where key = 'newer')";
+    execute(&shop.world, overtake).await;
+    assert!(
+        ledger(&shop.world)
+            .release_probe_resend("sms")
+            .await
+            .unwrap()
+    );
+    let probe = sqlx::query_scalar("select key from entry join account_refusal on probe = id");
+    let probe: String = probe.fetch_one(&shop.world.database.pool).await.unwrap();
+    assert_eq!(probe, "valid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bulk_cancel_stops_the_future_resends_of_sent_messages() {
     let shop = Shop::start("").await;
     for (index, key) in (0..).zip(["wrong/open", "wrong/delivered", "right"]) {
