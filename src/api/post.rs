@@ -13,7 +13,8 @@ use axum::{Extension, Json};
 use chrono::{DateTime, Utc};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
 use super::callers::ApiCaller;
@@ -24,11 +25,13 @@ use super::request_body::{self, ParsedBody, PostedMessage};
 use super::{Api, BATCH, headers, wait};
 use crate::domain::message::copies::rank;
 use crate::intake::batch::{IngestResult, Ingested};
+use crate::intake::progress::SliceProgress;
 use crate::intake::submit::SubmitError;
 use crate::ledger::claim::Claim;
 use crate::ledger::claim::submission::SubmissionStatus;
 
-/// Applies to reading the body, and again to the ledger. Slightly above the statement timeout.
+/// Applies to reading the body, and again to the ledger, where each committed slice restarts it. Slightly above the
+/// statement timeout.
 const TIMEOUT: Duration = Duration::from_secs(11);
 
 #[derive(Deserialize)]
@@ -179,22 +182,41 @@ async fn receive(
         .map(|item| item.as_ref().map_or(1, |item| item.notifications));
     let notifications: usize = counts.sum();
     caller.check_rate(items.len(), notifications)?;
+    let channels = items
+        .iter()
+        .flatten()
+        .filter_map(|item| api.channels.get(&item.channel));
+    let progress: Vec<_> = channels.map(|it| it.progress.clone()).collect();
     // A task survives a disconnect or timeout: whatever is claimed has to be sent.
     let task = tokio::spawn(async move {
         let results = submit(&api, items).await;
         drop(permit);
         results
     });
-    let Ok(Ok(results)) = timeout(TIMEOUT, task).await else {
-        return Err(Problem::ledger_unavailable());
-    };
-    let mut results = results?;
+    let results = join_unless_stalled(task, &progress).await;
+    let mut results = results.ok_or_else(Problem::ledger_unavailable)??;
     for (result, fingerprint) in results.iter_mut().zip(fingerprints) {
         if let MessageResult::Rejected(problem) = result {
             problem.fingerprint = Some(fingerprint);
         }
     }
     Ok((results, is_array))
+}
+
+/// Waits for the task, until none of its channels has made progress for [`TIMEOUT`].
+async fn join_unless_stalled<T>(
+    mut task: JoinHandle<T>,
+    channels: &[Arc<SliceProgress>],
+) -> Option<T> {
+    let start = Instant::now();
+    let mut deadline = start + TIMEOUT;
+    loop {
+        if let Ok(joined) = timeout_at(deadline, &mut task).await {
+            return joined.ok();
+        }
+        let extended = channels.iter().map(|it| it.deadline(start, TIMEOUT)).max();
+        deadline = extended.filter(|extended| *extended > deadline)?;
+    }
 }
 
 /// Claims the messages and returns their results in order. Fails as a whole if any result is unknown.

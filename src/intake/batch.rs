@@ -1,6 +1,6 @@
 //! Decodes and claims a batch of messages, and dispatches the claims to the send tasks.
 
-use std::ops::Range;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -34,9 +34,12 @@ pub const TOO_OLD_TO_KNOW: &str = "too_old_to_know";
 /// The reason for a valid message that is not stored, and never will be. Its caller may submit it again.
 pub(super) const WITHDRAWN: &str = "withdrawn";
 
-/// The maximum size of a batch's bodies, and roughly of a slice's rendered content. Each message is in memory several
-/// times while it is claimed.
+/// The maximum size of a batch's bodies. Each is in memory several times while it is claimed.
 pub(crate) const MAX_BATCH_BYTES: usize = 4 << 20;
+
+/// Roughly the maximum content that rules render for one slice. A channel claims up to four slices at once, and each
+/// pooled connection keeps a buffer for the largest that it has written.
+const MAX_RENDERED_BYTES: usize = 2 << 20;
 
 /// Writes messages to the ledger.
 pub struct Ingester {
@@ -122,7 +125,7 @@ impl Ingester {
         slots: Option<Slots>,
         stop: &CancellationToken,
     ) -> bool {
-        let Some(results) = self.ingest(lane, batch, slots, stop).await else {
+        let Some(results) = self.ingest(lane, batch, slots, || (), stop).await else {
             return false;
         };
         let rejected = batch.iter().zip(results).filter_map(|(message, outcome)| {
@@ -141,12 +144,14 @@ impl Ingester {
     /// queued. The results are in the batch's order. `None`: some messages may not be stored, and the batch can be
     /// retried.
     ///
-    /// A small event may render a large message, so the batch is rendered and committed one slice at a time.
+    /// A small event may render a large message, so the batch is rendered and committed one slice at a time. If there
+    /// are several, `on_slice` is called after each.
     pub async fn ingest(
         &self,
         lane: &Lane,
         batch: &[RawMessage],
         mut slots: Option<Slots>,
+        on_slice: impl Fn(),
         stop: &CancellationToken,
     ) -> Option<Vec<IngestResult>> {
         let label = metrics::channel(&lane.channel.name);
@@ -172,8 +177,12 @@ impl Ingester {
         let prefers_newest =
             lane.channel.latest_only || lane.channel.ordering == Some(Ordering::Latest);
         let mut results = Vec::with_capacity(batch.len());
-        let mut unread = 0..batch.len();
+        let mut unread = VecDeque::from_iter(0..batch.len());
+        unread
+            .make_contiguous()
+            .sort_by_cached_key(|index| !cancel::is_cancellation(&lane.channel, &batch[*index]));
         while !unread.is_empty() {
+            let is_first = unread.len() == batch.len();
             let mut slice = Slice::render(lane, &mut unread, |index| {
                 let prepare = || prepare(lane, provider, &batch[index], now, key.as_deref());
                 run_blocking(batch[index].body.len(), prepare)
@@ -189,6 +198,9 @@ impl Ingester {
                 slots.take_if(|_| is_last);
                 results.extend(store_copies(&writer, batch, slice.with_copies).await?);
             }
+            if !(is_first && is_last) {
+                on_slice();
+            }
         }
         let is_queued =
             |result: &IngestResult| result.as_ref().is_ok_and(|it| it.claim == Claim::Queued);
@@ -202,7 +214,7 @@ impl Ingester {
     }
 }
 
-/// Consecutive messages of a batch that are in memory together, each with its index in the batch.
+/// The messages of a batch that are in memory together, each with its index in the batch.
 #[derive(Default)]
 struct Slice {
     singles: Vec<(Candidate, (usize, PreparedMessage))>,
@@ -211,15 +223,20 @@ struct Slice {
 }
 
 impl Slice {
-    /// Takes messages from `unread` until their content exceeds [`MAX_BATCH_BYTES`].
+    /// Takes messages from `unread` until their content exceeds the limit.
     fn render(
         lane: &Lane,
-        unread: &mut Range<usize>,
+        unread: &mut VecDeque<usize>,
         prepare: impl Fn(usize) -> Result<Prepared, Rejection>,
     ) -> Self {
         let (mut slice, mut bytes) = (Self::default(), 0);
-        while bytes <= MAX_BATCH_BYTES
-            && let Some(index) = unread.next()
+        let limit = if lane.channel.rules.is_some() {
+            MAX_RENDERED_BYTES
+        } else {
+            MAX_BATCH_BYTES
+        };
+        while bytes <= limit
+            && let Some(index) = unread.pop_front()
         {
             let prepared = prepare(index);
             bytes += prepared.as_ref().map_or(0, Prepared::content_size);

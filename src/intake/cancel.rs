@@ -3,11 +3,28 @@
 use futures_util::FutureExt;
 
 use super::batch::{IngestResult, unstorable};
+use super::decode::body;
 use super::persist::Writer;
+use super::raw::RawMessage;
+use crate::config::Channel;
 use crate::ledger::LedgerError;
 use crate::ledger::claim::cancel::Cancellation;
 use crate::reconnect::retry;
 use crate::telemetry::metrics;
+use crate::worker::attachments::run_blocking;
+
+/// Whether a cancel rule matches the event. Wherever a batch is split, these go first, because each part may be sent before
+/// the next is stored.
+pub(super) fn is_cancellation(channel: &Channel, message: &RawMessage) -> bool {
+    let Some(rules) = channel.rules.as_ref().filter(|rules| rules.can_cancel()) else {
+        return false;
+    };
+    let encoding = message.envelope.content_encoding.as_deref();
+    run_blocking(message.body.len(), || {
+        body::text(channel.max_body_bytes(), &message.body, encoding)
+            .is_ok_and(|text| rules.cancels(&text, message.envelope.event.as_deref()))
+    })
+}
 
 /// Stores the cancellations among a batch's results. Call it before the batch's claims, which start requests. `None`:
 /// stopped before the database responded.

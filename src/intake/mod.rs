@@ -19,6 +19,7 @@ pub mod peek;
 pub mod persist;
 mod place;
 pub mod prepare;
+pub(crate) mod progress;
 pub mod quarantined_key;
 pub mod raw;
 pub mod refusals;

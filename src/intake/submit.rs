@@ -2,12 +2,15 @@
 //! batched into the next one.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::batch::{IngestResult, Ingester, MAX_BATCH_BYTES, WITHDRAWN};
+use super::cancel::is_cancellation;
+use super::progress::SliceProgress;
 use super::raw::{RawMessage, Ticket};
 use crate::rules::Rules;
 use crate::worker::lane::{Lane, Route};
@@ -19,8 +22,8 @@ pub const MAX_BATCH: usize = 500;
 /// Concurrent claims per channel, so that a message need not wait for another's commit.
 pub const CLAIMS: usize = 2;
 
-/// Submissions older than this are dropped. Their callers have timed out and will retry.
-const MAX_WAIT: Duration = Duration::from_secs(10);
+/// Submissions are dropped after this long without [`SliceProgress`]. Their callers have timed out and will retry.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// How long a message waits for a send slot before it is queued instead. The caller waits too.
 const SLOT_TIMEOUT: Duration = Duration::from_millis(20);
@@ -47,6 +50,7 @@ pub struct Submissions {
     /// The size limit of its messages.
     pub max_body_bytes: usize,
     pub rules: Option<Arc<Rules>>,
+    pub(crate) progress: Arc<SliceProgress>,
     inbox: async_channel::Sender<Submission>,
 }
 
@@ -55,6 +59,7 @@ pub struct Claimer {
     lane: Arc<Lane>,
     inbox: async_channel::Receiver<Submission>,
     intake: Ingester,
+    progress: Arc<SliceProgress>,
     /// Whether this process also sends. If not, all rows are queued for the workers.
     sends: bool,
 }
@@ -67,10 +72,12 @@ impl Submissions {
         intake: impl Fn() -> Ingester,
     ) -> (Self, [Claimer; CLAIMS]) {
         let (outbox, inbox) = async_channel::bounded(MAX_BATCH);
+        let progress = Arc::<SliceProgress>::default();
         let claimers = [(); CLAIMS].map(|()| Claimer {
             lane: lane.clone(),
             inbox: inbox.clone(),
             intake: intake(),
+            progress: progress.clone(),
             sends,
         });
         let submissions = Self {
@@ -79,6 +86,7 @@ impl Submissions {
             retention: lane.terms.retention,
             max_body_bytes: lane.channel.max_body_bytes(),
             rules: lane.channel.rules.clone(),
+            progress,
             inbox: outbox,
         };
         (submissions, claimers)
@@ -114,7 +122,7 @@ impl Claimer {
                 batch.push(next);
             }
             // Their callers have given up, and would not expect them to be sent much later.
-            batch.retain(|submission| submission.submitted_at.elapsed() < MAX_WAIT);
+            batch.retain(|it| Instant::now() < self.progress.deadline(it.submitted_at, MAX_WAIT));
             self.claim(batch, &stop).await;
         }
         self.inbox.close();
@@ -128,8 +136,38 @@ impl Claimer {
             callers.push((submission.messages.len(), submission.reply));
             messages.extend(submission.messages);
         }
+        let mut messages = Vec::from_iter(messages.into_iter().enumerate());
+        messages.sort_by_cached_key(|(_, message)| !is_cancellation(&self.lane.channel, message));
+        let (positions, messages): (Vec<usize>, Vec<RawMessage>) = messages.into_iter().unzip();
+        let claimed = self.claim_in_parts(&messages, stop).await;
+        let mut results = vec![None; messages.len()];
+        for ((result, message), position) in claimed.into_iter().zip(&messages).zip(positions) {
+            // A withdrawn message has no result, so its submission fails.
+            if result.as_ref().is_err_and(|it| it.reason == WITHDRAWN) {
+                message.ticket.iter().for_each(Ticket::release);
+            } else {
+                results[position] = Some(result);
+            }
+        }
+        let mut results = results.into_iter();
+        for (count, reply) in callers {
+            let own: Vec<IngestResult> = results.by_ref().take(count).flatten().collect();
+            if own.len() == count {
+                // A caller that has gone away can query the status.
+                let _ = reply.send(own);
+            }
+        }
+    }
+
+    /// The results of the leading messages, up to the first part that fails.
+    async fn claim_in_parts(
+        &self,
+        messages: &[RawMessage],
+        stop: &CancellationToken,
+    ) -> Vec<IngestResult> {
+        let on_slice = || self.progress.record_commit(Instant::now());
         let mut results = Vec::with_capacity(messages.len());
-        let mut left = &messages[..];
+        let mut left = messages;
         let mut may_send = self.sends;
         while !left.is_empty() {
             let limit = fitting(left);
@@ -147,7 +185,11 @@ impl Claimer {
                 .map_or(limit, |slots| slots.count().min(limit));
             let (part, rest) = left.split_at(now);
             let is_queued = slots.is_none();
-            match self.intake.ingest(&self.lane, part, slots, stop).await {
+            match self
+                .intake
+                .ingest(&self.lane, part, slots, on_slice, stop)
+                .await
+            {
                 Some(of_part) => results.extend(of_part),
                 // The remaining submissions fail, and can be retried.
                 None => break,
@@ -157,21 +199,7 @@ impl Claimer {
             }
             left = rest;
         }
-        // A withdrawn message has no result, so its submission fails.
-        let mut results = results.into_iter().zip(&messages).map(|(result, message)| {
-            if result.as_ref().is_err_and(|it| it.reason == WITHDRAWN) {
-                message.ticket.iter().for_each(Ticket::release);
-                return None;
-            }
-            Some(result)
-        });
-        for (count, reply) in callers {
-            let own: Vec<IngestResult> = results.by_ref().take(count).flatten().collect();
-            if own.len() == count {
-                // A caller that has gone away can query the status.
-                let _ = reply.send(own);
-            }
-        }
+        results
     }
 
     /// Slots for as many as can be sent now.

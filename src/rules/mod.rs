@@ -179,6 +179,21 @@ impl Rules {
         })
     }
 
+    /// Whether any rule has `cancel = true`.
+    pub(crate) fn can_cancel(&self) -> bool {
+        self.rules
+            .iter()
+            .any(|rule| rule.action == RuleAction::Cancel)
+    }
+
+    /// Whether the first rule that matches cancels a key. Renders no field.
+    pub(crate) fn cancels(&self, body: &[u8], origin: Option<&EventOrigin>) -> bool {
+        let selected = catch_unwind(AssertUnwindSafe(|| {
+            self.select(body, origin, &mut Vec::new())
+        }));
+        matches!(selected, Ok(Ok((rule, _))) if rule.action == RuleAction::Cancel)
+    }
+
     /// The values of `event_headers`. `get` takes a name in lower case.
     pub fn listed_headers(&self, get: impl Fn(&str) -> Option<String>) -> BTreeMap<String, String> {
         let header = |name: &String| Some((name.clone(), get(name)?));

@@ -1,26 +1,31 @@
-//! Batches of small events that render large messages. They come from an outbox, which has no timeout for them.
+//! Batches of small events that render large messages.
 
-use nuncio::domain::phase::Phase::Sent;
+use nuncio::domain::phase::Phase::{Cancelled, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
-use crate::harness::{Channel, Supports, Worker, World, wait_until};
+use crate::harness::{Channel, Config, Supports, Worker, World, wait_until};
 
-/// Of these messages of 200 kB, 21 fill a slice.
+/// Of these messages of 200 kB, 11 fill a slice.
 const EVENTS: usize = 23;
 
-/// Gives one batch to a worker that has a slot for each event. Returns the rejected ones, by position and reason.
-async fn ingest(world: &World, settings: &str, events: Vec<Value>) -> (Worker, Vec<(i64, String)>) {
+fn config(world: &World, settings: &str) -> Config {
     let rules = format!(
         "{settings}\nfrom = 'shop@example.com'\n[[channels.mail.rules]]\nwhen = 'event.id'\nkey = 'k{{{{ event.id }}}}'\n\
-         to = '{{{{ event.to }}}}'\nstream = 's'\nseq = '{{{{ event.id }}}}'\nsubject = 's'\ntext = 't'\nhtml = '{}'",
+         to = '{{{{ event.to }}}}'\nstream = 's'\nseq = '{{{{ event.id }}}}'\nsubject = 's'\ntext = 't'\nhtml = '{}'\n\
+         [[channels.mail.rules]]\nwhen = 'event.cancel'\ncancel = true\nkey = 'k{{{{ event.cancel }}}}'",
         "x".repeat(200_000)
     );
     let channel = Channel::new("mail", AtMostOnce, Supports::Nothing).concurrency(64);
-    let mut config = world.config().channel(Channel {
+    world.config().channel(Channel {
         kind: "email",
         ..channel.setting(&rules)
-    });
+    })
+}
+
+/// Gives one batch to a worker with 64 slots, through an outbox. Returns the rejected ones, by position and reason.
+async fn ingest(world: &World, settings: &str, events: Vec<Value>) -> (Worker, Vec<(i64, String)>) {
+    let mut config = config(world, settings);
     let (url, pool) = (&world.database.url, &world.database.pool);
     config.end = format!("[outbox.shop]\nurl = '{url}'\nschema = 'shop'\nevery = '20ms'\n");
     let installed = world
@@ -76,7 +81,7 @@ async fn a_batch_is_committed_in_slices_and_keeps_its_results_in_order() {
     let commits =
         sqlx::query_scalar("select count(*) from entry group by accepted_at order by accepted_at");
     let commits: Vec<i64> = commits.fetch_all(&world.database.pool).await.unwrap();
-    assert_eq!(commits, [21, 2]);
+    assert_eq!(commits, [11, 11, 1]);
     assert_eq!(claims(&mut worker, "claimed").await, EVENTS as f64);
     assert_eq!(claims(&mut worker, "duplicate").await, 1.0);
 }
@@ -88,4 +93,49 @@ async fn where_only_the_latest_counts_no_slice_is_sent_at_once() {
     world.wait_until_terminal(EVENTS).await;
     assert_eq!(world.row("mail", &format!("k{EVENTS}")).await.phase, Sent);
     assert_eq!(claims(&mut worker, "claimed").await, 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_beyond_the_slots_of_a_batch_stops_its_first_message() {
+    let (world, mut batch) = (World::new().await, events());
+    batch.resize(64, json!({}));
+    batch.push(json!({"cancel": 1}));
+    let (mut worker, rejected) = ingest(&world, "", batch).await;
+    assert!(rejected.iter().map(|(position, _)| *position).eq(24..=64));
+    assert_eq!(world.row("mail", "k1").await.phase, Cancelled);
+    assert_eq!(claims(&mut worker, "duplicate").await, 1.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_posted_batch_may_outlast_the_timeout_while_its_slices_are_committed() {
+    let world = World::new().await;
+    let mut config = config(&world, "");
+    config.end = "[intake]\nlisten = '127.0.0.1:0'\n".into();
+    let mut worker = world.start_with_roles(&config, "intake").await;
+    let line = worker.wait_for_log("listening for notifications").await;
+    let address = line.split_once("address=").unwrap().1.trim();
+    // The last row is held until after the timeout of 11 s. A machine that is slower anyway gets no further delay.
+    let slow_down = "
+        create table began as select now() as at;
+        create function slow() returns trigger language plpgsql as $$ begin
+            perform pg_sleep_until(at + new.seq * interval '0.3 s') from began;
+            return new;
+        end $$;
+        create trigger slow before insert on entry for each row execute function slow()";
+    sqlx::raw_sql(slow_down)
+        .execute(&world.database.pool)
+        .await
+        .unwrap();
+
+    let batch = Value::from_iter((1..=45).map(|id| json!({"id": id, "to": "ann@example.org"})));
+    let request = reqwest::Client::new()
+        .post(format!("http://{address}/v1/notifications"))
+        .header("content-type", "application/json")
+        .body(batch.to_string());
+    let response = request.send().await.unwrap().text().await.unwrap();
+    assert_eq!(
+        response.matches(r#""status":202"#).count(),
+        45,
+        "{response}"
+    );
 }
