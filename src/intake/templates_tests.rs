@@ -46,6 +46,7 @@ fn keys_recipients_and_streams_are_those_of_0_5_0() {
     for (field, template, other, expected) in [
         ("key", "{{ event.s + 1 }}", None, "8"),
         ("key", "{{ '+44' + event.s }}", None, "51"),
+        ("key", "{{ ('+44') + event.s }}", None, "51"),
         ("key", "{{ event.price * 2 }}", None, "9.0"),
         (
             "key",
@@ -194,6 +195,9 @@ fn operators_give_the_right_value_or_an_error() {
         ),
         ("event.x.in - 1", json!({"in": "3"}), Ok("2")),
         ("'+44' ~ event.x", json!("07"), Ok("+4407")),
+        ("(event.x | default('+0')) + 1", json!(null), Ok("1")),
+        ("(2 if event.x == '+44' else 3) + 1", json!("+44"), Ok("3")),
+        ("event.x | trim('+') + 1", json!("+5"), Ok("6")),
         ("event.x + 1", json!("+5"), Ok("6")),
         ("event.x > '+4'", json!("+5"), Ok("true")),
         (
@@ -213,6 +217,18 @@ fn operators_give_the_right_value_or_an_error() {
             (Ok(text), Ok(expected)) => assert_eq!(text, expected, "{expression}"),
             (Err(error), Err(expected)) => assert!(error.contains(expected), "{error}"),
             (result, _) => panic!("{expression}: {result:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_skip_rule_that_subtracts_from_null_quarantines_as_in_0_5_0() {
+    for operation in ["X - 1", "1 - X", "-X", "X // 2", "X % 2", "X ** 2"] {
+        for field in ["event.x", "event.missing"] {
+            let when = operation.replace('X', field);
+            let rules = format!("{RULE}when = '{when} == 0'\nskip = true\n") + &email("text = 't'");
+            let error = apply(&channel("email", &rules), &event(Value::Null)).expect_err(&when);
+            assert_eq!(error.reason, "render_failed", "{when}");
         }
     }
 }
@@ -585,6 +601,11 @@ fn mistakes_in_templates_are_configuration_errors() {
     for (key, template, expected) in [
         ("to", "{{ '+44' + event.x }}", "join strings with `~`"),
         ("text", "{{ event.x + '+1' }}", "join strings with `~`"),
+        ("text", "{{ ('+44') + event.x }}", "join strings"),
+        ("text", "{{ event.x + (('+1')) }}", "join strings"),
+        ("to", "{{ ('+44' if event.x else 0) + 1 }}", "join strings"),
+        ("to", "{{ (0 if event.x else '+44') + 1 }}", "join strings"),
+        ("html", MARKER, "write `{{ unsubscribe_url }}`"),
         ("when", "'+44' + event.x == 1", "join strings with `~`"),
         (
             "text",
@@ -648,6 +669,27 @@ fn the_unsubscribe_marker_becomes_the_headers_link_in_text_and_html_only() {
             "Stop: https://example.org/u?a=1&amp;b=2"
         );
         assert_eq!(request["Subject"], MARKER);
+    }
+}
+
+#[test]
+fn an_events_own_text_never_becomes_the_unsubscribe_link() {
+    let (link, inert) = ("https://example.org/u", MARKER.to_lowercase());
+    for (template, x) in [
+        ("{{ event.x }}", json!(MARKER)),
+        ("{{ event.x | upper }}", json!(inert)),
+        (
+            "{{ event.x[0] }}{{ event.x[1] }}",
+            json!(MARKER.split_at(6)),
+        ),
+    ] {
+        assert_eq!(text(template, x.clone()).unwrap(), inert, "without a link");
+        let body = template.to_owned() + " {{ unsubscribe_url }}";
+        let settings = rule(&[("text", &body), ("html", &body), ("unsubscribe", link)]);
+        let request = request(apply(&channel("email", &settings), &event(x)).unwrap());
+        for field in ["TextBody", "HtmlBody"] {
+            assert_eq!(request[field], format!("{inert} {link}"), "{template}");
+        }
     }
 }
 

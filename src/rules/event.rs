@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use minijinja::Value;
 use minijinja::value::{Enumerator, Object, ValueKind};
 use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 /// Parsed JSON takes many times its size, and a channel with attachments accepts megabytes.
 const MAX_VALUES: usize = 200_000;
@@ -60,6 +61,8 @@ pub(crate) struct Variables {
     pub(super) forced_language: Option<String>,
     /// The rule's `language` read a missing field or null.
     pub(super) is_language_missing: bool,
+    /// Set once a template has read `unsubscribe_url`.
+    pub(super) link_placeholder: OnceLock<String>,
 }
 
 impl Variables {
@@ -97,7 +100,23 @@ impl Variables {
             language: None,
             identity_language: None,
             is_language_missing: false,
+            link_placeholder: OnceLock::new(),
             forced_language: origin.and_then(|origin| origin.forced_language.clone()),
+        })
+    }
+
+    /// The value of `unsubscribe_url` during rendering: a hash of the event, which the event therefore cannot contain.
+    pub(super) fn link_placeholder(&self) -> &str {
+        self.link_placeholder.get_or_init(|| {
+            let inputs = (
+                &self.event,
+                &self.routing_key,
+                &self.cloudevent,
+                &self.event_headers,
+            );
+            // Serializing parsed JSON cannot fail.
+            let hash = Sha256::digest(serde_json::to_vec(&inputs).unwrap_or_default());
+            hex::encode_upper(&hash[..16])
         })
     }
 

@@ -24,6 +24,9 @@ pub(super) const MAX_EXACT_FLOAT: f64 = (1_u64 << 53) as f64;
 
 pub(super) const NEEDS_NUMBERS: &str = "uses an operator that needs numbers: join strings with `~`, and compare times with `is before(…)` or `is after(…)`";
 
+pub(super) const MISSING: &str =
+    "uses a missing field or null: give optional fields and objects a `default`";
+
 pub(super) const NOT_SCALAR: &str = "is a list or an object: use one of its fields, or a loop";
 
 const VALUE_TESTS: &str = "none true false boolean number integer int float string sequence iterable mapping odd even \
@@ -235,7 +238,8 @@ fn number(value: &Value) -> Result<Value, Error> {
 /// An operand of `-`, `//`, `%` or `**`. Whatever these accepted in 0.5.0 passes unchanged.
 fn numeric(value: &Value) -> Result<Value, Error> {
     if value.is_undefined() || value.is_none() {
-        return Err(ErrorKind::UndefinedError.into());
+        // After an `UndefinedError` a skip rule would not match, and an event that 0.5.0 quarantined would be sent.
+        return Err(invalid(MISSING));
     }
     if value.kind() == ValueKind::String {
         return number(value);

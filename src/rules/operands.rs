@@ -112,19 +112,32 @@ pub(super) fn has_check(checked: &str, filter: &str) -> bool {
 
 /// The line of a `+` beside a literal such as `'+44'`. It would add, where its author meant to join a phone number.
 pub(super) fn find_added_prefix(source: &str) -> Option<usize> {
+    use Token::*;
     let is_prefix = |token: &Token<'_>| {
-        matches!(token, Token::Str(text) if text.starts_with('+'))
-            || matches!(token, Token::String(text) if text.starts_with('+'))
+        matches!(token, Str(text) if text.starts_with('+'))
+            || matches!(token, String(text) if text.starts_with('+'))
     };
-    let tokens = Vec::from_iter(tokenize(source, false, Default::default()).map_while(Result::ok));
-    tokens.windows(2).find_map(|pair| match pair {
-        [(Token::Plus, span), (other, _)] | [(other, _), (Token::Plus, span)]
-            if is_prefix(other) =>
-        {
-            Some(usize::from(span.start_line))
+    let (mut tokens, mut open) = (Vec::new(), Vec::new());
+    for (token, span) in tokenize(source, false, Default::default()).map_while(Result::ok) {
+        if matches!(token, ParenOpen) {
+            let is_call = matches!(tokens.last(), Some(Ident(name)) if !KEYWORDS.contains(name));
+            open.push((!is_call).then_some(tokens.len()));
         }
-        _ => None,
-    })
+        let group = open.pop_if(|_| matches!(token, ParenClose)).flatten();
+        tokens.push(token);
+        // Parentheses count as the prefix that they may yield, as in `('+44' if a else b)`.
+        if let Some(start) = group
+            && matches!(&tokens[start..],
+                [_, value, ParenClose | Ident("if"), ..] | [.., Ident("else" | "or"), value, _] if is_prefix(value))
+        {
+            tokens.truncate(start);
+            tokens.push(Str("+"));
+        }
+        if matches!(&tokens[..], [.., Plus, other] | [.., other, Plus] if is_prefix(other)) {
+            return Some(usize::from(span.start_line));
+        }
+    }
+    None
 }
 
 impl Chain {

@@ -9,7 +9,7 @@ use minijinja::value::Object;
 use minijinja::{State, Value};
 
 use super::event::Variables;
-use crate::domain::message::unsubscribe;
+use crate::domain::message::unsubscribe::MARKER;
 
 /// The fields that decide whether two events make the same message.
 const IDENTITY_FIELDS: [&str; 10] = [
@@ -57,6 +57,20 @@ impl Scope {
             None => variables.clone(),
         }
     }
+
+    /// Leaves the unsubscribe marker only where `unsubscribe_url` was printed. Otherwise a comment in the event could put
+    /// the recipient's link into a foreign URL.
+    pub fn finish(self, text: &str, variables: &Value) -> String {
+        if !self.has_unsubscribe_url {
+            return text.to_owned();
+        }
+        let text = text.replace(MARKER, &MARKER.to_lowercase());
+        let variables = variables.downcast_object_ref::<Variables>();
+        match variables.and_then(|it| it.link_placeholder.get()) {
+            Some(placeholder) => text.replace(placeholder, MARKER),
+            None => text,
+        }
+    }
 }
 
 /// The field of a template: `to` for `nuncio.toml:9 (channels.sms.rules[1].to.2)`, and `html` for `paid.de.html`.
@@ -91,7 +105,9 @@ impl Object for ScopedVariables {
                 variables.corrected_data.clone()
             }
             "vars" if scope.has_vars => variables.vars.clone(),
-            "unsubscribe_url" if scope.has_unsubscribe_url => Some(unsubscribe::MARKER.into()),
+            "unsubscribe_url" if scope.has_unsubscribe_url => {
+                Some(variables.link_placeholder().into())
+            }
             _ => variables.get_value(name),
         }
     }

@@ -15,6 +15,7 @@ use super::filters::{self, INVALID, invalid};
 use super::language;
 use super::operands::{self, FACTOR, MIXED, NUMBER};
 use super::scope::{self, Scope};
+use crate::domain::message::unsubscribe::MARKER;
 use crate::section::values::unknown_name;
 
 /// The work of one template: an instruction, or 64 bytes of text, costs one unit.
@@ -95,6 +96,14 @@ impl Templates {
                 "`+` adds numbers, and would drop the plus of this prefix: join strings with `~`";
             return Err(in_file(name, Some(line), problem));
         }
+        if Scope::of(name).has_unsubscribe_url
+            && !source.contains("unsubscribe_url")
+            && let Some(index) = source.lines().position(|line| line.contains(MARKER))
+        {
+            let problem =
+                format!("{MARKER} makes no link in a rule: write `{{{{ unsubscribe_url }}}}`");
+            return Err(in_file(name, Some(index + 1), &problem));
+        }
         self.0
             .add_template_owned(name.to_owned(), operands::add_checks(&source))
             .map_err(|error| syntax_error(name, &error))?;
@@ -165,23 +174,25 @@ impl Templates {
 
     /// The text, without the white space around it.
     pub(super) fn render(&self, name: &str, variables: &Value) -> Result<String, TemplateError> {
+        let scope = Scope::of(name);
         let text = self
             .0
             .get_template(name)
-            .and_then(|it| it.render(Scope::of(name).context(variables)));
-        text.map(|text| text.trim().to_owned()).map_err(|error| {
-            let mut error = &error;
-            while let Some(cause) = error.source().and_then(|cause| cause.downcast_ref()) {
-                error = cause;
-            }
-            let name = error.name().unwrap_or(name);
-            let line = error.line().filter(|_| !is_inline(name));
-            let line = line.map(|line| format!(":{line}")).unwrap_or_default();
-            let tag = self
-                .failed_tag(error)
-                .unwrap_or_else(|| "the template".into());
-            TemplateError::new(&format!("{name}{line}: {tag}"), error)
-        })
+            .and_then(|it| it.render(scope.context(variables)));
+        text.map(|text| scope.finish(text.trim(), variables))
+            .map_err(|error| {
+                let mut error = &error;
+                while let Some(cause) = error.source().and_then(|cause| cause.downcast_ref()) {
+                    error = cause;
+                }
+                let name = error.name().unwrap_or(name);
+                let line = error.line().filter(|_| !is_inline(name));
+                let line = line.map(|line| format!(":{line}")).unwrap_or_default();
+                let tag = self
+                    .failed_tag(error)
+                    .unwrap_or_else(|| "the template".into());
+                TemplateError::new(&format!("{name}{line}: {tag}"), error)
+            })
     }
 
     /// The source of the `{{ … }}` or `{% … %}` that failed.
@@ -268,9 +279,7 @@ impl TemplateError {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the enum is minijinja's")]
     fn new(subject: &str, error: &Error) -> Self {
         let problem = match error.kind() {
-            ErrorKind::UndefinedError => {
-                "uses a missing field or null: give optional fields and objects a `default`"
-            }
+            ErrorKind::UndefinedError => filters::MISSING,
             ErrorKind::OutOfFuel => "exceeds the limit on work and output",
             INVALID => error.detail().unwrap_or_default(),
             kind => &format!("fails: {kind}"),
