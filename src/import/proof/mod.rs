@@ -230,6 +230,12 @@ impl ProofFile {
         self.relay.is_none() && self.listing.is_none()
     }
 
+    /// Whether a failed line alone shows that the row did not arrive. A line is about one request, and the file may lack
+    /// another. A listing also has rejections, which prove nothing.
+    pub(crate) const fn is_failure_conclusive(&self, row: &Row) -> bool {
+        row.sends <= 1 && self.listing.is_none()
+    }
+
     /// The times of its earliest and its latest line, or the period of a log.
     pub(crate) fn period(&self) -> Option<Period> {
         let times = || self.lines.iter().filter_map(|line| line.at);

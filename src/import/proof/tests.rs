@@ -385,3 +385,14 @@ fn no_header_or_unknown_word_turns_a_failure_into_proof() {
         }
     }
 }
+
+#[test]
+fn a_failure_in_a_listing_is_never_conclusive() {
+    let row = row(0);
+    let log = ListedLog {
+        period: request_period(&row),
+        settle: TimeDelta::zero(),
+        problem: None,
+    };
+    assert!(!ProofFile::of_listing(Vec::new(), log, row.now).is_failure_conclusive(&row));
+}

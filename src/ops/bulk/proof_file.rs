@@ -127,7 +127,7 @@ pub(crate) struct ProofReport {
     pub behind_last_line: usize,
     /// Skipped because a line may describe them or another message to the same recipient.
     pub unclear: Vec<Uuid>,
-    /// Skipped because they are absent from a file that lists only failures.
+    /// Skipped because a file that lists only failures may lack one of their requests.
     pub unverified: usize,
     /// Notifications that the file reports as not delivered.
     pub failed: usize,
@@ -312,6 +312,8 @@ pub(super) async fn plan_by_file(
         report.controls = controls.listed;
     }
     let mut rest = Vec::new();
+    // Those of the rest that count as unsent because of what the file lacks.
+    let mut by_absence = HashSet::new();
     let mut taken: HashSet<String> = HashSet::new();
     for (index, row) in rows.into_iter().enumerate() {
         match found.by_row.get(&row.id) {
@@ -346,12 +348,12 @@ pub(super) async fn plan_by_file(
             }
             _ if index >= in_doubt => {}
             Some(ExportVerdict::Unclear { .. }) => {}
-            Some(ExportVerdict::Failed { .. }) => {
+            Some(ExportVerdict::Failed { .. }) if file.is_failure_conclusive(&row) => {
                 report.failed += 1;
                 rest.push(row);
             }
-            None if only_failures => report.unverified += 1,
-            None => {
+            Some(ExportVerdict::Failed { .. }) | None if only_failures => report.unverified += 1,
+            verdict @ (Some(ExportVerdict::Failed { .. }) | None) => {
                 let covers = coverage
                     .iter()
                     .flatten()
@@ -362,7 +364,9 @@ pub(super) async fn plan_by_file(
                     Some(Covers::Older) => report.older += 1,
                     Some(Covers::Beyond) => report.behind_last_line += 1,
                     Some(Covers::Yes) | None => {
-                        report.absent += 1;
+                        report.failed += usize::from(verdict.is_some());
+                        report.absent += usize::from(verdict.is_none());
+                        by_absence.insert(row.id);
                         rest.push(row);
                     }
                 }
@@ -370,7 +374,7 @@ pub(super) async fn plan_by_file(
         }
     }
     if let Some(decision) = export.rest.decision() {
-        let unconfirmed = report.missing_confirmation(&file, &hints);
+        let unconfirmed = report.missing_confirmation(&file, &hints, !by_absence.is_empty());
         report.rest_refused = coverage.err().or(unconfirmed.map(str::to_owned));
         let ids: Vec<Uuid> = rest.iter().map(|row| row.id).collect();
         let in_gap = ledger.in_gap(&ids).await?;
@@ -379,7 +383,7 @@ pub(super) async fn plan_by_file(
             None => HashSet::new(),
         };
         for row in rest.into_iter().filter(|_| report.rest_refused.is_none()) {
-            let is_absent = !found.by_row.contains_key(&row.id);
+            let is_absent = by_absence.contains(&row.id);
             if decision == Decision::Resend && is_absent && in_gap.contains(&row.id) {
                 *plan.refused.entry(Declined::new(IN_GAP, &[])).or_default() += 1;
             } else if is_absent && hidden.contains(&row.id) {
@@ -400,13 +404,18 @@ impl ProofReport {
     }
 
     /// What the operator must confirm before an absence counts.
-    fn missing_confirmation(&self, file: &ProofFile, hints: &ProofOptions) -> Option<&'static str> {
+    fn missing_confirmation(
+        &self,
+        file: &ProofFile,
+        hints: &ProofOptions,
+        uses_absence: bool,
+    ) -> Option<&'static str> {
         let is_checked = self.controls > 0;
         match &file.relay {
             Some(_) if self.rest == RestAction::Resend && !hints.is_complete => {
                 Some(UNCONFIRMED_LOG)
             }
-            _ if self.absent == 0 || is_checked => None,
+            _ if !uses_absence || is_checked => None,
             _ if !hints.is_complete => Some(UNCONFIRMED),
             Some(log) if log.is_zone_assumed => Some(UNVERIFIED_ZONE),
             Some(_) | None => None,

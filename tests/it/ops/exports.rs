@@ -107,6 +107,24 @@ fn an_export_of_failures_resends_only_what_it_lists() {
 }
 
 #[test]
+fn one_failed_request_of_several_allows_a_resend_only_if_the_file_covers_them_all() {
+    on_a_fresh_ledger(async |h| {
+        stage(&h.pool, PHONE, "parked", [10, 20, 900]).await;
+        let retry = "update entry set sends = 2, attempt = 2;
+            update entry set last_request_at = last_request_at + interval '1 hour' where key = '20'";
+        sqlx::raw_sql(retry).execute(&h.pool).await.unwrap();
+        let failures = export([10, 20].into_iter(), 0).replace("delivered", "failed");
+        let plan = resolve(&h, &failures, "--rest resend --dry-run").await;
+        assert_eq!(plan.unwrap()["again"], 0);
+
+        let file = export([10, 20, 900].into_iter(), 0).replacen("delivered", "failed", 2);
+        assert_refused(&h, &file, RESEND, "--proof-complete").await;
+        assert_eq!(apply(&h, &file, COMPLETE).await["newer"], 1);
+        assert_eq!(orders(&h, Phase::Queued).await, [10]);
+    });
+}
+
+#[test]
 fn an_unknown_status_needs_a_mapping_and_dropped_mail_is_not_marked_sent() {
     on_a_fresh_ledger(async |h| {
         stage(&h.pool, EMAIL, "parked", [3, 21, 27, 30]).await;
