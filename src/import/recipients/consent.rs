@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::domain::message::notification::Kind;
 use crate::import::sheet::columns::{Column, TableHead};
-use crate::import::sheet::headings::squash;
+use crate::import::sheet::headings::{is_date, is_digits, squash};
 use crate::import::sheet::rows::SheetRow;
 
 const OPT_IN: [&str; 12] = [
@@ -50,6 +50,12 @@ const YES: [&str; 8] = ["true", "t", "yes", "y", "1", "x", "ja", "wahr"];
 
 const NO: [&str; 7] = ["false", "f", "no", "n", "0", "nein", "falsch"];
 
+/// How exports write an empty cell, once squashed.
+const BLANK: [&str; 5] = ["", "null", "none", "nil", "na"];
+
+/// Mailchimp's headings for the time of an opt-out and of a bounce. Its exports also have the time of the opt-in.
+const OPT_OUT_TIMES: [&str; 2] = ["unsubtime", "cleantime"];
+
 const UNCLEAR: &str = "has an unknown or contradictory consent status: select rows with --where COLUMN=VALUE, or use --all-rows";
 
 /// Which rows of a file the operator wants.
@@ -68,27 +74,48 @@ pub(crate) enum RowSelection<'a> {
 pub(crate) struct ColumnValues {
     /// Its words for yes, no, opt-in and opt-out.
     words: BTreeSet<&'static str>,
+    has_dates: bool,
     has_other_text: bool,
+    /// A row with a recipient has no value in it.
+    has_blanks: bool,
 }
 
 impl ColumnValues {
-    pub(crate) fn record(&mut self, cell: &str) {
+    pub(crate) fn record(&mut self, cell: &str, has_recipient: bool) {
         let text = squash(cell);
         let mut known = YES.iter().chain(&NO).chain(&OPT_IN).chain(&OPT_OUT);
         match known.find(|word| **word == text) {
             Some(word) => {
                 self.words.insert(*word);
             }
-            None => self.has_other_text |= !text.is_empty(),
+            // 0000-00-00 and 0001-01-01 are times that were never set.
+            None if BLANK.contains(&&*text) || text.starts_with("000") => {
+                self.has_blanks |= has_recipient
+            }
+            None if contains_date(cell) => self.has_dates = true,
+            None => self.has_other_text = true,
         }
+    }
+
+    fn has_only_dates(&self) -> bool {
+        self.has_dates && self.words.is_empty() && !self.has_other_text && !self.has_blanks
     }
 
     /// Whether it has only yes and no, with a yes. A column of ones may be a count.
     fn is_yes_or_no(&self) -> bool {
         let is_yes = |word: &&str| YES.contains(word) && (*word != "1" || self.words.contains("0"));
         let is_boolean = |word: &&str| YES.contains(word) || NO.contains(word);
-        !self.has_other_text && self.words.iter().all(is_boolean) && self.words.iter().any(is_yes)
+        !self.has_other_text
+            && !self.has_dates
+            && self.words.iter().all(is_boolean)
+            && self.words.iter().any(is_yes)
     }
+}
+
+/// Whether a cell has a date, a year, or the digits of a compact date or a Unix time.
+fn contains_date(cell: &str) -> bool {
+    let is_time = |part: &str| matches!(part.len(), 4 | 8 | 10 | 13) && is_digits(part);
+    cell.split([' ', 'T']).any(is_date) || cell.split([' ', 'T', ',', '-', '.']).any(is_time)
 }
 
 /// A selection, applied to the columns of a file.
@@ -120,6 +147,8 @@ pub(crate) struct ConsentColumn {
     yes_is_opt_in: Option<bool>,
     /// Whether unknown values matter. In a free-text reason they do not.
     is_status: bool,
+    /// It has the date of every row's opt-out, or for [`RowSelection::OptIns`] of its opt-in.
+    is_dated: bool,
 }
 
 impl RowFilter {
@@ -132,7 +161,7 @@ impl RowFilter {
     ) -> Result<Self, String> {
         let all = || top.columns.iter().zip(values);
         let columns: Vec<ConsentColumn> = all()
-            .filter_map(|(column, values)| ConsentColumn::detect(column, values))
+            .filter_map(|(column, values)| ConsentColumn::detect(column, values, selection))
             .collect();
         let opted_in = match selection {
             RowSelection::All => return Ok(Self::All),
@@ -157,6 +186,32 @@ impl RowFilter {
                 "this may be a list of all customers, so nothing was changed. It has no known consent column, but yes/no \
                  values in {}. Select rows with --where COLUMN=VALUE, or use --all-rows",
                 unknown.join("; ")
+            ));
+        }
+        // A date in every row, such as that of the sign-up, does not outrank a column that only some opt-outs fill.
+        let dates_decide = !all().any(|(column, values)| {
+            let may_differ = values.has_dates || matches!(selection, RowSelection::OptOuts);
+            let is_opt_out = consent_heading(column).is_some_and(|name| names_opt_out(&name));
+            is_opt_out
+                && may_differ
+                && !values.has_only_dates()
+                && why_undecided(column, values).is_some()
+        });
+        let is_decided = columns.iter().any(|it| {
+            it.is_status || !values[it.index].has_blanks && (dates_decide || !it.is_dated)
+        });
+        let undecided = all()
+            .filter(|(column, _)| recipients.iter().all(|it| it.index != column.index))
+            .filter(|(column, _)| {
+                !columns
+                    .iter()
+                    .any(|it| it.is_dated && it.index == column.index)
+            })
+            .find_map(|(column, values)| Some((column, why_undecided(column, values)?)));
+        if !is_decided && let Some((column, why)) = undecided {
+            return Err(format!(
+                "this may be a list of all customers, so nothing was changed: {column} seems to be about consent, but \
+                 {why}. Select rows with --where COLUMN=VALUE, or use --all-rows on a file with only the rows that you mean"
             ));
         }
         Ok(Self::Consent { columns, opted_in })
@@ -186,7 +241,7 @@ impl RowFilter {
                     (None, Some(_)) if own().any(|column| column.is_status) => return Err(UNCLEAR),
                     (None, _)
                         if own().count() < columns.len()
-                            && !own().any(|column| column.is_status) =>
+                            && !own().any(|column| column.is_status || column.is_dated) =>
                     {
                         return Ok(RowMatch::OtherKind);
                     }
@@ -212,24 +267,74 @@ fn kind_of(column: &Column) -> Option<Kind> {
     }
 }
 
+/// The squashed heading, unless it describes the original sign-up, which an opt-out list may still show.
+fn consent_heading(column: &Column) -> Option<String> {
+    let name = squash(&column.lowercase_name());
+    let is_sign_up = ["source", "method", "double"]
+        .iter()
+        .any(|word| name.contains(word));
+    (!is_sign_up).then_some(name)
+}
+
+fn names_opt_out(heading: &str) -> bool {
+    OPT_OUT
+        .iter()
+        .chain(&OPT_OUT_TIMES)
+        .any(|word| heading.contains(word))
+}
+
+/// Why a column whose heading suggests consent does not say who has opted out.
+fn why_undecided(column: &Column, values: &ColumnValues) -> Option<&'static str> {
+    // Neither `subscriber_id` nor `start_date` is about consent.
+    let name = consent_heading(column).filter(|name| !name.contains("reason"))?;
+    let name = name.replace("subscriber", "").replace("start", "");
+    let words = || OPT_IN.iter().chain(&OPT_OUT).chain(&OPT_OUT_TIMES);
+    let is_consent = words().any(|word| name.contains(word));
+    let is_sms = kind_of(column) == Some(Kind::Sms);
+    if values.has_dates {
+        is_consent.then_some(if values.has_blanks || values.has_other_text {
+            "only some rows have a date"
+        } else {
+            "its dates show no opt-out"
+        })
+    } else if values.has_other_text || !values.words.is_empty() {
+        // Unlike `sms_consent`, `bounce_type` only describes an opt-out.
+        let is_flag = words().any(|word| name.trim_end_matches("status").ends_with(word));
+        (is_flag || is_sms && !values.has_other_text)
+            .then_some("the meaning of its values is unknown")
+    } else {
+        (values.has_blanks && (is_consent || is_sms || name.contains("status")))
+            .then_some("it is blank in every row")
+    }
+}
+
 impl ConsentColumn {
-    fn detect(heading: &Column, values: &ColumnValues) -> Option<Self> {
-        let name = squash(&heading.lowercase_name());
+    fn detect(
+        heading: &Column,
+        values: &ColumnValues,
+        selection: RowSelection<'_>,
+    ) -> Option<Self> {
+        let name = consent_heading(heading)?;
         let is_named = |words: &[&str]| words.iter().any(|word| name.contains(word));
-        // These describe the original sign-up, which an opt-out list may still show.
-        if is_named(&["source", "method", "double"]) {
-            return None;
-        }
+        // "unsubscribed" contains "subscribed".
+        let is_opt_out = names_opt_out(&name);
+        let is_wanted =
+            is_opt_out || is_named(&OPT_IN) && matches!(selection, RowSelection::OptIns);
         let mut column = Self {
             index: heading.index,
             kind: kind_of(heading),
             has_opt_ins: false,
-            // "unsubscribed" contains "subscribed".
-            yes_is_opt_in: is_named(&OPT_OUT)
+            yes_is_opt_in: is_opt_out
                 .then_some(false)
                 .or(is_named(&OPT_IN).then_some(true)),
             is_status: false,
+            is_dated: is_wanted
+                && values.has_only_dates()
+                && why_undecided(heading, values).is_some(),
         };
+        if column.is_dated {
+            return Some(column);
+        }
         let statuses: Vec<bool> = values
             .words
             .iter()

@@ -89,7 +89,7 @@ impl<'a> RecipientFile<'a> {
             _ => Vec::new(),
         };
         let header = detector.top.header.map(<[String]>::to_vec);
-        let values = survey(open_rows()?, &detector.top)?;
+        let values = survey(open_rows()?, &detector.top, &columns)?;
         let filter = RowFilter::new(&detector.top, &values, &columns, selection)
             .map_err(io::Error::other)?;
         rows.push_back(sample);
@@ -187,15 +187,24 @@ impl<'a> RecipientFile<'a> {
 }
 
 /// The values of each column, from all data rows.
-fn survey(mut rows: RowReader<'_>, top: &TableHead<'_>) -> io::Result<Vec<ColumnValues>> {
+fn survey(
+    mut rows: RowReader<'_>,
+    top: &TableHead<'_>,
+    recipients: &[Column],
+) -> io::Result<Vec<ColumnValues>> {
     let mut values = vec![ColumnValues::default(); top.columns.len()];
     for _ in 0..top.first {
         rows.next()?;
     }
     while let Some(row) = rows.next()? {
         if top.header != Some(&row.cells[..]) {
-            for (column, cell) in values.iter_mut().zip(&row.cells) {
-                column.record(cell);
+            let cell = |index: usize| row.cells.get(index).map_or("", |cell| cell.trim());
+            let has_recipient = recipients
+                .iter()
+                .map(|it| cell(it.index))
+                .any(|it| !it.is_empty() && !is_heading(it));
+            for (index, column) in values.iter_mut().enumerate() {
+                column.record(cell(index), has_recipient);
             }
         }
     }
@@ -304,6 +313,57 @@ mod tests {
         assert!(select(file, "GB", RowSelection::OptIns).is_err());
         assert!(select(file, "GB", RowSelection::All).is_ok());
         assert!(read(b"email,vip,unsubscribed\nann@example.org,yes,yes\n", "GB").is_ok());
+    }
+
+    #[test]
+    fn a_consent_column_without_statuses_needs_the_date_of_every_opt_out() {
+        let (day, days) = ("2026-02-10", "2025-01-01 09:00:00,2026-02-10T09:00:00Z");
+        for (header, ann, bob, expected) in [
+            ("unsubscribed", "", "", Err("blank in every row")),
+            ("sms_consent", "", "NULL", Err("blank in every row")),
+            ("Accepts SMS", "", "", Err("blank in every row")),
+            ("status", "", "", Err("blank in every row")),
+            ("unsubscribed_at", day, "", Err("only some rows")),
+            ("unsubscribed_at", day, "0000-00-00", Err("only some rows")),
+            ("unsubscribed_at", day, "never", Err("only some rows")),
+            ("name,opt_out", "Ann,10.02.26", "Bob", Err("only some rows")),
+            (
+                "unsubscribed,opt_out_updated_at",
+                ",2026-02-10",
+                ",2026-02-10",
+                Err("blank in every row"),
+            ),
+            ("OPTIN_TIME", day, day, Err("no opt-out")),
+            ("consent", "oui", "non", Err("unknown")),
+            ("Accepts SMS", "no", "no", Err("unknown")),
+            ("unsubscribed_at", "10 Feb 2026", "1760000000", Ok(2)),
+            ("OPTIN_TIME,UNSUB_TIME", days, days, Ok(2)),
+            ("sms_opt_out", day, day, Ok(0)),
+            ("sms_opt_out,email_opt_out", days, days, Ok(2)),
+            ("opt_in_at,unsubscribed", ",yes", ",no", Ok(1)),
+            ("complained_at,reason", ",bounce", ",bounce", Ok(2)),
+            ("subscriber_id,bounce_type", "1001,hard", "1002,", Ok(2)),
+            ("unsubscribe_reason", "", "", Ok(2)),
+        ] {
+            let file = format!("email,{header}\nann@example.org,{ann}\nbob@example.org,{bob}\n,\n");
+            match (read(file.as_bytes(), "GB"), expected) {
+                (Ok((read, _)), Ok(count)) => assert_eq!(read.len(), count, "{file}"),
+                (Err(error), Err(cause)) => assert!(error.contains(cause), "{file}{error}"),
+                (result, _) => panic!("{file}{result:?}"),
+            }
+        }
+        let opt_ins = format!("email,opt_in\nann@example.org,{day}\n");
+        assert!(select(opt_ins.as_bytes(), "GB", RowSelection::OptIns).is_ok());
+        for header in ["subscribed_at,unsubscribed_at", "start_date,opt_in"] {
+            let file = format!("email,{header}\nann@example.org,{day},\nbob@example.org,{days}\n");
+            let result = select(file.as_bytes(), "GB", RowSelection::OptIns);
+            assert!(
+                result.is_err_and(|error| error.contains("only some rows")),
+                "{header}"
+            );
+        }
+        let mixed = opt_ins + "bob@example.org,\n";
+        assert!(select(mixed.as_bytes(), "GB", RowSelection::OptIns).is_err());
     }
 
     #[test]
