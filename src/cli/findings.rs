@@ -6,8 +6,8 @@ use clap::Args;
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
 use crate::domain::health::FindingCode;
-use crate::ledger::Ledger;
 use crate::ledger::query::filter::Moment;
+use crate::ledger::{Ledger, LedgerError};
 use crate::ops::finding_history::{self, FindingHistory, PastFinding};
 use crate::ops::incident::IncidentView;
 use crate::ops::incident::cost::IncidentCost;
@@ -43,17 +43,40 @@ pub(super) async fn run(
     let now = ledger.now().await?;
     let until = args.until.map_or(now, |until| until.at(now));
     let mut history = finding_history::read(ledger, args.since.at(now), until, args.limit).await?;
-    for view in &mut history.incidents {
-        if let Some(incident) = ledger.incident(view.id.unwrap_or_default()).await? {
-            view.messages = IncidentCost::read(ledger, &incident).await?;
-        }
-    }
+    count_messages(ledger, &mut history.incidents).await?;
     if args.json {
         terminal.print_json(&history)?;
     } else {
         terminal.print(&render(&history))?;
     }
     Ok(DONE)
+}
+
+/// Counts until the first timeout, since each further one would delay the report as long.
+async fn count_messages(
+    ledger: &Ledger,
+    views: &mut [IncidentView<PastFinding>],
+) -> Result<(), LedgerError> {
+    let mut has_timed_out = false;
+    for view in views {
+        let Some(incident) = ledger.incident(view.id.unwrap_or_default()).await? else {
+            continue;
+        };
+        if !has_timed_out {
+            match IncidentCost::read(ledger, &incident).await {
+                Err(error) if is_timeout(&error) => has_timed_out = true,
+                counted => view.messages = counted?,
+            }
+        }
+        view.count_timed_out = has_timed_out && !incident.channels.is_empty();
+    }
+    Ok(())
+}
+
+fn is_timeout(error: &LedgerError) -> bool {
+    // 57014: `statement_timeout`; 55P03: `lock_timeout`
+    matches!(error, LedgerError::Timeout)
+        || matches!(error.sqlstate().as_deref(), Some("57014" | "55P03"))
 }
 
 fn render(history: &FindingHistory) -> String {
@@ -94,6 +117,8 @@ fn render_incident(incident: &IncidentView<PastFinding>) -> String {
                 .iter()
                 .map(|command| format!("  Resend what failed: {command}\n")),
         );
+    } else if incident.count_timed_out {
+        messages = "  Its messages were not counted, because a query timed out.\n".into();
     }
     if !incident.is_group {
         let cause = incident

@@ -7,11 +7,14 @@ use super::{BulkPlan, BulkRequest};
 use crate::config::ConfiguredNames;
 use crate::domain::health::incident::effect::Effect;
 use crate::domain::phase::Phase;
+use crate::domain::recipient::country;
 use crate::ledger::Ledger;
 use crate::ops::OpsError;
 use crate::ops::decision::{Decision, Declined};
 
 const RESENDABLE: [Phase; 2] = [Phase::Failed, Phase::Sent];
+
+const OTHER_COUNTRY: &str = "They are for another country than the incident's.";
 
 impl BulkPlan {
     /// Adds what certainly was not sent, or did not arrive for a cause that allows a resend. Counts the rest as refused.
@@ -27,6 +30,12 @@ impl BulkPlan {
             OpsError::Usage("there is no such incident: `nuncio findings` lists them".into())
         })?;
         let messages = ledger.affected_messages(&incident).await?;
+        // An incident that began on the whole channel may have narrowed to one country since.
+        let is_one_country = incident
+            .findings
+            .iter()
+            .all(|it| it.key.code != incident.key.code || it.key.country == incident.key.country);
+        let only_country = incident.key.country.as_deref().filter(|_| is_one_country);
         for effect in Effect::ALL
             .into_iter()
             .filter(|effect| only.is_none_or(|only| only == *effect))
@@ -40,7 +49,12 @@ impl BulkPlan {
                 self.skip(effect, ledger.count_rows(&filter, MAX_NOTIFICATIONS).await?);
             } else if has_phase {
                 for row in rows(ledger, &filter, &RESENDABLE).await? {
-                    if row.expired() {
+                    if only_country.is_some_and(|code| country::of(&row.recipient) != Some(code)) {
+                        *self
+                            .refused
+                            .entry(Declined::new(OTHER_COUNTRY, &[]))
+                            .or_default() += 1;
+                    } else if row.expired() {
                         self.skip(Effect::Expired, 1);
                     } else if row.behind {
                         self.skip(Effect::Overtaken, 1);

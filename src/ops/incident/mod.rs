@@ -36,6 +36,9 @@ pub(crate) struct IncidentView<F> {
     /// Counted only where it is shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub messages: Option<IncidentCost>,
+    /// It has no `messages`, because counting them or those of another incident timed out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub count_timed_out: bool,
     pub findings: Vec<F>,
 }
 
@@ -52,6 +55,7 @@ impl<F> IncidentView<F> {
             ended_at: incident.ended_at,
             duration: format::span(incident.ended_at.unwrap_or(now) - incident.began_at),
             messages: None,
+            count_timed_out: false,
             findings,
         }
     }

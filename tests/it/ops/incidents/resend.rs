@@ -6,10 +6,12 @@ use chrono::{TimeDelta, Utc};
 use nuncio::domain::health::Level;
 use nuncio::domain::health::history::{Evaluation, FindingKey, Observation};
 use nuncio::domain::health::incident::{ChannelState, ProviderState};
+use nuncio::domain::phase::Phase::{Failed, Queued};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use crate::harness::wording::stdout_json;
 use crate::harness::{Channel, HttpClient, Supports, World};
 use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
 use crate::ops::health::harness;
@@ -217,6 +219,45 @@ async fn the_page_links_each_count_and_resends_only_what_failed_on_all_channels(
             .stdout
             .contains("incident")
     );
+}
+
+#[test]
+fn an_incident_of_one_country_resends_only_its_failures() {
+    on_a_fresh_ledger(async |h| {
+        let mut ids = Vec::new();
+        for to in ["+491711234567", "+442079460018"] {
+            let id = h.accept(notification("sms", to)).await;
+            h.set(id, "recipient = key, phase = 'failed', settled_at = now()")
+                .await;
+            ids.push(id);
+        }
+        let id = record_outage(&h).await.to_string();
+        let setup = r#"
+            insert into error_detail select id, attempt, phase, settled_at, 'attempts_exhausted' from entry;
+            update incident set record = record || '{"key": {"code": "undelivered", "country": "DE"}}'"#;
+        sqlx::raw_sql(setup).execute(&h.pool).await.unwrap();
+        h.resolve(&["--incident", &id, "--resend", "--yes", "--expect", "1"])
+            .await;
+        assert_eq!(h.row(ids[0]).await.phase, Queued);
+        assert_eq!(h.row(ids[1]).await.phase, Failed);
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn findings_lists_an_incident_whose_count_times_out() {
+    let world = World::new().await;
+    let h = harness(&world);
+    h.ledger.migrate().await.unwrap();
+    record_outage(&h).await;
+    let mut session = world.database.session().await;
+    let lock = sqlx::raw_sql("begin; lock failed_request");
+    lock.execute(&mut session).await.unwrap();
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    let exit = world.nuncio(&config, &["findings", "--json"]).await;
+    assert_eq!(exit.code, Some(0), "{exit:?}");
+    assert_eq!(stdout_json(&exit)["incidents"][0]["count_timed_out"], true);
 }
 
 #[test]
