@@ -5,7 +5,9 @@ use super::{EDIT_MARK, InitArgs};
 use crate::domain::message::notification::Kind;
 use crate::provider::facts::SuppressionScope;
 
-const CODES: &str = "codes";
+pub(super) const PURPOSES: [&str; 3] = [CODES, TRANSACTIONAL, MARKETING];
+pub(super) const CODES: &str = "codes";
+const TRANSACTIONAL: &str = "transactional";
 const MARKETING: &str = "marketing";
 
 /// The `expires_after` of codes, and so their `validity`.
@@ -46,7 +48,7 @@ ignores_suppression = true      # an opt-out must not lock anyone out
         own_sender: "login@example.com",
     },
     ChannelTemplate {
-        purpose: "transactional",
+        purpose: TRANSACTIONAL,
         comment: "Orders, invoices and warnings. A rare duplicate is better than a loss.",
         settings: r#"policy = "at-least-once"
 resend.within = "1m"
@@ -84,11 +86,11 @@ pub(super) struct InitChannel {
     pub(super) providers: Vec<&'static ProviderTemplate>,
 }
 
-/// One channel for each purpose, of each kind that a provider sends.
+/// One channel for each chosen purpose, of each kind that a provider sends.
 pub(super) fn plan(args: &InitArgs) -> Vec<InitChannel> {
     let mut channels = Vec::new();
     for kind in [Kind::Sms, Kind::Email] {
-        for template in &CHANNELS {
+        for template in CHANNELS.iter().filter(|it| args.includes(it.purpose)) {
             let mut providers = args.provider.clone();
             providers.retain(|provider| provider.kinds.contains(&kind));
             if template.purpose == MARKETING {
@@ -104,6 +106,15 @@ pub(super) fn plan(args: &InitArgs) -> Vec<InitChannel> {
         }
     }
     channels
+}
+
+/// The channel of this kind that examples name: the transactional one, or else the first.
+pub(super) fn example_name(args: &InitArgs, kind: Kind) -> Option<String> {
+    plan(args)
+        .iter()
+        .filter(|it| it.kind == kind)
+        .min_by_key(|it| it.template.purpose != TRANSACTIONAL)
+        .map(InitChannel::name)
 }
 
 impl InitChannel {
@@ -132,11 +143,11 @@ impl InitChannel {
             String::new()
         };
         let specific = match kind {
-            Kind::Sms => sms.replace("TIME_ZONE", args.time_zone.name()) + &regions(args),
+            Kind::Sms => sms.replace("TIME_ZONE", &args.time_zone) + &regions(args),
             Kind::Email if self.providers.iter().all(|it| it.facts().sends_mime) => {
                 (*email).to_owned()
             }
-            Kind::Email if *purpose == "transactional" => format!("{email}{PRIVATE_COPIES}"),
+            Kind::Email if *purpose == TRANSACTIONAL => format!("{email}{PRIVATE_COPIES}"),
             Kind::Email => format!("{email}# {PRIVATE_COPIES}"),
         };
         format!(

@@ -88,12 +88,15 @@ pub(super) struct InitArgs {
     #[arg(long, value_name = "KIND", required = true, num_args = 1.., value_delimiter = ',')]
     #[arg(value_parser = PossibleValuesParser::new(PROVIDERS.iter().map(|provider| provider.name)).try_map(|name| providers::find(&name)))]
     provider: Vec<&'static ProviderTemplate>,
+    /// Write only the channels for these purposes. [default: all]
+    #[arg(long, value_name = "PURPOSE", num_args = 1.., value_delimiter = ',', value_parser = channels::PURPOSES)]
+    channels: Vec<String>,
     /// Send SMS only to these regions, such as GB,DE. [default: all]
     #[arg(long, value_name = "REGION", num_args = 1.., value_delimiter = ',', value_parser = country::parse)]
     regions: Vec<String>,
     /// Time zone of the hours in which marketing SMS are sent, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", default_value = "UTC", value_parser = time_zone)]
-    time_zone: TimeZone,
+    time_zone: String,
     /// Run without RabbitMQ, and accept notifications over HTTP.
     #[arg(long)]
     no_broker: bool,
@@ -105,8 +108,16 @@ pub(super) struct InitArgs {
     print: bool,
 }
 
-fn time_zone(name: &str) -> Result<TimeZone, &'static str> {
-    TimeZone::named(name).ok_or("expected an IANA time zone, such as Europe/Berlin")
+impl InitArgs {
+    fn includes(&self, purpose: &str) -> bool {
+        self.channels.is_empty() || self.channels.iter().any(|it| it == purpose)
+    }
+}
+
+fn time_zone(name: &str) -> Result<String, &'static str> {
+    TimeZone::named(name)
+        .map(|zone| zone.name().to_owned())
+        .ok_or("expected an IANA time zone, such as Europe/Berlin")
 }
 
 pub(super) fn run(path: &Path, mut args: InitArgs) -> ExitCode {
@@ -129,6 +140,22 @@ pub(super) fn run(path: &Path, mut args: InitArgs) -> ExitCode {
     }
 }
 
+/// The file of `nuncio init --provider twilio,vonage-sms,postmark,ses --no-broker`.
+pub(super) fn starter_file() -> String {
+    render(&InitArgs {
+        provider: ["twilio", "vonage-sms", "postmark", "ses"]
+            .into_iter()
+            .flat_map(providers::find)
+            .collect(),
+        channels: Vec::new(),
+        regions: Vec::new(),
+        time_zone: "UTC".to_owned(),
+        no_broker: true,
+        force: false,
+        print: false,
+    })
+}
+
 fn write(path: &Path, text: &str, replace: bool) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options
@@ -148,17 +175,18 @@ fn render(args: &InitArgs) -> String {
     if args.no_broker {
         parts.extend([WITHOUT_BROKER, INTAKE].map(str::to_owned));
     }
-    let sends_email = |provider: &&ProviderTemplate| provider.kinds.contains(&Kind::Email);
-    parts.extend(
-        args.provider
-            .iter()
-            .any(sends_email)
-            .then(|| SMTP.to_owned()),
-    );
+    if let Some(channel) = channels::example_name(args, Kind::Email) {
+        parts.push(SMTP.replace("email-transactional", &channel));
+    }
     parts.push(RECEIPTS_AND_CONSOLE.to_owned());
     parts.extend(channels::plan(args).iter().map(|it| it.render(args)));
     parts.extend(args.provider.iter().map(|provider| provider.render()));
-    if (args.provider.iter()).any(|provider| provider.name == SANDBOX) {
+    if args.channels.is_empty()
+        && args
+            .provider
+            .iter()
+            .any(|provider| provider.name == SANDBOX)
+    {
         parts.push(WITHOUT_DEDUPE.to_owned());
     }
     parts.join("\n")
@@ -169,14 +197,21 @@ fn limitations(args: &InitArgs) -> Vec<String> {
     let channels = channels::plan(args);
     let alone = channels.iter().filter(|it| it.providers.len() == 1);
     let alone = alone.map(|it| it.name()).collect::<Vec<_>>().join(", ");
-    let mut lines = vec![
-        format!("No spare on {alone}: {WITHOUT_SPARE}."),
-        "A second provider is a spare for all but campaigns, which stay with their opt-outs."
-            .to_owned(),
-        format!("No channel has receipts yet: {WITHOUT_RECEIPTS}. See docs/guides/receipts.md."),
-    ];
+    let mut lines = Vec::new();
+    if !alone.is_empty() {
+        lines.push(format!("No spare on {alone}: {WITHOUT_SPARE}."));
+        lines.push(
+            "A second provider is a spare for all but campaigns, which stay with their opt-outs."
+                .to_owned(),
+        );
+    }
+    lines.push(format!(
+        "No channel has receipts yet: {WITHOUT_RECEIPTS}. See docs/guides/receipts.md."
+    ));
     for provider in &args.provider {
-        if let Some(permission) = provider.facts().untracked_permission {
+        if let Some(permission) = provider.facts().untracked_permission
+            && args.includes(channels::CODES)
+        {
             let name = provider.name;
             lines.push(format!(
                 "Allow {permission}, or {name} denies every email of email-codes."
@@ -200,7 +235,7 @@ fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
         lines.push("SMS may go to any country. Set `regions` to limit SMS pumping.".into());
     }
     lines.extend(limitations(args));
-    lines.push("\nNext:".into());
+    lines.push("\nTry it without a database or secrets: `nuncio dev`.\n\nNext:".into());
     if name != "nuncio.toml" {
         lines.push(format!("  export NUNCIO_CONFIG={}", shell_quote(&name)));
     }
@@ -224,10 +259,12 @@ fn next_steps(path: &Path, args: &InitArgs, text: &str) -> String {
     {
         lines.push("  nuncio sandbox &".into());
     }
-    let (channel, message) = match sends_sms {
-        true => ("sms-transactional", "--to YOUR_NUMBER"),
-        false => ("email-transactional", "--to YOUR_ADDRESS --subject Hello"),
+    let (kind, message) = if sends_sms {
+        (Kind::Sms, "--to YOUR_NUMBER")
+    } else {
+        (Kind::Email, "--to YOUR_ADDRESS --subject Hello")
     };
+    let channel = channels::example_name(args, kind).unwrap_or_default();
     lines.push(format!(
         "  nuncio migrate\n  nuncio check\n  nuncio run &\n  \
          nuncio publish --channel {channel} --key hello/1 {message} --text Hello\n  \
@@ -246,11 +283,61 @@ mod tests {
     use crate::intake::prepare;
     use crate::provider::SERVICES;
 
+    fn parse_args(line: &str) -> Result<InitArgs, clap::Error> {
+        use clap::{Args as _, FromArgMatches as _};
+        let command = InitArgs::augment_args(clap::Command::new("init")).no_binary_name(true);
+        InitArgs::from_arg_matches(&command.try_get_matches_from(line.split(' '))?)
+    }
+
+    #[test]
+    fn the_starter_file_is_what_the_documented_init_command_writes() {
+        let args =
+            parse_args("--provider twilio,vonage-sms,postmark,ses --no-broker").expect("valid");
+        assert_eq!(starter_file(), render(&args));
+    }
+
+    #[test]
+    fn only_the_chosen_channels_are_written_and_named_in_the_next_steps() {
+        #[rustfmt::skip]
+        let table: [(_, &[&str], _); 4] = [
+            ("twilio vonage-sms --channels codes,transactional", &["sms-codes", "sms-transactional"], "sms-transactional"),
+            ("sandbox --channels codes codes", &["email-codes", "sms-codes"], "sms-codes"),
+            ("ses --channels marketing", &["email-marketing"], "email-marketing"),
+            ("ses --channels marketing,codes", &["email-codes", "email-marketing"], "email-codes"),
+        ];
+        let env = |name: &str| match name {
+            "NUNCIO_DATABASE_URL" => Some("postgres://localhost/nuncio".to_owned()),
+            name => (!name.starts_with("NUNCIO_")).then(|| "secret".to_owned()),
+        };
+        for (line, expected, example) in table {
+            let args = parse_args(&format!("--no-broker --provider {line}")).expect("valid");
+            let text = render(&args)
+                .replace("# [intake.smtp]", "[intake.smtp]")
+                .replace("# channel =", "channel =");
+            let config = config::parse("nuncio.toml", &text, &env)
+                .unwrap_or_else(|errors| panic!("{errors}"));
+            let names: BTreeSet<&str> = config.channels.iter().map(|it| &*it.name).collect();
+            assert_eq!(Vec::from_iter(names), expected);
+            let steps = next_steps(Path::new("nuncio.toml"), &args, &text);
+            assert!(
+                steps.contains(&format!("publish --channel {example} ")),
+                "{steps}"
+            );
+            assert_eq!(steps.contains("No spare"), args.provider.len() == 1);
+            assert_eq!(
+                steps.contains("email-codes"),
+                expected.contains(&"email-codes")
+            );
+        }
+        assert!(parse_args("--provider twilio --channels news").is_err());
+    }
+
     #[test]
     fn the_next_steps_name_missing_spares_receipts_and_permissions() {
         let names = ["twilio", "vonage-sms", "ses"];
         let args = InitArgs {
             provider: names.map(|name| providers::find(name).expect(name)).into(),
+            channels: Vec::new(),
             regions: Vec::new(),
             time_zone: time_zone("UTC").expect("a zone"),
             no_broker: true,
@@ -293,6 +380,7 @@ mod tests {
             let text = render(&InitArgs {
                 no_broker,
                 provider,
+                channels: Vec::new(),
                 regions,
                 time_zone: time_zone("Europe/Berlin").expect("a zone"),
                 force: false,
