@@ -11,6 +11,7 @@ pub(crate) mod spares;
 mod submission;
 #[cfg(test)]
 mod tests;
+pub(crate) mod text;
 mod time_zones;
 mod topology;
 mod vendors;
@@ -49,6 +50,14 @@ pub(crate) struct ConnectionTest {
     pub(crate) what: String,
     ok: bool,
     pub(crate) error: Option<String>,
+    #[serde(skip)]
+    pub(crate) provider: Option<ProviderTest>,
+}
+
+/// Which provider a test is about, and what of it: "credentials" or "log".
+pub(crate) struct ProviderTest {
+    pub(crate) name: String,
+    pub(crate) subject: &'static str,
 }
 
 #[derive(Serialize)]
@@ -64,7 +73,7 @@ pub(crate) struct ChannelGuarantees {
     pub(crate) policy: &'static str,
     most_copies: u32,
     pub(crate) copies: Vec<String>,
-    pub(crate) limitations: Vec<String>,
+    pub(crate) limitations: Vec<spares::Limitation>,
     pub(crate) providers: Vec<ProviderGuarantees>,
 }
 
@@ -80,9 +89,23 @@ fn pauses<S: Serializer>(pauses: &[Pause], serializer: S) -> Result<S::Ok, S::Er
 
 impl CheckReport {
     fn record(&mut self, what: impl Into<String>, result: Result<(), String>) {
-        let (what, ok, error) = (what.into(), result.is_ok(), result.err());
+        self.record_for(None, what.into(), result);
+    }
+
+    fn record_for(
+        &mut self,
+        provider: Option<ProviderTest>,
+        what: String,
+        result: Result<(), String>,
+    ) {
+        let (ok, error) = (result.is_ok(), result.err());
         self.ok &= ok;
-        self.tests.push(ConnectionTest { what, ok, error });
+        self.tests.push(ConnectionTest {
+            what,
+            ok,
+            error,
+            provider,
+        });
     }
 
     fn skip(&mut self, what: impl Into<String>, why: &'static str) {
@@ -106,6 +129,7 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
         ..CheckReport::default()
     };
     report.warnings.extend(vendors::warnings(config));
+    report.warnings.extend(vendors::shared_numbers(config));
     samples::check(config, &mut report);
     shared_senders::check(config, &mut report);
     spares::check_opt_outs(config, &mut report);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chrono::Utc;
 use uuid::Uuid;
 
-use super::CheckReport;
+use super::{CheckReport, ProviderTest};
 use crate::config::{Channel, Config};
 use crate::domain::evidence::capability::Lookup;
 use crate::domain::message::notification::{Content, Kind, Notification};
@@ -38,7 +38,13 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
         }
         let what = format!("the log of {}", provider.name);
         match config.channels.iter().find(uses_provider) {
-            Some(channel) => report.record(what, look_up(channel, provider, &client).await),
+            Some(channel) => {
+                let test = ProviderTest {
+                    name: provider.name.to_string(),
+                    subject: "log",
+                };
+                report.record_for(Some(test), what, look_up(channel, provider, &client).await);
+            }
             None => report.skip(what, "no channel uses this provider"),
         }
     }
@@ -51,12 +57,16 @@ async fn test_credentials(
     report: &mut CheckReport,
 ) {
     let what = format!("the credentials for {}", provider.name);
+    let test = ProviderTest {
+        name: provider.name.to_string(),
+        subject: "credentials",
+    };
     match provider.test_credentials(senders, client).await {
         CredentialsTest::Unsupported => {
             report.skip(what, "only sending a message would verify them")
         }
         CredentialsTest::Passed(status) => {
-            report.record(what, Ok(()));
+            report.record_for(Some(test), what, Ok(()));
             let name = &provider.name;
             match status {
                 AccountStatus::Unrestricted => {}
@@ -76,7 +86,7 @@ async fn test_credentials(
                 text =
                     format!("they may be able to send, but this test needs {permission} ({text})");
             }
-            report.record(what, Err(text));
+            report.record_for(Some(test), what, Err(text));
         }
     }
 }

@@ -1,5 +1,7 @@
 //! What a channel loses without a spare or receipts, and what a spare risks.
 
+use serde::Serialize;
+
 use super::CheckReport;
 use crate::config::{Channel, Config};
 use crate::domain::evidence::capability::ReceiptSupport;
@@ -10,17 +12,33 @@ use crate::provider::facts::InboundTexts;
 pub(crate) const WITHOUT_SPARE: &str = "in an outage, messages wait or expire";
 pub(crate) const WITHOUT_RECEIPTS: &str = "late and failed deliveries go unnoticed";
 
-/// One line for each thing that a channel lacks.
-pub(super) fn limitations(channel: &Channel) -> Vec<String> {
+/// Something that a channel lacks.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub(crate) struct Limitation {
+    /// A clause of the channel's one line.
+    #[serde(skip)]
+    pub(super) summary: String,
+    pub(super) text: String,
+}
+
+pub(super) fn limitations(channel: &Channel) -> Vec<Limitation> {
     let mut lines = Vec::new();
+    let mut add = |summary: &str, text| {
+        lines.push(Limitation {
+            summary: summary.to_owned(),
+            text,
+        })
+    };
     let has_spare = channel.providers.len() > 1;
     if !has_spare {
-        lines.push(format!("no spare: {WITHOUT_SPARE}"));
+        add("no spare", format!("no spare: {WITHOUT_SPARE}"));
     }
     let silent = channel.providers.iter().filter(|it| !has_receipts(it));
     let silent = silent.map(|it| &*it.name).collect::<Vec<_>>().join(", ");
     if !silent.is_empty() {
-        lines.push(format!("no receipts from {silent}: {WITHOUT_RECEIPTS}"));
+        let summary = format!("no receipts from {silent}");
+        add(&summary, format!("{summary}: {WITHOUT_RECEIPTS}"));
     }
     let keys = match (
         channel.resends.undelivered,
@@ -32,13 +50,20 @@ pub(super) fn limitations(channel: &Channel) -> Vec<String> {
         (true, Some(_)) => "`resend.undelivered` and `resend.undelivered_after` do",
     };
     if !silent.is_empty() {
-        lines.push(format!(
-            "{keys} nothing without receipts, for messages sent through {silent}"
-        ));
+        add(
+            "so no delivery resends there",
+            format!("{keys} nothing without receipts, for messages sent through {silent}"),
+        );
     } else if !has_spare && channel.resends.undelivered {
-        lines.push("without a spare, it resends only what fails because of the account".to_owned());
+        add(
+            "so delivery resends only after account failures",
+            "without a spare, it resends only what fails because of the account".to_owned(),
+        );
     } else if !has_spare {
-        lines.push(format!("{keys} nothing without a spare"));
+        add(
+            "so no delivery resends",
+            format!("{keys} nothing without a spare"),
+        );
     }
     lines
 }

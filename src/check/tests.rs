@@ -16,6 +16,7 @@ stream = { kind = "postmark", server_token = "a", message_stream = "codes" }
 server = { kind = "postmark", server_token = "b" }
 mailgun = { kind = "mailgun", api_key = "a", domain = "a.example" }
 domain = { kind = "mailgun", api_key = "a", domain = "b.example" }
+gateway = { kind = "http", send = { url = "https://sms.example", json = { from = "{{ from }}", to = "{{ to }}", text = "{{ text }}" }, answers = [{ status = 200, id = "$.id", means = "accepted" }] } }
 brevo = { kind = "brevo", api_key = "a" }
 ses = { kind = "ses", region = "eu-west-1", access_key_id = "a", secret_access_key = "s" }
 "#;
@@ -103,10 +104,9 @@ async fn a_channel_lists_what_it_lacks_and_which_resends_then_do_nothing() {
         ("['hooked', 'vonage']\nresend.undelivered = true", &[]),
     ];
     for (codes, expected) in table {
-        assert_lines(
-            &check("sms", codes, "['bird']").await.channels[0].limitations,
-            expected,
-        );
+        let channel = check("sms", codes, "['bird']").await.channels.remove(0);
+        let lines = channel.limitations.into_iter().map(|it| it.text);
+        assert_lines(&Vec::from_iter(lines), expected);
     }
 }
 
@@ -115,4 +115,21 @@ async fn the_permission_that_ses_needs_to_turn_tracking_off_is_named() {
     let report = check("email", "['ses']\ntracking = false", "['ses']").await;
     let untested: Vec<_> = report.not_tested.into_iter().map(|it| it.what).collect();
     assert_lines(&untested, &["ses:ApplyTrackingConfigurationOverrides"]);
+}
+
+#[tokio::test]
+async fn one_number_at_two_vendors_is_a_warning() {
+    #[rustfmt::skip]
+    let table: [(_, _, &[&str]); 7] = [
+        ("['twilio', 'vonage']\nfrom = '+15005550006'", "['bird']", &["15005550006 is the sender at twilio (codes) and vonage-sms (codes)"]),
+        ("['twilio']\nfrom = '+15005550006'", "['vonage']\nfrom = '15005550006'", &["twilio (codes) and vonage-sms (news)"]),
+        ("['twilio', 'vonage']\nfrom = { twilio = '+15005550006', vonage = '+15005550106' }", "['bird']", &[]),
+        ("['twilio', 'hooked']\nfrom = '+15005550006'", "['bird']", &[]),
+        ("['twilio', 'gateway']\nfrom = '+15005550006'", "['bird']", &[]),
+        ("['twilio', 'vonage']\nfrom = 'ExampleShop'", "['bird']", &[]),
+        ("['twilio', 'vonage']\nfrom = '123456'", "['bird']", &[]),
+    ];
+    for (codes, news, expected) in table {
+        assert_lines(&check("sms", codes, news).await.warnings, expected);
+    }
 }

@@ -1,12 +1,15 @@
-//! Warnings about vendors whose handling of unsubscribes or tracking defeats a configuration.
+//! Warnings about vendors whose handling of senders, unsubscribes or tracking defeats a configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::CheckReport;
 use crate::config::Config;
 use crate::domain::message::notification::Kind;
 use crate::domain::recipient::mailbox::sender_key;
 use crate::provider::facts::SuppressionScope;
+
+/// Shorter senders are short codes, which a different vendor may host in each country.
+const MIN_NUMBER_DIGITS: usize = 9;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
@@ -44,6 +47,37 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
                 channels.join(", ")
             ));
         }
+    }
+    warnings
+}
+
+/// Warns of a phone number that is the sender at several vendors. Sender names can be registered with each.
+pub(super) fn shared_numbers(config: &Config) -> Vec<String> {
+    let mut by_number: BTreeMap<String, BTreeMap<&str, BTreeSet<&str>>> = BTreeMap::new();
+    for channel in &config.channels {
+        // The vendor behind an `http` provider is unknown.
+        for provider in channel.providers.iter().filter(|it| it.kind != "http") {
+            let sender = sender_key(channel.sender_at(provider).unwrap_or_default());
+            if sender.len() >= MIN_NUMBER_DIGITS && sender.bytes().all(|it| it.is_ascii_digit()) {
+                let vendors = by_number.entry(sender).or_default();
+                vendors
+                    .entry(provider.kind)
+                    .or_default()
+                    .insert(&channel.name);
+            }
+        }
+    }
+    by_number.retain(|_, vendors| vendors.len() > 1);
+    let mut warnings = Vec::new();
+    for (number, vendors) in by_number {
+        let vendors = vendors.into_iter().map(|(vendor, channels)| {
+            format!("{vendor} ({})", Vec::from_iter(channels).join(", "))
+        });
+        warnings.push(format!(
+            "the number {number} is the sender at {}, but only one vendor can host it, and another may refuse its \
+             messages: give each provider its own number with `from.PROVIDER`",
+            Vec::from_iter(vendors).join(" and ")
+        ));
     }
     warnings
 }

@@ -349,7 +349,7 @@ async fn check_verifies_smtp_credentials_over_starttls_and_implicit_tls() {
             let checked = world.nuncio_with(&config, &["check"], &trust).await;
             let output = format!("{}{}", checked.stdout, checked.stderr);
             assert_eq!(
-                output.contains("ok       the credentials for relay"),
+                output.contains("provider relay (smtp): credentials ok"),
                 is_valid,
                 "{mode}: {output}"
             );
@@ -382,7 +382,7 @@ async fn check_reports_a_rejected_channel_sender_and_sends_nothing() {
         let checked = world.nuncio_with(&config, &["check"], &[]).await;
         let output = format!("{}{}", checked.stdout, checked.stderr);
         assert_eq!(
-            output.contains("ok       the credentials for relay"),
+            output.contains("provider relay (smtp): credentials ok"),
             is_valid,
             "{output}"
         );

@@ -211,7 +211,7 @@ async fn trust_absence_decides_what_a_lookup_proves_and_check_states_the_risk() 
         account.assert_row("lost-request", phase, reason).await;
         let check = account
             .world
-            .nuncio(&account.config(), &["check", "--offline"])
+            .nuncio(&account.config(), &["check", "--offline", "--verbose"])
             .await;
         assert!(check.stdout.contains(risk), "{check:?}");
     }

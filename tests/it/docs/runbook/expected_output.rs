@@ -5,7 +5,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
     ("Triage", &[("list", "1 notification.")]),
     (
         "a provider is unavailable",
-        &[("check", "ok       the log of gateway")],
+        &[("check", "provider gateway (http): log ok")],
     ),
     (
         "most messages are refused",
