@@ -3,7 +3,9 @@
 #   docker compose up --build
 #   docker compose exec worker nuncio publish --channel sms-otp --key login/7 --to +442079460018 --text 'Your code is 1234'
 #   docker compose exec worker nuncio explain --channel sms-otp login/7
+#   curl 127.0.0.1:8082/v1/notifications -H 'Authorization: Bearer nuncio-trial' --json '{"channel": "email", "key": "order/42", "to": "ann@example.org", "subject": "Your order", "text": "On its way"}'
 #
+# The console is at http://127.0.0.1:8083, with the same token, nuncio-trial. It is public, so keep every port on 127.0.0.1.
 # The sandbox stands in for the provider, so nothing is sent to anyone.
 # scripts/services uses only postgres and rabbitmq, on machines where it cannot install packages.
 
@@ -57,7 +59,10 @@ services:
 
   worker:
     <<: *nuncio
-    ports: ["127.0.0.1:8080:8080"] # /livez, /readyz, /metrics
+    ports:
+      - "127.0.0.1:8080:8080" # /livez, /readyz, /metrics
+      - "127.0.0.1:8082:8082" # the HTTP API
+      - "127.0.0.1:8083:8083" # the console
     # Longer than the worker's shutdown_grace, so that requests in flight are settled.
     stop_grace_period: 1m
     depends_on: &ready

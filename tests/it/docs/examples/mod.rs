@@ -1,5 +1,6 @@
 //! The programs in `examples/`, run unchanged, and a new user's first steps.
 
+mod compose;
 mod first_steps;
 mod guides;
 mod ledgers;
