@@ -47,6 +47,8 @@ pub struct Settings {
     pub keep_bodies: bool,
     /// Where receipts are posted, until `PUT /receipts` changes it.
     pub webhook: Option<Webhook>,
+    /// How long the receipt of a message with the fault `cut_after_accept` is held back.
+    pub receipt_lag_after_cut: Duration,
     /// How many messages another application sent in the hour before the start.
     pub foreign: u64,
 }
@@ -67,6 +69,7 @@ impl Default for Settings {
             forget: false,
             keep_bodies: false,
             webhook: None,
+            receipt_lag_after_cut: Duration::ZERO,
             foreign: 0,
         }
     }
@@ -196,6 +199,7 @@ impl SandboxArgs {
                 url,
                 token: self.receipts_token.clone(),
             }),
+            receipt_lag_after_cut: Duration::ZERO,
             foreign: self.foreign,
         }
     }

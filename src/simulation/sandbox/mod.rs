@@ -11,7 +11,7 @@
 //! | `keys`, `limit` | idempotency keys; rate and concurrency limits |
 //! | `log`, `listing`, `foreign` | `GET /log` and `GET /messages`, as real providers have them; other applications' messages |
 //! | `delivery`, `receipts` | failed deliveries, and the webhook that reports statuses |
-//! | `inspect` | endpoints for tests |
+//! | `inspect`, `embedded` | endpoints for tests; a sandbox inside `nuncio dev` |
 //! | `fault`, `plan`, `network` | the faults, which request gets one, and those between caller and provider |
 //! | `state`, `store`, `counters` | shared state, records per reference, and totals |
 //!
@@ -21,6 +21,7 @@
 mod args;
 mod counters;
 mod delivery;
+mod embedded;
 mod fault;
 mod foreign;
 mod inspect;
@@ -40,6 +41,7 @@ mod store;
 
 pub use args::{SandboxArgs, Settings, run};
 pub use delivery::DeliveryFault;
+pub use embedded::{EmbeddedSandbox, SentCopy};
 pub use fault::Fault;
 pub use limit::ApiLimit;
 pub use plan::FaultPlan;

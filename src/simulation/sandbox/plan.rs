@@ -135,6 +135,16 @@ impl ActivePlan {
         })
     }
 
+    /// The plan, without the scripts that have ended.
+    pub(super) fn remaining(&self) -> FaultPlan {
+        let mut plan = self.settings.plan.clone();
+        plan.script.retain(|name, faults| {
+            let script = self.scripts.get(name);
+            script.is_some_and(|it| it.next.load(Ordering::Relaxed) < faults.len())
+        });
+        plan
+    }
+
     /// Waits for `latency` plus jitter.
     pub(super) async fn delay(&self, latency: Duration) {
         let delay = latency.saturating_add(self.settings.jitter.mul_f64(fastrand::f64()));

@@ -58,8 +58,19 @@ impl ReceiptQueue {
     }
 
     /// Returns `false` if the queue is full.
-    pub(super) fn push(&self, record: LogRecord) -> bool {
-        self.queue.try_send(record).is_ok()
+    pub(super) fn push(&self, record: LogRecord, lag: Duration) -> bool {
+        let Ok(permit) = self.queue.clone().try_reserve_owned() else {
+            return false;
+        };
+        if lag.is_zero() {
+            permit.send(record);
+        } else {
+            tokio::spawn(async move {
+                tokio::time::sleep(lag).await;
+                permit.send(record);
+            });
+        }
+        true
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) async fn send(
             return plan.send_throttle.reject(wait, plan.settings.latency).await;
         }
     };
-    let arrival = Arrival::record(sandbox, plan, message, &headers, &body);
+    let arrival = Arrival::record(sandbox, plan, message, &headers, body);
     if let Fault::SlowAccept(_) = arrival.fault {
         // In its own task: a provider that is slow to accept does so after the client gave up too.
         return tokio::spawn(arrival.run()).await.unwrap_or_else(|_| cut());
@@ -60,6 +60,7 @@ struct Arrival {
     name: RecordKey,
     /// None without the header, and with idempotency switched off.
     key: Option<RecordKey>,
+    body: Bytes,
     body_hash: Hash,
     fault: Fault,
     gate: GateEpoch,
@@ -73,7 +74,7 @@ impl Arrival {
         plan: Arc<ActivePlan>,
         message: SendBody,
         headers: &HeaderMap,
-        body: &[u8],
+        body: Bytes,
     ) -> Self {
         let (seq, gate) = (sandbox.next(), sandbox.gate.arrive());
         if let Some(published_us) = message.published_us() {
@@ -85,15 +86,15 @@ impl Arrival {
         let name = RecordKey::new(&message.reference);
         let draw = |number| plan.fault(&message.reference, &message.to, number);
         let (fault, body_hash) = if sandbox.settings.forget {
-            (draw(seq), key.as_ref().map_or([0; 32], |_| sha256(body)))
+            (draw(seq), key.as_ref().map_or([0; 32], |_| sha256(&body)))
         } else {
-            let body_hash = sha256(body);
+            let body_hash = sha256(&body);
             let seen = ReceivedRequest {
                 seq,
                 at_us: sandbox.clock.now_us(),
                 key: key.clone(),
                 body_hash,
-                body: sandbox.settings.keep_bodies.then(|| body.into()),
+                body: sandbox.settings.keep_bodies.then(|| body[..].into()),
                 fault: Fault::Ok,
                 outcome: None,
             };
@@ -108,6 +109,7 @@ impl Arrival {
             message,
             name,
             key,
+            body,
             body_hash,
             fault,
             gate,
@@ -174,9 +176,20 @@ impl Arrival {
     }
 
     fn accept(&self) -> u64 {
-        let id = self.sandbox.accept(&self.plan, &self.name, &self.message);
+        let lag = Some(self.plan.settings.receipt_lag_after_cut)
+            .filter(|_| self.fault == Fault::CutAfterAccept);
+        let send = || {
+            self.sandbox.accept(
+                &self.plan,
+                &self.name,
+                &self.message,
+                &self.body,
+                lag.unwrap_or_default(),
+            )
+        };
+        let id = send();
         if self.fault == Fault::Twice {
-            self.sandbox.accept(&self.plan, &self.name, &self.message);
+            send();
         }
         id
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{DefaultBodyLimit, State};
 use axum::response::Response;
 use axum::routing::{any, get, post, put};
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::args::Settings;
+use super::embedded::SendObserver;
 use super::plan::FaultPlan;
 use super::receipts::ReceiptQueue;
 use super::response::{bad_request, ok};
@@ -30,6 +31,9 @@ use super::{foreign, inspect, listing, log, receipts, send};
 
 /// Out of file descriptors, most likely: wait for some to be closed.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
+
+/// More than the largest email that a channel takes, as JSON.
+const MAX_BODY_BYTES: usize = 128 << 20;
 
 /// Serves a sandbox until `shutdown`. The caller owns the socket and the stop signal. On shutdown
 /// open requests are cut, as by a provider that dies.
@@ -42,30 +46,52 @@ pub async fn serve(
     settings: Settings,
     shutdown: CancellationToken,
 ) -> io::Result<()> {
+    let routes = provider_routes().merge(other_routes());
+    let (_, serving) = start(listener, settings, routes, None, shutdown)?;
+    serving.await;
+    Ok(())
+}
+
+/// Returns a new sandbox, and the future that serves it.
+pub(super) fn start(
+    listener: TcpListener,
+    settings: Settings,
+    routes: Router<Arc<Sandbox>>,
+    observer: Option<SendObserver>,
+    shutdown: CancellationToken,
+) -> io::Result<(Arc<Sandbox>, impl Future<Output = ()>)> {
     let (queue, queued) = ReceiptQueue::new(settings.webhook.clone());
-    let sandbox = Sandbox::new(settings, queue)
+    let sandbox = Sandbox::new(settings, queue, observer)
         .map(Arc::new)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-    let router = router(sandbox.clone());
-    let mut connections = JoinSet::new();
-    connections.spawn(receipts::post_all(sandbox, queued));
+    let router = routes.with_state(sandbox.clone());
+    let mut tasks = JoinSet::new();
+    tasks.spawn(receipts::post_all(sandbox.clone(), queued));
+    Ok((sandbox, accept(listener, router, tasks, shutdown)))
+}
+
+async fn accept(
+    listener: TcpListener,
+    router: Router,
+    mut tasks: JoinSet<()>,
+    shutdown: CancellationToken,
+) {
     loop {
         tokio::select! {
             () = shutdown.cancelled() => break,
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    connections.spawn(connection(stream, router.clone()));
+                    tasks.spawn(connection(stream, router.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "sandbox cannot accept a connection");
                     tokio::time::sleep(ACCEPT_AGAIN).await;
                 }
             },
-            Some(_) = connections.join_next() => {}
+            Some(_) = tasks.join_next() => {}
         }
     }
-    connections.shutdown().await;
-    Ok(())
+    tasks.shutdown().await;
 }
 
 async fn connection(stream: TcpStream, router: Router) {
@@ -88,10 +114,15 @@ async fn connection(stream: TcpStream, router: Router) {
         .await;
 }
 
-fn router(sandbox: Arc<Sandbox>) -> Router {
+pub(super) fn provider_routes() -> Router<Arc<Sandbox>> {
     Router::new()
         .route("/send", post(send::send))
         .route("/log", get(log::log))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+}
+
+fn other_routes() -> Router<Arc<Sandbox>> {
+    Router::new()
         .route("/messages", get(listing::messages))
         .route("/foreign", post(foreign::add))
         .route("/receipts", put(receipts::put_webhook))
@@ -102,7 +133,6 @@ fn router(sandbox: Arc<Sandbox>) -> Router {
         .route("/release", post(release))
         .route("/reset", post(reset))
         .route("/redirected", any(redirected))
-        .with_state(sandbox)
 }
 
 async fn faults(State(sandbox): State<Arc<Sandbox>>) -> Response {

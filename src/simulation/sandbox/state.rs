@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 
 use super::args::Settings;
 use super::counters::{Counters, Histogram};
+use super::embedded::{SendObserver, SentCopy};
 use super::foreign::{ForeignMessages, ForeignSeries};
 use super::keys::Keys;
 use super::log::LogRecord;
@@ -31,12 +32,17 @@ pub(super) struct Sandbox {
     /// From publishing to arrival here, for messages that say when they were published.
     pub(super) delays: Histogram,
     pub(super) gate: HangGate,
+    observer: Option<SendObserver>,
     plan: RwLock<Arc<ActivePlan>>,
     next: AtomicU64,
 }
 
 impl Sandbox {
-    pub(super) fn new(settings: Settings, receipts: ReceiptQueue) -> Result<Self, String> {
+    pub(super) fn new(
+        settings: Settings,
+        receipts: ReceiptQueue,
+        observer: Option<SendObserver>,
+    ) -> Result<Self, String> {
         let plan = ActivePlan::check(settings.clone())?;
         let foreign = ForeignMessages {
             count: settings.foreign,
@@ -53,6 +59,7 @@ impl Sandbox {
             tally: Counters::default(),
             delays: Histogram::new(),
             gate: HangGate::default(),
+            observer,
             plan: RwLock::new(Arc::new(plan)),
             next: AtomicU64::new(1),
         };
@@ -99,7 +106,14 @@ impl Sandbox {
     }
 
     /// Records a physical send, queues its receipt, and returns its number.
-    pub(super) fn accept(&self, plan: &ActivePlan, name: &RecordKey, message: &SendBody) -> u64 {
+    pub(super) fn accept(
+        &self,
+        plan: &ActivePlan,
+        name: &RecordKey,
+        message: &SendBody,
+        body: &[u8],
+        receipt_lag: Duration,
+    ) -> u64 {
         let id = self.next();
         self.tally.sent.add();
         if self.settings.forget {
@@ -115,13 +129,20 @@ impl Sandbox {
             segments: message.segments(),
             failure: plan.delivery_fault(reference, &message.to),
         };
+        if let Some(SendObserver(observe)) = &self.observer {
+            observe(SentCopy {
+                at: datetime(sent.at_us),
+                is_delivered: sent.failure.is_none(),
+                body,
+            });
+        }
         let receipt = self
             .receipts
             .is_enabled()
             .then(|| LogRecord::new(self, Some(reference.clone()), &sent));
         self.tally.sent_again(self.store.accept(name, sent));
         if let Some(receipt) = receipt
-            && (plan.drops_receipt(reference) || !self.receipts.push(receipt))
+            && (plan.drops_receipt(reference) || !self.receipts.push(receipt, receipt_lag))
         {
             self.tally.receipts_dropped.add();
         }
