@@ -34,6 +34,7 @@
 //! - A message that was accepted and did not arrive enters at "render" once more, usually for a spare ([`worker::delivery_resend`]).
 //!   [`domain::request`] keeps the requests of a notification apart.
 //! - Operators decide the rest through [`ops`], from the [`cli`] or the [`console`]. [`import`] reads their files.
+//! - [`dev`] runs the same path with a temporary ledger, and sandboxes in place of the providers.
 //!
 //! # Invariants
 //!
@@ -61,7 +62,7 @@
 //!
 //! A module may import only those listed after it. A test enforces this.
 //!
-//! - commands: [`cli`], [`simulation`], [`app`], [`check`], [`preview`]
+//! - commands: [`cli`], [`dev`], [`simulation`], [`app`], [`check`], [`preview`]
 //! - roles: [`submission`], [`api`], [`console`], [`outbox`], [`ops`], [`resolver`], [`import`], [`events`], [`broker`], [`intake`], [`worker`], [`receipts`]
 //! - infrastructure: [`http`], [`telemetry`], [`ledger`]
 //! - configuration: [`config`], [`rules`], [`provider`], [`section`], [`output`]
@@ -78,6 +79,7 @@ pub mod check;
 pub mod cli;
 pub mod config;
 pub mod console;
+pub mod dev;
 pub mod domain;
 pub mod duration;
 pub mod events;

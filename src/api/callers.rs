@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use axum::http::{HeaderMap, StatusCode};
 
 use super::problem::Problem;
-use crate::config::intake::Caller;
+use crate::config::intake::IntakeConfig;
 use crate::domain::limit::rate::Rate;
 use crate::http::auth::{
     TokenHash, basic_token_hash, bearer_token_hash, hash_token, is_loopback_host,
@@ -17,7 +17,7 @@ use crate::lock::Mutex;
 /// All applications that may use the API.
 pub(crate) struct Callers {
     by_token: HashMap<TokenHash, Arc<ApiCaller>>,
-    /// Present if no tokens are configured, which requires a loopback address.
+    /// Present if no token is required, which needs a loopback address.
     anonymous: Option<Arc<ApiCaller>>,
 }
 
@@ -31,9 +31,9 @@ pub(crate) struct ApiCaller {
 }
 
 impl Callers {
-    pub(super) fn new(callers: &[Caller], channels: BTreeSet<Arc<str>>) -> Self {
+    pub(super) fn new(config: &IntakeConfig, channels: BTreeSet<Arc<str>>) -> Self {
         let mut by_token = HashMap::new();
-        for caller in callers {
+        for caller in &config.callers {
             let client = Arc::new(ApiCaller {
                 name: caller.name.clone(),
                 channels: caller.channels.clone(),
@@ -47,16 +47,16 @@ impl Callers {
             name: "anybody".into(),
             channels,
             suppressions: true,
-            list: false,
+            list: config.tokens_optional,
             limiter: None,
         };
         Self {
-            anonymous: callers.is_empty().then(|| Arc::new(anonymous)),
+            anonymous: (!config.requires_token()).then(|| Arc::new(anonymous)),
             by_token,
         }
     }
 
-    /// The caller with this token. If no tokens are configured, any is valid.
+    /// The caller with this token. If none is required, any is valid.
     pub(crate) fn find(&self, token: &str) -> Option<Arc<ApiCaller>> {
         let known = self.by_token.get(&hash_token(token));
         known.or(self.anonymous.as_ref()).cloned()
@@ -64,17 +64,19 @@ impl Callers {
 
     pub(super) fn authenticate(&self, headers: &HeaderMap) -> Result<Arc<ApiCaller>, Problem> {
         let denied = |status, detail| Err(Problem::new(status, "unauthorized", detail));
-        if let Some(anonymous) = &self.anonymous {
-            let detail = "no tokens are configured, so the host must be localhost or 127.0.0.1";
-            return match is_loopback_host(headers) {
-                true => Ok(anonymous.clone()),
-                false => denied(StatusCode::FORBIDDEN, detail),
-            };
-        }
         let token = bearer_token_hash(headers).or_else(|| basic_token_hash(headers));
-        let detail = match token.map(|hash| self.by_token.get(&hash)) {
-            Some(Some(client)) => return Ok(client.clone()),
-            Some(None) => "invalid token",
+        if let Some(caller) = token.and_then(|hash| self.by_token.get(&hash)) {
+            return Ok(caller.clone());
+        }
+        if let Some(anonymous) = &self.anonymous {
+            if is_loopback_host(headers) {
+                return Ok(anonymous.clone());
+            }
+            let detail = "without a configured token, the host must be localhost or 127.0.0.1";
+            return denied(StatusCode::FORBIDDEN, detail);
+        }
+        let detail = match token {
+            Some(_) => "invalid token",
             None => "missing token: send the header Authorization: Bearer TOKEN",
         };
         denied(StatusCode::UNAUTHORIZED, detail)

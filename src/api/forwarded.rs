@@ -19,7 +19,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Refuses them with `intake.local_only`, and otherwise reports them for the finding `api_exposed`.
 pub(crate) struct ForwardedRequests {
-    has_tokens: bool,
+    requires_token: bool,
     local_only: bool,
     /// One was served since the last report.
     is_unreported: AtomicBool,
@@ -28,7 +28,7 @@ pub(crate) struct ForwardedRequests {
 impl ForwardedRequests {
     pub(super) fn new(config: &IntakeConfig) -> Self {
         Self {
-            has_tokens: !config.callers.is_empty(),
+            requires_token: config.requires_token(),
             local_only: config.local_only,
             is_unreported: AtomicBool::new(false),
         }
@@ -51,7 +51,7 @@ pub(super) async fn guard(
     request: Request,
     next: Next,
 ) -> Response {
-    if !state.has_tokens && is_forwarded(request.version(), request.headers()) {
+    if !state.requires_token && is_forwarded(request.version(), request.headers()) {
         if state.local_only {
             let detail = "the request came through a proxy or in HTTP/1.0, and `intake.local_only` is set: add a token with `nuncio token NAME`";
             return Problem::new(StatusCode::FORBIDDEN, "unauthorized", detail).into_response();

@@ -69,6 +69,7 @@ impl Api {
     #[must_use]
     pub fn new(
         config: &IntakeConfig,
+        decode_ce_headers: bool,
         ledger: Ledger,
         channels: Vec<Submissions>,
         searches: Searches,
@@ -82,14 +83,14 @@ impl Api {
         Self {
             waiters: Waiters::start(ledger.clone(), connections, stop),
             ledger,
-            callers: Callers::new(&config.callers, names),
+            callers: Callers::new(config, names),
             channels,
             in_flight: Arc::default(),
             body_budget,
             searches,
             refusals: Arc::default(),
             forwarded: Arc::new(ForwardedRequests::new(config)),
-            decode_ce_headers: config.decode_ce_headers,
+            decode_ce_headers,
         }
     }
 

@@ -115,6 +115,7 @@ impl RunningProcess {
         };
         let api = Arc::new(Api::new(
             config,
+            self.config.decode_ce_headers,
             self.ledger.clone(),
             submissions,
             Searches::open(&self.config)?,

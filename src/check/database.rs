@@ -169,7 +169,7 @@ fn settings_since_releases(config: &Config) -> Vec<&'static str> {
     ];
     let in_use = settings.iter();
     let in_use = in_use.filter(|(_, is_set)| config.channels.iter().any(|channel| is_set(channel)));
-    let decodes = (config.intake.as_ref()).is_some_and(|intake| intake.decode_ce_headers);
+    let decodes = config.intake.is_some() && config.decode_ce_headers;
     let of_channels = in_use.map(|(name, _)| *name);
     of_channels
         .chain(decodes.then_some("`decode_ce_headers`"))

@@ -23,7 +23,7 @@ pub const SOFTWARE: u8 = 70;
 pub(super) const HELP: &str = "\
 Exit codes:
   0   Success. `list` also exits with 0 if it shows problems, unless it has --exit-code.
-  1   Something was not found or needs attention, or run, publish, preview, outbox or sandbox failed.
+  1   Something is missing or needs attention, or run, dev, publish, preview, outbox or sandbox failed.
   2   The command line cannot be parsed, or another command failed, as when the database is down.
   3   Some or all changes were not made, or there was nothing to change. The output says why.
   64  The configuration is invalid (outbox: 1), a name or an input file is wrong, or --yes is needed.

@@ -5,6 +5,7 @@ mod block;
 mod check;
 mod check_account;
 pub mod decisions;
+mod dev;
 mod events;
 pub mod exit;
 pub mod explain;
@@ -42,6 +43,7 @@ use self::help::CommandGroup;
 use crate::app::{self, Role};
 use crate::cli::terminal::Terminal;
 use crate::config::{self, Config, ConfigErrors, Outline};
+use crate::dev::DevArgs;
 use crate::ledger::Ledger;
 use crate::ops::{self, OpsError, operator};
 use crate::output::terminal::{print_result, print_stderr, sanitize_lines};
@@ -58,6 +60,8 @@ pub mod jobs;
 
 use jobs::{prune, reconcile};
 
+const DEFAULT_CONFIG: &str = "nuncio.toml";
+
 /// Sends SMS and email through your providers, and records every attempt in Postgres.
 #[derive(Parser)]
 #[command(version = env!("NUNCIO_VERSION"), propagate_version = true, max_term_width = 100)]
@@ -68,7 +72,7 @@ struct Cli {
         long,
         global = true,
         env = "NUNCIO_CONFIG",
-        default_value = "nuncio.toml"
+        default_value = DEFAULT_CONFIG
     )]
     config: PathBuf,
     #[command(subcommand)]
@@ -105,6 +109,8 @@ enum Command {
         /// The shell.
         shell: clap_complete::Shell,
     },
+    #[command(display_order = CommandGroup::TryOut as usize)]
+    Dev(DevArgs),
     #[command(display_order = CommandGroup::TryOut as usize)]
     Preview(preview::PreviewArgs),
     #[command(display_order = CommandGroup::TryOut as usize)]
@@ -244,6 +250,7 @@ async fn command(cli: Cli) -> ExitCode {
             let stop = stop_on_signal();
             with_config(config(), async |config| run(config, &role, stop).await).await
         }
+        Command::Dev(args) => dev::run(&cli.config, args).await,
         Command::Init(args) => init::run(&cli.config, args),
         Command::Check(args) => {
             let config = match args.without_secrets {
@@ -495,7 +502,7 @@ mod tests {
 
     #[test]
     fn every_command_accepts_yes_unless_it_changes_nothing_or_is_a_server() {
-        let exempt = "run sandbox demo completions preview plan token list show explain find findings stats workers help";
+        let exempt = "run dev sandbox demo completions preview plan token list show explain find findings stats workers help";
         let mut program = program();
         program.build();
         let mut commands: Vec<_> = program.get_subcommands().collect();

@@ -56,6 +56,7 @@ pub(super) fn broker(file: &mut Section<'_, '_>) -> Option<Broker> {
         prefetch: PREFETCH,
         exchange: "nuncio".to_owned(),
         declare: true,
+        has_temporary_queues: false,
     };
     let Some(mut section) = file.section("broker") else {
         if is_enabled {
@@ -80,6 +81,7 @@ pub(super) fn broker(file: &mut Section<'_, '_>) -> Option<Broker> {
         prefetch: prefetch.unwrap_or(broker.prefetch),
         exchange: exchange.unwrap_or(broker.exchange),
         declare: declare.unwrap_or(broker.declare),
+        has_temporary_queues: false,
     })
 }
 

@@ -1,5 +1,6 @@
 //! `[events]`: where status events are published.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use secrecy::SecretString;
@@ -72,6 +73,46 @@ impl WebhookConfig {
 }
 
 impl EventsConfig {
+    /// Sends the events of all of `original`'s destinations to these instead. `None` if there is neither.
+    pub(crate) fn redirect(
+        original: Option<&Self>,
+        exchange: Option<String>,
+        webhook: Option<(Url, SecretString)>,
+    ) -> Option<Self> {
+        let first = original.and_then(|it| it.webhooks.first());
+        let webhook = webhook.and_then(|(url, secret)| {
+            Some(WebhookConfig {
+                destination: Destination::Webhook,
+                path: "events.webhook".into(),
+                filter: EventFilter::default(),
+                url,
+                secret: Arc::new(Reloadable::new(
+                    SecretsByPath::new(),
+                    SigningSecret::new(vec![secret])?,
+                )),
+                sources: Vec::new(),
+                content_type: first.map_or(CONTENT_TYPE, |it| it.content_type),
+                concurrency: first.map_or(DEFAULT_CONCURRENCY, |it| it.concurrency),
+            })
+        });
+        let mut destinations = Vec::from_iter(exchange.is_some().then_some(Destination::Exchange));
+        destinations.extend(webhook.is_some().then_some(Destination::Webhook));
+        let topics = original.map_or(BTreeSet::from(["quarantine"]), |events| {
+            events
+                .destinations
+                .iter()
+                .flat_map(|it| events.topics(*it))
+                .collect()
+        });
+        (!destinations.is_empty()).then(|| Self {
+            exchange: exchange.unwrap_or_default(),
+            destinations,
+            recipient: original.is_some_and(|it| it.recipient),
+            topics: Vec::from_iter(topics),
+            webhooks: Vec::from_iter(webhook),
+        })
+    }
+
     /// Whether events are published to the exchange.
     #[must_use]
     pub fn publishes(&self) -> bool {

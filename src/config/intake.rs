@@ -26,8 +26,15 @@ pub struct IntakeConfig {
     pub callers: Vec<Caller>,
     /// Without tokens, the HTTP API refuses requests that came through a proxy. Earlier releases served them.
     pub local_only: bool,
-    /// Percent-decode the headers of a CloudEvent in binary mode. This changes the keys of some events.
-    pub decode_ce_headers: bool,
+    /// A request without a configured token may do everything. Only `nuncio dev` sets it.
+    pub tokens_optional: bool,
+}
+
+impl IntakeConfig {
+    #[must_use]
+    pub fn requires_token(&self) -> bool {
+        !self.callers.is_empty() && !self.tokens_optional
+    }
 }
 
 /// An application that may submit notifications.
@@ -53,8 +60,6 @@ pub(super) fn intake(
     names: &ConfiguredNames,
     running: &[Arc<Channel>],
 ) -> Option<IntakeConfig> {
-    // A top-level key, so that `nuncio init` can set it without enabling the listener.
-    let decode_ce_headers = file.optional("decode_ce_headers", boolean);
     let mut section = file.section("intake")?;
     let listen = section.optional("listen", address);
     // `[intake.smtp]` implies the table `[intake]`, but must not open a second port.
@@ -81,7 +86,7 @@ pub(super) fn intake(
         smtp,
         callers: callers?,
         local_only: local_only.unwrap_or_default(),
-        decode_ce_headers: decode_ce_headers.unwrap_or_default(),
+        tokens_optional: false,
     })
 }
 

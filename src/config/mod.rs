@@ -42,11 +42,12 @@ pub use events::{EventsConfig, WebhookConfig};
 pub use names::ConfiguredNames;
 pub use outline::Outline;
 pub use retention::MAX_PRODUCER_CLOCK_SKEW;
+pub(crate) use rules::template_suffixes;
 pub use samples::Sample;
 pub(crate) use samples::SampleResult;
 pub use types::{
-    Broker, Channel, ChannelSettings, Config, Database, HttpConfig, LEASE_MARGIN, LogConfig,
-    LogFormat, ReceiptsConfig, ResolverConfig, Retention,
+    Binding, Broker, Channel, ChannelSettings, Config, Database, HttpConfig, LEASE_MARGIN,
+    LogConfig, LogFormat, ReceiptsConfig, ResolverConfig, Retention,
 };
 pub(crate) use url::connect_options;
 pub use url_file::UrlFile;
@@ -111,6 +112,25 @@ pub fn load_for_queues(
 /// See [`load`].
 pub fn load_without_secrets(path: &Path, env: Env<'_>) -> Result<Config, ConfigErrors> {
     load_with(path, env, RequiredSecrets::Available, UsedSettings::All)
+}
+
+/// Like [`load_without_secrets`], with `text` in place of the file if it is given. `watch` gets each file and template
+/// prefix that the configuration names, before that is read.
+pub(crate) fn load_watched(
+    path: &Path,
+    text: Option<&str>,
+    env: Env<'_>,
+    watch: &dyn Fn(&Path),
+) -> Result<Config, ConfigErrors> {
+    let text = text.map_or_else(|| file::text(path), |text| Ok(text.to_owned()))?;
+    let context = ParseContext {
+        needs: RequiredSecrets::Available,
+        watch,
+        ..ParseContext::new(env)
+    };
+    section::parse(&path.display().to_string(), &text, context, |file| {
+        read(file, UsedSettings::All)
+    })
 }
 
 fn load_with(
@@ -186,6 +206,8 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
             .map_or(Vec::new(), |it| it.destinations.clone()),
         keep: Some(retention.keep),
     };
+    // A top-level key, so that `nuncio init` can set it without enabling the listener.
+    let decode_ce_headers = file.optional("decode_ce_headers", section::values::boolean);
     let intake = intake::intake(&mut file, &names, &channels);
     let console = console::console(&mut file);
     let smtp = intake.as_ref().and_then(|intake| intake.smtp.as_ref());
@@ -237,6 +259,7 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
         log,
         receipts,
         intake,
+        decode_ce_headers: decode_ce_headers.unwrap_or_default(),
         console,
         outboxes,
         events,

@@ -15,7 +15,7 @@ use crate::rules::{
     FieldTemplate, Fields, RECIPIENT_FIELDS, Rule, RuleAction, Rules, normalize_language,
 };
 use crate::section::values::{boolean, line, one_or_more, string};
-use crate::section::{RequiredSecrets, Section, inner};
+use crate::section::{ParseContext, RequiredSecrets, Section, inner};
 
 const FIELDS: [&str; 13] = [
     "key",
@@ -119,7 +119,7 @@ pub(super) fn read(
         max_attachments,
         has_event_headers: channel.is_specified("event_headers"),
         has_vars: channel.is_specified("vars"),
-        directory: context.file.parent().unwrap_or(Path::new("")),
+        context,
         variables: Vec::new(),
         kind,
     };
@@ -178,7 +178,7 @@ fn event_header(value: ValueInner<'_>) -> Result<String, String> {
 
 struct RuleReader<'a> {
     templates: Templates,
-    directory: &'a Path,
+    context: &'a ParseContext<'a>,
     /// What the next key of the current rule may read.
     variables: Vec<&'static str>,
     kind: Kind,
@@ -367,7 +367,7 @@ impl RuleReader<'_> {
                     .into(),
             );
         }
-        let bytes = std::fs::read(self.directory.join(path));
+        let bytes = std::fs::read(self.context.locate(path));
         let bytes = bytes.map_err(|error| format!("{path} cannot be read: {error}"))?;
         match bytes.len() {
             0 => Err(format!("{path} is empty")),
@@ -381,7 +381,7 @@ impl RuleReader<'_> {
     /// Compiles a template in the configuration, and returns its name.
     fn inline(&mut self, name: String, source: String) -> Result<String, String> {
         self.templates
-            .add(&name, source, &|file| read_file(self.directory, file))?;
+            .add(&name, source, &|file| read_file(&self.context.locate(file)))?;
         self.templates
             .check_variables(&name, &self.variables)
             .map(|_| name)
@@ -389,9 +389,9 @@ impl RuleReader<'_> {
 
     /// Compiles the files `PREFIX[.LANGUAGE].ENDING`.
     fn files(&mut self, prefix: &str) -> Result<BTreeMap<String, Fields>, String> {
-        let read = |file: &str| read_file(self.directory, file);
+        let read = |file: &str| read_file(&self.context.locate(file));
         let mut files: BTreeMap<String, Fields> = BTreeMap::new();
-        for suffix in suffixes(&Path::new(".").join(self.directory).join(prefix))? {
+        for suffix in suffixes(&self.context.locate(prefix))? {
             let file = format!("{prefix}{suffix}");
             let Some((language, field)) =
                 classify(&suffix).map_err(|why| format!("{file} {why}"))?
@@ -433,6 +433,7 @@ impl RuleReader<'_> {
 
 /// What follows `prefix` in the names of the files that have a dot after it, in order.
 fn suffixes(prefix: &Path) -> Result<Vec<String>, String> {
+    let prefix = &Path::new(".").join(prefix);
     let directory = prefix.parent().unwrap_or(prefix);
     let stem = prefix.file_name().unwrap_or_default().to_string_lossy();
     let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
@@ -445,6 +446,13 @@ fn suffixes(prefix: &Path) -> Result<Vec<String>, String> {
         .collect();
     suffixes.sort();
     Ok(suffixes)
+}
+
+/// The [`suffixes`] that a rule with this `template` would read or reject.
+pub(crate) fn template_suffixes(prefix: &Path) -> Vec<String> {
+    let mut suffixes = suffixes(prefix).unwrap_or_default();
+    suffixes.retain(|suffix| classify(suffix) != Ok(None));
+    suffixes
 }
 
 /// The language and the field of a file. `None` for other files, such as a sample event or an editor's backup.
@@ -468,8 +476,8 @@ fn classify(suffix: &str) -> Result<Option<(String, &'static str)>, &'static str
     }
 }
 
-pub(super) fn read_file(directory: &Path, file: &str) -> Result<String, String> {
-    match super::file::text(&directory.join(file)) {
+pub(super) fn read_file(path: &Path) -> Result<String, String> {
+    match super::file::text(path) {
         // A carriage return would cost an SMS a character.
         Ok(text) => Ok(text.replace("\r\n", "\n")),
         Err(errors) => Err(errors.to_string().lines().take(1).collect()),

@@ -1,6 +1,6 @@
 //! A channel's `[[samples]]`: events that `nuncio check` renders.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::rules::{CLOUD_EVENT_PREFIXES, EventOrigin, Rules};
 use crate::section::values::{choice, line, raw_string};
@@ -42,7 +42,7 @@ const RESULTS: &[(&str, SampleResult)] = &[
 impl Sample {
     /// Only `check` reads the file, so workers start without it.
     pub(crate) fn read_event(&self) -> Result<String, String> {
-        super::rules::read_file(Path::new(""), &self.path.to_string_lossy())
+        super::rules::read_file(&self.path)
     }
 }
 
@@ -78,7 +78,7 @@ fn sample(mut section: Section<'_, '_>, rules: &Rules) -> Option<Sample> {
     section.finish();
     Some(Sample {
         location,
-        path: context.file.parent().unwrap_or(Path::new("")).join(file?),
+        path: context.locate(&file?),
         origin,
         expected: expected.unwrap_or(SampleResult::Sent),
     })

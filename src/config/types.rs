@@ -37,6 +37,8 @@ pub struct Config {
     /// The listener for provider webhooks.
     pub receipts: Option<ReceiptsConfig>,
     pub intake: Option<IntakeConfig>,
+    /// Percent-decode the headers of a CloudEvent in binary mode. This changes the keys of some events.
+    pub decode_ce_headers: bool,
     pub console: Option<ConsoleConfig>,
     /// Outbox tables in application databases.
     pub outboxes: Vec<Outbox>,
@@ -102,6 +104,8 @@ pub struct Broker {
     pub exchange: String,
     /// Whether nuncio declares its exchanges, queues and bindings.
     pub declare: bool,
+    /// The broker deletes queues that are no longer used. Only `nuncio dev` sets it.
+    pub has_temporary_queues: bool,
 }
 
 impl Broker {

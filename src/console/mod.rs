@@ -14,6 +14,7 @@ mod export;
 mod find;
 mod findings;
 mod forms;
+pub mod inbox;
 mod list;
 mod notification;
 mod pause;
@@ -44,6 +45,7 @@ use self::access::auth::Authenticator;
 use self::access::guard::{ICON, LOGIN, SCRIPT, STYLE, guard};
 use self::access::login;
 use self::access::session::SigningKey;
+use self::inbox::Inbox;
 use self::queues::QueuePoller;
 use self::render::page::ConsoleError;
 use crate::config::{Config, ConfiguredNames};
@@ -83,6 +85,8 @@ pub struct Console {
     logs: ProviderLogs,
     /// Takes released messages if there is no broker.
     direct: Option<DirectIntake>,
+    /// Only in `nuncio dev`.
+    inbox: Option<Arc<Inbox>>,
     auth: Authenticator,
     signing_key: SigningKey,
     permits: Semaphore,
@@ -94,7 +98,11 @@ pub struct Console {
 
 impl Console {
     /// Returns `None` if the configuration has no `[console]` section. Fails if the database URL is invalid.
-    pub fn new(config: &Config, client: &Client) -> Result<Option<Self>, LedgerError> {
+    pub fn new(
+        config: &Config,
+        client: &Client,
+        inbox: Option<Arc<Inbox>>,
+    ) -> Result<Option<Self>, LedgerError> {
         let Some(own) = &config.console else {
             return Ok(None);
         };
@@ -108,6 +116,7 @@ impl Console {
             auth: Authenticator(own.clone()),
             signing_key: SigningKey::new(ledger.clone()),
             ledger,
+            inbox,
             permits: Semaphore::new(MAX_CONCURRENT),
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
             under_way: Mutex::default(),
@@ -194,6 +203,13 @@ fn routes(console: Arc<Console>) -> Router {
                 "text/javascript; charset=utf-8",
                 include_str!("pages/console.js"),
             ),
+        )
+        .merge(
+            console
+                .inbox
+                .clone()
+                .map(inbox::pages::routes)
+                .unwrap_or_default(),
         )
         .fallback(async || ConsoleError::not_found("There is no such page."))
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))

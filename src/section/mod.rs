@@ -13,7 +13,7 @@ pub(crate) mod values;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use secrecy::SecretString;
 use toml_span::Value;
@@ -41,6 +41,8 @@ pub(crate) struct ParseContext<'a> {
     /// The secrets that [`RequiredSecrets::Available`] had to do without, as `env:NAME` or `file:PATH`.
     pub(crate) unchecked: RefCell<BTreeSet<String>>,
     pub(crate) env: Env<'a>,
+    /// Called with each result of [`Self::locate`].
+    pub(crate) watch: &'a dyn Fn(&Path),
     pub(crate) files: SecretFiles,
     pub(crate) needs: RequiredSecrets,
     /// The path of each key that was looked for, and whether the file has it. Tests compare the manual with these.
@@ -82,6 +84,7 @@ impl<'a> ParseContext<'a> {
             secrets: RefCell::default(),
             unchecked: RefCell::default(),
             env,
+            watch: &|_| {},
             files: SecretFiles::default(),
             needs: RequiredSecrets::All,
             #[cfg(test)]
@@ -94,6 +97,13 @@ impl<'a> ParseContext<'a> {
         let line = 1 + self.line_ends.partition_point(|end| *end < key.offset);
         let file = self.file.file_name().unwrap_or_default().display();
         format!("{file}:{line} ({})", key.path)
+    }
+
+    /// Resolves a path that is relative to the configuration file.
+    pub(crate) fn locate(&self, relative: &str) -> PathBuf {
+        let path = self.file.parent().unwrap_or(Path::new("")).join(relative);
+        (self.watch)(&path);
+        path
     }
 
     /// Resolves `file:PATH`, `env:NAME` or a literal.

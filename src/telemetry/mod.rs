@@ -22,20 +22,27 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::config::LogFormat;
 use crate::domain::message::notification::Notification;
 
+const MUTED_FOR_COMMANDS: &[&str] = &["lapin", "sqlx::query", "sqlx::pool::acquire"];
+
 /// Initializes logging, including of panics. `RUST_LOG` sets nuncio's level (default `info`). Libraries are limited to
 /// warnings regardless, because they log payloads at finer levels.
 pub fn start(format: LogFormat) {
     // lapin logs each failed connection several times, and claims to give up although nuncio reconnects.
-    start_without(format, &["lapin"]);
+    start_without(format, "info", &["lapin"]);
 }
 
 /// Like [`start`], without the warnings about slow statements. They contain SQL, and would bury a command's output.
 pub fn start_for_command(format: LogFormat) {
-    start_without(format, &["lapin", "sqlx::query", "sqlx::pool::acquire"]);
+    start_without(format, "info", MUTED_FOR_COMMANDS);
 }
 
-fn start_without(format: LogFormat, muted: &'static [&'static str]) {
-    let wanted = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
+/// Like [`start_for_command`], with the default level `warn`.
+pub fn start_for_development() {
+    start_without(LogFormat::Text, "warn", MUTED_FOR_COMMANDS);
+}
+
+fn start_without(format: LogFormat, level: &str, muted: &'static [&'static str]) {
+    let wanted = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
     let own = filter_fn(move |event| {
         let target = event.target();
         target.starts_with("nuncio")

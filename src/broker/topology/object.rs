@@ -9,6 +9,9 @@ use crate::config::{Broker, Channel};
 /// Appended to the names of dead-letter exchanges and queues.
 const DEAD_SUFFIX: &str = ".dead";
 
+/// How long a temporary queue outlives a killed process: a day, so that it survives a laptop's sleep.
+const TEMPORARY_QUEUE_EXPIRY_MS: i64 = 86_400_000;
+
 /// A durable exchange, queue or binding.
 pub(crate) enum BrokerObject {
     Exchange {
@@ -54,6 +57,9 @@ impl BrokerObject {
         let mut dead_arguments = FieldTable::default();
         let queue_type = if channel.quorum { "quorum" } else { "classic" };
         dead_arguments.insert("x-queue-type".into(), text(queue_type));
+        if broker.has_temporary_queues {
+            dead_arguments.insert("x-expires".into(), TEMPORARY_QUEUE_EXPIRY_MS.into());
+        }
         let mut arguments = dead_arguments.clone();
         arguments.insert(
             "x-dead-letter-exchange".into(),

@@ -30,7 +30,7 @@ pub const ICON: &str = "/console.svg";
 const ASSETS: [&str; 3] = [STYLE, SCRIPT, ICON];
 
 /// The Content Security Policy: only the assets above, no framing, and requests go to this origin only.
-const CSP: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; \
+pub const CSP: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; \
                    form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 const SECURITY_HEADERS: [(HeaderName, &str); 7] = [
@@ -82,7 +82,7 @@ pub async fn guard(
         response = refusal.into_response();
     }
     if let Some(page) = response.extensions_mut().remove::<ConsolePage>() {
-        let mut shown = page.render(as_json, user.as_ref(), &path);
+        let mut shown = page.render(as_json, user.as_ref(), &path, console.inbox.is_some());
         let own = response.headers().iter();
         let own = own.filter(|(name, _)| **name != CONTENT_TYPE);
         let own: Vec<_> = own
@@ -94,7 +94,10 @@ pub async fn guard(
     let is_asset = ASSETS.contains(&&*path);
     let headers = response.headers_mut();
     for (name, value) in SECURITY_HEADERS {
-        headers.insert(name, HeaderValue::from_static(value));
+        // An email in the inbox has its own policy.
+        headers
+            .entry(name)
+            .or_insert(HeaderValue::from_static(value));
     }
     let cache_control = if is_asset { "no-cache" } else { "no-store" };
     headers.insert(CACHE_CONTROL, HeaderValue::from_static(cache_control));

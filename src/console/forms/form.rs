@@ -16,7 +16,7 @@ use crate::console::render::page::ConsoleError;
 use crate::section::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 48] = [
+const FIELDS: [&str; 49] = [
     "after",
     "again",
     "as_new",
@@ -32,6 +32,7 @@ const FIELDS: [&str; 48] = [
     "end",
     "error",
     "expect",
+    "fault",
     "file",
     "form",
     "id",

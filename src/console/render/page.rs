@@ -79,7 +79,13 @@ impl ConsolePage {
     }
 
     /// Renders the page as JSON, or as HTML for this operator.
-    pub fn render(self, as_json: bool, user: Option<&ConsoleUser>, path: &str) -> Response {
+    pub fn render(
+        self,
+        as_json: bool,
+        user: Option<&ConsoleUser>,
+        path: &str,
+        has_inbox: bool,
+    ) -> Response {
         if as_json {
             let kind = HeaderValue::from_static("application/json");
             let body = self.json.to_string() + "\n";
@@ -98,6 +104,7 @@ impl ConsolePage {
             let frame = context! {
                 body,
                 path,
+                has_inbox,
                 section => self.section,
                 title => self.title,
                 refresh => Serde(self.refresh),

@@ -15,8 +15,9 @@ macro_rules! templates {
 /// Names and sources.
 pub const SOURCES: &[(&str, &str)] = templates! {
     "pages": [
-        "audit", "channel", "decision", "findings", "found", "frame", "incident", "list", "login", "notification", "person", "plan",
-        "quarantine", "quarantined", "reconciliation", "reconciliations", "refusal", "start", "stats", "suppression", "workers",
+        "audit", "channel", "decision", "findings", "found", "frame", "inbox", "inbox_message", "incident", "list", "login",
+        "notification", "person", "plan", "quarantine", "quarantined", "reconciliation", "reconciliations", "refusal",
+        "start", "stats", "suppression", "workers",
     ],
     "parts": ["address", "balance", "bulk", "chart", "delivery", "figures", "filter", "history", "pager", "problem", "providers", "tabs", "verdict"],
 };

@@ -30,6 +30,10 @@ pub(super) fn text(report: &DemoReport) -> String {
         ways(report),
         reconciled(report),
         next(report),
+        format!(
+            "To send a message of your own, and read it in an inbox:\n  {} dev",
+            program().display()
+        ),
     ];
     parts.join("\n\n")
 }

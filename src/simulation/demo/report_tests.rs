@@ -197,4 +197,5 @@ fn kept_resources_are_listed_with_commands_to_inspect_them() {
     assert!(kept.contains("explain order-1 --channel at-most-once --config /tmp/demo/nuncio.toml"));
     let gone = report(results()).print(false);
     assert!(gone.contains("scripts/demo --keep") && !gone.contains("explain"));
+    assert!(kept.ends_with(" dev") && gone.ends_with(" dev"));
 }

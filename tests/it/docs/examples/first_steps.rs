@@ -52,7 +52,7 @@ fn isolate(world: &World, generated: &str) -> Config {
             &format!("{table}queue = {:?}\n", config.queue(name)),
         );
     }
-    // Without a URL, step 1 cannot use the broker by accident.
+    // Without a URL, step 2 cannot use the broker by accident.
     let broker = format!(
         "enabled = true\nurl = \"{}\"\nexchange = \"{}\"",
         world.broker.url,
@@ -96,6 +96,8 @@ async fn the_tutorial_works_as_written() {
     let tutorial = page("docs/get-started/tutorial.md")
         .replace("\\\n", "")
         .replace(SANDBOX, &world.sandbox.address.to_string());
+    // readme.rs tests the first step.
+    let (_, tutorial) = tutorial.split_once("## Step 2").expect("a second step");
     let blocks = tutorial
         .split("```sh\n")
         .skip(1)

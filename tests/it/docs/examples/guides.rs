@@ -61,7 +61,7 @@ async fn the_second_login_code_starts_at_the_spare() {
 
 #[tokio::test]
 async fn a_developer_reads_texts_and_emails_in_mailpit() {
-    follow("develop", "## Read texts", "## Use a fresh").await;
+    follow("develop", "## Deliver to Mailpit", "## Limit staging").await;
 }
 
 #[tokio::test]

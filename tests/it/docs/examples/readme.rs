@@ -1,13 +1,10 @@
-//! The examples of the README and of docs/guides/policy.md.
+//! The examples of the README, of `nuncio dev` and of docs/guides/policy.md.
 
 use super::blocks;
 use super::first_steps::{directory, run_step, shell};
+use crate::dev::Dev;
 use crate::docs::references::page;
-use crate::harness::World;
-use crate::providers::fake::{Fake, Fault};
-use crate::providers::postmark::postmark;
-
-const INTAKE: &str = "127.0.0.1:8082";
+use crate::harness::{HttpClient, World, wait_until};
 
 /// The command of the page's `console` block, and the lines that it quotes from the output.
 fn transcript(page: &str) -> (&str, &str) {
@@ -26,49 +23,68 @@ fn assert_quotes(quoted: &str, printed: &str) {
     }
 }
 
+/// Runs a block of commands against `nuncio dev`.
+async fn run_in(dev: &Dev, commands: &str) {
+    let commands = commands
+        .replace("\\\n", "")
+        .replace("127.0.0.1:8082", dev.printed("api"))
+        .replace("127.0.0.1:8083/inbox", dev.printed("inbox"));
+    for command in commands.lines() {
+        run_step(&dev.folder, command, &[]).await;
+    }
+}
+
 #[tokio::test]
 async fn the_readme_example_sends_one_email_although_the_response_is_lost() {
-    let world = World::new().await;
-    let directory = directory(&world);
     let readme = page("README.md");
-    let provider = Fake::serve(postmark).await;
-    provider.inject(Fault::LoseResponse);
-
-    let mut config = world.config();
-    config.whole = Some(format!(
-        "{}test_url = \"{}\"\n[http]\nlisten = \"127.0.0.1:0\"\n",
-        blocks(readme, "toml")[0].replace(INTAKE, "127.0.0.1:0"),
-        provider.url
-    ));
-    let variables = [
-        ("NUNCIO_CONFIG", world.file(&config).display().to_string()),
-        ("NUNCIO_DATABASE_URL", world.database.url.to_string()),
-        ("POSTMARK_SERVER_TOKEN", "server_token".to_owned()),
-    ];
-    let mut worker = world.spawn_with(&config, &[], &variables);
-    let line = worker.wait_for_log("listening for notifications").await;
-    let (_, address) = line.split_once("address=").expect("a logged address");
-    worker.ready().await;
-
+    let mut dev = Dev::new();
+    dev.start(&[], &[]).await;
+    dev.set_fault("postmark", "lose_response").await;
     let post = blocks(readme, "sh")
         .into_iter()
-        .find(|block| block.starts_with(&format!("curl {INTAKE}/")))
-        .expect("a request");
-    let post = post.replace(INTAKE, address.trim());
+        .find(|block| block.starts_with("curl "));
     for _ in 0..2 {
-        run_step(&directory, &post, &variables).await;
-        world.wait_until_terminal(1).await;
+        run_in(&dev, post.expect("a request")).await;
     }
-
-    let (explain, quoted) = transcript(readme);
-    let output = shell(&directory, explain, &variables).await;
-    let times = regex::Regex::new(r"\d\d:\d\d:\d\d|\d+ s ago").expect("a valid pattern");
-    assert_quotes(
-        &times.replace_all(quoted, "…"),
-        &String::from_utf8_lossy(&output.stdout),
+    let copies = dev.wait_for_copies("order/42", 1).await;
+    let path = format!(
+        "notifications/{}",
+        copies[0]["notification"]["id"].as_str().expect("an id")
     );
-    worker.stop().await;
-    assert_eq!(provider.state().accepted.len(), 1);
+    let (http, url) = (
+        HttpClient::new(),
+        dev.printed("inbox").replace("inbox", &path),
+    );
+    let shown = wait_until("the receipt has arrived", async || {
+        Some(http.get(&url).await.text).filter(|it| it.contains("receipt:"))
+    })
+    .await;
+    // Each line has a time, an actor and an event.
+    for line in blocks(readme, "text")[0].lines() {
+        assert_quotes(line.rsplit("  ").next().expect("an event"), &shown);
+    }
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn the_tutorial_and_the_guide_use_nuncio_dev_as_written() {
+    let mut dev = Dev::new();
+    dev.start(&[], &[]).await;
+    for (path, end) in [
+        ("docs/get-started/tutorial.md", "## Step 2"),
+        ("docs/guides/develop.md", "## Run your tests"),
+    ] {
+        let (text, _) = page(path).split_once(end).expect("the end");
+        let blocks = blocks(text, "sh");
+        assert_eq!(blocks[0], "nuncio dev\n");
+        for block in &blocks[1..] {
+            run_in(&dev, block).await;
+        }
+    }
+    for key in ["login/1", "welcome/1"] {
+        dev.wait_for_copies(key, 1).await;
+    }
+    dev.stop().await;
 }
 
 #[tokio::test]
