@@ -102,7 +102,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: nuncio }
       containers:
         - name: nuncio
-          image: nuncio:0.5.0
+          image: nuncio:0.6.0
           args: [run, --config, /etc/nuncio/nuncio.toml]
           envFrom: [secretRef: { name: nuncio }]
           ports:
@@ -187,7 +187,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: prune
-              image: nuncio:0.5.0
+              image: nuncio:0.6.0
               args: [prune, --config, /etc/nuncio/nuncio.toml]
               envFrom: [secretRef: { name: nuncio }]
               resources:
