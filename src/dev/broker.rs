@@ -68,7 +68,8 @@ impl TemporaryQueues {
         let prepare = async {
             let connection = connect(&self.broker, "nuncio dev").await?;
             let mut client = TopologyClient::new(&connection);
-            for broker in [&self.broker, file] {
+            // With `declare = false` the exchange is the application's, and may have another type.
+            for broker in [&self.broker, file].into_iter().filter(|it| it.declare) {
                 let [exchange, _] = BrokerObject::exchanges(broker);
                 if !client.exists(&exchange).await? {
                     client.declare(&exchange, DeclareMode::Active).await?;

@@ -323,3 +323,26 @@ async fn flags_name_the_servers_and_only_what_was_created_on_them_is_removed() {
         "the named database is not the ledger"
     );
 }
+
+#[tokio::test]
+async fn an_exchange_that_the_application_declares_is_not_created() {
+    let world = World::new().await;
+    let mut config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    config.declare = false;
+    let mut dev = Dev::new();
+    dev.write("nuncio.toml", &config.toml());
+    dev.start(&[&format!("--amqp-url={}", world.broker.url)], &[])
+        .await;
+
+    let (_connection, amqp) = world.broker.channel().await;
+    let declared = amqp.exchange_declare(
+        config.exchange().into(),
+        ExchangeKind::Topic,
+        ExchangeDeclareOptions::default(),
+        FieldTable::default(),
+    );
+    declared.await.expect("the application chooses the type");
+    dev.stop().await;
+}
