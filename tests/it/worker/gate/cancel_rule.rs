@@ -1,7 +1,7 @@
 //! A rule's cancellation stops a notification that a worker or the resolver holds.
 
-use nuncio::domain::phase::Phase::{Cancelled, Suppressed, Unconfirmed};
-use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::domain::phase::Phase::{Cancelled, Parked, Sent, Suppressed, Unconfirmed};
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
@@ -72,6 +72,42 @@ async fn a_cancel_event_stops_the_replay_or_resend_of_a_message_in_doubt() {
         assert_eq!((row.phase, row.possible_duplicates), (phase, 0));
         assert_eq!(delivered(&world).await, 0);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_event_closes_a_parked_message_and_keeps_its_doubt() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    let config = world.config().channel(channel.setting(RULES));
+    lose_requests(&world, &config, &[message("k", json!({}))]).await;
+    let mut worker = world.start(&config).await;
+    world
+        .wait_for_row("parked", "sms", "k", |row| row.phase == Parked)
+        .await;
+    cancel(&world, &config, &mut worker).await;
+    let row = world.row("sms", "k").await;
+    assert_eq!((row.phase, row.doubt_since.is_some()), (Unconfirmed, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_event_for_a_row_that_a_restore_lost_does_not_report_it_as_unsent() {
+    let world = World::new().await;
+    let config = config(&world, Supports::Nothing);
+    let worker = world.start(&config).await;
+    let backup = world.database.dump().await;
+    let publisher = world.publisher(&config).await;
+    let event = json!({"key": "k", "to": ANN});
+    publisher.json("sms", &event).await;
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
+    worker.stop().await;
+    world.database.restore(&backup).await;
+
+    let mut worker = world.start(&config).await;
+    cancel(&world, &config, &mut worker).await;
+    publisher.json("sms", &event).await;
+    wait_for_count(&mut worker, "nuncio_duplicates_dropped_total", 1.0).await;
+    assert_eq!(world.row("sms", "k").await.phase, Unconfirmed);
+    assert_eq!(delivered(&world).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
