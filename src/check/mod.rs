@@ -168,6 +168,13 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
     report
 }
 
+/// The warnings of [`run`] that concern rules, templates and sample events.
+pub(crate) fn rule_warnings(config: &Config) -> Vec<String> {
+    let mut report = CheckReport::default();
+    samples::check(config, &mut report);
+    report.warnings
+}
+
 /// Posts a test alert only if asked to, because people would see it.
 pub(crate) async fn test_alerts(config: &Config, should_post: bool, report: &mut CheckReport) {
     let what = "the webhook for alerts";

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::database::without_password;
 use super::isolation::{LocalServices, smtp_channel};
 use super::source::ConfigSource;
+use crate::check::rule_warnings;
 use crate::config::{Channel, Config, SampleResult};
 use crate::domain::message::notification::Kind;
 use crate::output::terminal::shell_quote;
@@ -56,7 +57,7 @@ impl Summary {
             database: without_password(&services.database).into(),
             channels: file.names.channel_names(),
             overrides: services.describe_overrides(file),
-            warnings: warnings.cloned().collect(),
+            warnings: warnings.cloned().chain(rule_warnings(file)).collect(),
         }
     }
 }

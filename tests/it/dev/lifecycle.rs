@@ -171,5 +171,16 @@ async fn a_valid_change_restarts_the_worker_and_a_mistake_leaves_it_running() {
         (&inbox["config_error"], &inbox["messages"][0]["id"]),
         (&json!(null), &json!(6))
     );
+
+    dev.write("layout.txt", "Hi {% block content %}{% endblock %}");
+    dev.write(
+        "greeting.txt",
+        "{% extends 'layout.txt' %}{% block contnet %}Ann{% endblock %}",
+    );
+    let warnings = dev.wait_for_start(5).await["warnings"].to_string();
+    assert!(
+        warnings.contains("never shows the block `contnet`"),
+        "{warnings}"
+    );
     dev.stop().await;
 }
