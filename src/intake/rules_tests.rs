@@ -726,6 +726,8 @@ fn mistakes_are_configuration_errors() {
             "t.htm would not be used",
         ),
         (template(), &[("t.txt", "\n{{ a")], "t.txt:2: bad template"),
+        (template(), &[("t.txt", "“\n{{\u{a0}a }}")], "has U+00A0"),
+        (template(), &[("t.txt", "{{ a ~ “b” }}")], "has U+201C"),
         (
             template(),
             &[("t.txt", "{% block a %}\n{{ a | money }}{% endblock %}")],

@@ -106,7 +106,7 @@ impl Templates {
         }
         self.0
             .add_template_owned(name.to_owned(), operands::add_checks(&source))
-            .map_err(|error| syntax_error(name, &error))?;
+            .map_err(|error| syntax_error(name, &source, &error))?;
         for included in self.check_instructions(name)? {
             if self.0.get_template(&included).is_err() {
                 self.add(&included, read(&included)?, read)?;
@@ -216,7 +216,7 @@ impl Expression {
         let checked = operands::add_checks(&tag);
         let compiled = BASE
             .compile_expression_owned(checked[2..checked.len() - 2].to_owned())
-            .map_err(|error| syntax_error(name, &error))?;
+            .map_err(|error| syntax_error(name, source, &error))?;
         let mut printed = Templates::new(0);
         printed.add(name, tag, &|_| Ok(String::new()))?;
         printed.check_variables(name, known)?;
@@ -407,12 +407,23 @@ pub(super) fn beside(template: &str, file: &str) -> String {
     format!("{directory}{file}")
 }
 
-fn syntax_error(name: &str, error: &Error) -> String {
-    in_file(
-        name,
-        error.line(),
-        &format!("bad template: {}", error.detail().unwrap_or_default()),
-    )
+fn syntax_error(name: &str, source: &str, error: &Error) -> String {
+    let detail = error.detail().unwrap_or_default();
+    let mut problem = format!("bad template: {detail}");
+    // Pasted text has non-breaking spaces and typographic quotes, which look correct.
+    let is_lookalike =
+        |it: &char| !it.is_ascii() && (it.is_whitespace() || "\u{200b}‘’“”„".contains(*it));
+    if detail == "unexpected character"
+        && let Some(line) = source
+            .lines()
+            .nth(error.line().unwrap_or(1).saturating_sub(1))
+        && let Some(found) = line.chars().find(is_lookalike)
+    {
+        let code = u32::from(found);
+        problem +=
+            &format!(" (the line has U+{code:04X}; expressions need plain spaces and quotes)");
+    }
+    in_file(name, error.line(), &problem)
 }
 
 /// Adds the location in a file. A configuration error already has that of its key.
