@@ -32,7 +32,7 @@ const CHANNELS: [ChannelTemplate; 3] = [
             # A code overtakes a waiting reset link to the same person, so give each purpose its own channel.\n\
             # Messages in a queue need timestamps, which show the newest: docs/guides/login-codes.md",
         settings: r#"policy = "at-least-once"
-latest_only = true              # only the newest code goes out, and asking again tries another provider
+latest_only = true              # only the newest code goes out, through a spare if the last one did not arrive
 resend.within = "20s"           # the longest wait for evidence after a lost response
 resend.undelivered = true       # with receipts and a spare: resend there after a failed delivery,
 resend.undelivered_after = "45s"    # or if none is reported by then; a late code then arrives twice
