@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use nuncio::domain::health::FindingCode;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::recipient::destination;
 use nuncio::ledger::Ledger;
 use serde_json::Value;
 use tokio::sync::RwLock;
@@ -56,11 +57,20 @@ impl<'a> Stage<'a> {
             .workloads
             .iter()
             .filter(|it| it.case.has_failing_route());
+        // An inherited history lasts for only ten results, after which a route without receipts would get no timer.
+        let destinations = failing.clone().map(|it| {
+            if it.case.has("lost-receipts") {
+                destination::of_route(&it.address(0))
+            } else {
+                "gmail.com"
+            }
+        });
         sqlx::query(
             r#"insert into route_profile (provider, destination, record)
-               select unnest($1::text[]), 'gmail.com', '{"lateness": {"usual": {"total": 1000}}}'"#,
+               select unnest($1::text[]), unnest($2::text[]), '{"lateness": {"usual": {"total": 1000}}}'"#,
         )
         .bind(Vec::from_iter(failing.map(|it| &it.channel)))
+        .bind(Vec::from_iter(destinations))
         .execute(&self.world.database.pool)
         .await
         .expect("the ledger can be written");
