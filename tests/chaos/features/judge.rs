@@ -355,10 +355,18 @@ impl<'a> Judge<'a> {
                 && Self { own: twin, ..self }.may_end_as(Phase::Unconfirmed);
             // It may have been sent when it stopped this one.
             let is_refused_later = twin.row.was_in_doubt && twin.row.phase == Some(Phase::Failed);
+            // Likewise, if a message that is newer than both has arrived instead.
+            let is_overtaken_later = twin.row.phase == Some(Phase::Superseded)
+                && Self { own: twin, ..self }.may_be_overtaken()
+                && self.stream().any(|other| {
+                    other.message.seq > self.own.message.seq.max(twin.message.seq)
+                        && !other.timeline.copies().is_empty()
+                });
             !twin.timeline.copies().is_empty()
                 || twin.row.is_on_stuck_list
                 || is_stopped
                 || is_refused_later
+                || is_overtaken_later
         });
         self.own.row.phase.is_some_and(|phase| {
             self.may_end_as(phase)

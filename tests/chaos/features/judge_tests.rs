@@ -249,6 +249,22 @@ fn a_refused_message_excuses_the_suppression_of_its_text_only_after_doubt() {
 }
 
 #[test]
+fn an_overtaken_message_excuses_the_suppression_of_its_text_only_before_the_newer_one() {
+    for (position, expected) in [(2, ""), (1, "dropped without a rule")] {
+        let mut overtaken = outcome(Superseded, &[(0, NO_COPY)]);
+        overtaken.row.was_in_doubt = true;
+        let mut newer = outcome(Sent, &[(1, COPY)]);
+        newer.message.text = "Another text".into();
+        let mut stream = vec![overtaken, outcome(Suppressed, &[])];
+        stream.insert(position, newer);
+        assert_eq!(
+            judge_outcomes(&["same-text", "latest-only"], stream),
+            expected
+        );
+    }
+}
+
+#[test]
 fn messages_of_a_stream_are_judged_together() {
     let reversed: [(Phase, &[_]); 2] = [(Sent, &[(4000, COPY)]), (Sent, &[(0, COPY)])];
     assert_eq!(judge(&[], &reversed), "");
