@@ -105,7 +105,7 @@ fn share_scope(
                 sender.is_some() && sender == other.sender_at(its).map(sender_key)
             }
             SuppressionScope::Domain { key } => is_same(key, ""),
-            SuppressionScope::Stream { key, default } => {
+            SuppressionScope::Stream { key, default, .. } => {
                 is_same(key, default) && token(provider) == token(its)
             }
         }

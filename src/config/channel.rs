@@ -7,9 +7,10 @@ use std::time::Duration;
 use rlibphonenumber::Region;
 use toml_span::value::ValueInner;
 
-use super::overrides;
+use super::effective::EffectiveSettings;
 use super::process::amqp_name;
 use super::types::{Channel, ChannelSettings, LEASE_MARGIN, ReceiptsConfig};
+use super::{overrides, purpose};
 use crate::domain::gate::only_to::OnlyTo;
 use crate::domain::limit::Priority;
 use crate::domain::message::attachment::parse_max_total;
@@ -91,13 +92,16 @@ pub(super) fn read_all(
         let Some(mut section) = Section::open(reading, location.path, value) else {
             continue;
         };
+        let effective = EffectiveSettings::from_file(&section);
         let queue = section
             .optional("queue", amqp_name)
             .unwrap_or_else(|| format!("nuncio.{name}"));
         if let Some(other) = queues.insert(queue.clone(), name.clone()) {
             section.error("queue", format!("channel {other} already reads {queue:?}"));
         }
-        if let Some((own, channel)) = read(&name, queue, section, providers, receipts, id_last) {
+        if let Some((own, channel)) = read(
+            &name, queue, section, effective, providers, receipts, id_last,
+        ) {
             settings.insert(name, own);
             channels.extend(channel.map(Arc::new));
         }
@@ -109,13 +113,22 @@ fn read(
     name: &str,
     queue: String,
     mut section: Section<'_, '_>,
+    mut effective: EffectiveSettings,
     providers: &ProviderEntries,
     receipts: Option<&ReceiptsConfig>,
     amqp_message_id_last: bool,
 ) -> Option<(ChannelSettings, Option<Channel>)> {
     let kind = section.required("kind", choice(KINDS));
-    let policy = section.required("policy", choice(POLICIES));
     let listed = channel_providers(&mut section, providers);
+    let purpose = purpose::apply(&mut section, &mut effective, &listed, receipts);
+    // An invalid purpose has its own error.
+    if !section.has("policy") && !effective.is_on("purpose") {
+        section.error(
+            "policy",
+            "is missing: set it, or a `purpose` such as \"transactional\"",
+        );
+    }
+    let policy = section.optional("policy", choice(POLICIES));
     let provider_names = Vec::from_iter(listed.iter().map(|it| it.settings.name.to_string()));
     let overrides = overrides::read(&mut section, kind, &provider_names, providers);
     let timeouts = listed.iter().map(|listed| listed.settings.request_timeout);
@@ -210,9 +223,11 @@ fn read(
         }
     }
     section.finish();
-    let settings = ChannelSettings {
+    let mut settings = ChannelSettings {
         name: name.into(),
         kind: kind?,
+        purpose,
+        effective: Arc::default(),
         queue,
         bind,
         has_skip_rule,
@@ -244,6 +259,8 @@ fn read(
         keep_content,
         ignores_suppression: ignores_suppression.unwrap_or_default(),
     };
+    effective.add_defaults(&settings);
+    settings.effective = Arc::new(effective);
     let providers = providers.filter(|providers| !providers.is_empty());
     let channel = providers.map(|providers| Channel {
         settings: settings.clone(),

@@ -12,6 +12,7 @@ mod channel;
 mod consent;
 pub mod console;
 mod copies;
+pub mod effective;
 mod environment;
 mod events;
 mod file;
@@ -22,12 +23,14 @@ pub mod outbox;
 mod outline;
 mod overrides;
 mod process;
+pub mod purpose;
 mod retention;
 mod rules;
 mod samples;
 pub mod smtp;
 #[cfg(test)]
 mod tests;
+pub(crate) mod timeout;
 mod types;
 mod url;
 mod url_file;
@@ -185,7 +188,8 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
     let log = process::log(&mut file);
     let receipts = process::receipts(&mut file);
     let events = events::events(&mut file, has_broker);
-    let providers = settings::read_all(&mut file, |name| Some(receipts.as_ref()?.url_of(name)));
+    let mut providers = settings::read_all(&mut file, |name| Some(receipts.as_ref()?.url_of(name)));
+    timeout::raise_defaults(&file, &mut providers);
     let (channel_settings, channels) = channel::read_all(&mut file, &providers, receipts.as_ref());
     if !has_broker && channels.iter().any(|channel| !channel.bind.is_empty()) {
         file.warn(

@@ -11,10 +11,12 @@ use url::Url;
 use super::UrlFile;
 use super::alerts::AlertsConfig;
 use super::console::ConsoleConfig;
+use super::effective::EffectiveSettings;
 use super::events::EventsConfig;
 use super::intake::IntakeConfig;
 use super::names::ConfiguredNames;
 use super::outbox::Outbox;
+use super::purpose::Purpose;
 use crate::domain::evidence::capability::ReceiptSupport;
 use crate::domain::gate::only_to::OnlyTo;
 use crate::domain::limit::Priority;
@@ -208,6 +210,9 @@ impl Deref for Channel {
 pub struct ChannelSettings {
     pub name: Arc<str>,
     pub kind: Kind,
+    /// Only for `nuncio check`, like `effective`. Its values are in the other fields.
+    pub purpose: Option<Purpose>,
+    pub effective: Arc<EffectiveSettings>,
     /// The queue that it reads; no other channel reads it.
     pub queue: String,
     /// The applications' exchanges that the queue is bound to.

@@ -70,6 +70,8 @@ pub enum SuppressionScope {
     Stream {
         key: &'static str,
         default: &'static str,
+        /// The stream for campaigns, which the default one does not permit.
+        bulk: &'static str,
     },
 }
 

@@ -25,7 +25,7 @@ pub mod retry_after;
 pub mod service;
 pub(crate) mod settings;
 pub mod standard_webhooks;
-mod template;
+pub(crate) mod template;
 pub(crate) mod tls;
 pub mod token;
 pub mod webhook;

@@ -44,6 +44,8 @@ pub struct ProviderSettings {
     pub has_receipts: bool,
     /// The timeout of one request, from connecting to the last byte of the response.
     pub request_timeout: Duration,
+    /// Whether the file sets `request_timeout`. If not, its channels decide the default.
+    pub has_explicit_timeout: bool,
     /// The account's rate limit, across all workers.
     pub rate: Option<Rate>,
     pub trust_absence: AbsenceTrust,
@@ -240,6 +242,7 @@ pub(super) fn read(
         is_listable: facts.is_listable || section.is_specified("listing"),
         has_receipts: section.is_specified("receipts"),
         request_timeout: common.request_timeout,
+        has_explicit_timeout: section.is_specified("request_timeout"),
         rate,
         trust_absence,
         reconcile,

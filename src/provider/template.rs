@@ -236,7 +236,7 @@ fn strings(value: &Value) -> Vec<&str> {
 }
 
 /// Converts TOML to JSON. NaN and infinities become null.
-pub(super) fn as_json(value: &toml_span::Value<'_>) -> Value {
+pub(crate) fn as_json(value: &toml_span::Value<'_>) -> Value {
     // The parser never yields an empty value, and `as_ref` would panic on one.
     if value.pointer("").is_none() {
         return Value::Null;
@@ -254,7 +254,7 @@ pub(super) fn as_json(value: &toml_span::Value<'_>) -> Value {
     }
 }
 
-fn as_toml(value: Value) -> toml_span::Value<'static> {
+pub(crate) fn as_toml(value: Value) -> toml_span::Value<'static> {
     toml_span::Value::new(match value {
         Value::Null => ValueInner::Float(f64::NAN),
         Value::Bool(truth) => ValueInner::Boolean(truth),

@@ -283,6 +283,16 @@ impl<'r, 'de> Section<'r, 'de> {
         self.table.get(name)
     }
 
+    /// Sets or removes `KEY` or `TABLE.KEY`, as if the file had been written so.
+    pub(crate) fn replace(&mut self, path: &'static str, value: Option<Value<'de>>) {
+        replace(&mut self.table, path, value);
+        if self.table.contains_key(path) {
+            self.offsets.insert(path.to_owned(), self.offset);
+        } else {
+            self.offsets.remove(path);
+        }
+    }
+
     /// Consumes a raw value, and registers the key for suggestions.
     pub(crate) fn take(&mut self, name: &'static str) -> Option<Value<'de>> {
         #[cfg(test)]
@@ -411,6 +421,28 @@ impl<'r, 'de> Section<'r, 'de> {
             }
             self.context.errors.add(&location, message);
         }
+    }
+}
+
+fn replace<'de>(table: &mut Table<'de>, path: &'static str, value: Option<Value<'de>>) {
+    let key = |name: &'static str| Key {
+        name: name.into(),
+        span: toml_span::Span::default(),
+    };
+    if let Some((name, rest)) = path.split_once('.') {
+        let parent = table
+            .entry(key(name))
+            .or_insert_with(|| Value::new(ValueInner::Table(Table::new())));
+        let mut content = parent.take();
+        // Any other type is reported when it is read.
+        if let ValueInner::Table(table) = &mut content {
+            replace(table, rest, value);
+        }
+        parent.set(content);
+    } else if let Some(value) = value {
+        table.insert(key(path), value);
+    } else {
+        table.remove(path);
     }
 }
 

@@ -1,18 +1,17 @@
 //! The channels that `nuncio init` writes.
 
-use super::providers::{ProviderTemplate, SANDBOX};
+use super::providers::{ProviderTable, ProviderTemplate, SANDBOX};
 use super::{EDIT_MARK, InitArgs};
+use crate::config::purpose::Purpose;
 use crate::domain::message::notification::Kind;
 use crate::provider::facts::SuppressionScope;
 
 pub(super) const PURPOSES: [&str; 3] = [CODES, TRANSACTIONAL, MARKETING];
-pub(super) const CODES: &str = "codes";
-const TRANSACTIONAL: &str = "transactional";
-const MARKETING: &str = "marketing";
+pub(super) const CODES: &str = Purpose::Codes.as_str();
+const TRANSACTIONAL: &str = Purpose::Transactional.as_str();
+const MARKETING: &str = Purpose::Marketing.as_str();
 
-/// The `expires_after` of codes, and so their `validity`.
-const CODE_MINUTES: u64 = 10;
-
+/// What is left for the team to decide. The purpose sets the rest.
 struct ChannelTemplate {
     purpose: &'static str,
     comment: &'static str,
@@ -29,34 +28,21 @@ const CHANNELS: [ChannelTemplate; 3] = [
     ChannelTemplate {
         purpose: CODES,
         comment: "Login codes or reset links. A second copy is harmless, but a late or lost one locks the user out.\n\
-            # A code overtakes a waiting reset link to the same person, so give each purpose its own channel.\n\
+            # A code overtakes a waiting reset link to the same person, so give each its own channel.\n\
             # Messages in a queue need timestamps, which show the newest: docs/guides/login-codes.md",
-        settings: r#"policy = "at-least-once"
-latest_only = true              # only the newest code goes out, through a spare if the last one did not arrive
-resend.within = "20s"           # the longest wait for evidence after a lost response
-resend.undelivered = true       # with receipts and a spare: resend there after a failed delivery,
-resend.undelivered_after = "45s"    # or if none is reported by then; a late code then arrives twice
-priority = "high"
-expires_after = "10m"
-keep_content = "1h"             # then the text is erased from the ledger
-per_recipient = "5/h"           # further messages to one person are suppressed
-ignores_suppression = true      # an opt-out must not lock anyone out
-"#,
+        settings: "ignores_suppression = true      # an opt-out must not lock anyone out\n",
         sms: "budget = \"5000/d\"               # segments; then messages wait or expire\n",
-        email: "tracking = false                # click tracking would rewrite reset links\n",
+        email: "",
         number: "10",
         own_sender: "login@example.com",
     },
     ChannelTemplate {
         purpose: TRANSACTIONAL,
         comment: "Orders, invoices and warnings. A rare duplicate is better than a loss.",
-        settings: r#"policy = "at-least-once"
-resend.within = "1m"
-resend.undelivered = true       # with receipts: resend a failed delivery through a spare, or once credit is back
-# per_recipient = "500/h"       # stops a producer's loop, but drops the excess for good
+        settings: r#"# per_recipient = "500/h"       # stops a producer's loop, but drops the excess for good
 "#,
         sms: "budget = \"5000/d\"\n",
-        email: "max_attachments = \"7MB\"\n",
+        email: "",
         number: "06",
         own_sender: "shop@example.com",
     },
@@ -64,14 +50,11 @@ resend.undelivered = true       # with receipts: resend a failed delivery throug
         purpose: MARKETING,
         comment: "Campaigns. A rare loss is better than a duplicate.\n\
             # One provider: a spare would send to people who opted out only at the first (docs/guides/suppression.md).",
-        settings: r#"policy = "at-most-once"
-category = "marketing"          # an unsubscribe applies only to it; STOP applies to all SMS
-per_recipient = "3/d"
-"#,
+        settings: "",
         sms: r#"budget = "5000/d"
 send_window = { hours = "09:00-20:00", time_zone = "TIME_ZONE" }    # check the rules for your recipients
 "#,
-        email: "# one_click_unsubscribe = true  # bulk email needs it; set up [receipts] first: docs/guides/suppression.md\n",
+        email: "# Bulk email needs one-click unsubscribe, which [receipts] turns on: docs/guides/suppression.md\n",
         number: "20",
         own_sender: "news@example.com",
     },
@@ -122,6 +105,13 @@ impl InitChannel {
         format!("{}-{}", self.kind, self.template.purpose)
     }
 
+    pub(super) fn provider_tables(&self) -> impl Iterator<Item = ProviderTable> {
+        self.providers.iter().map(|it| match self.template.purpose {
+            MARKETING => it.table_for_campaigns(),
+            _ => it.table(),
+        })
+    }
+
     pub(super) fn render(&self, args: &InitArgs) -> String {
         let ChannelTemplate {
             purpose,
@@ -132,7 +122,7 @@ impl InitChannel {
             ..
         } = self.template;
         let (name, kind) = (self.name(), self.kind);
-        let providers: Vec<&str> = self.providers.iter().map(|it| it.name).collect();
+        let providers = Vec::from_iter(self.provider_tables().map(|it| it.name));
         let mut sender = self.sender(args);
         if providers != [SANDBOX] {
             sender += &format!("    {EDIT_MARK}");
@@ -144,14 +134,16 @@ impl InitChannel {
         };
         let specific = match kind {
             Kind::Sms => sms.replace("TIME_ZONE", &args.time_zone) + &regions(args),
-            Kind::Email if self.providers.iter().all(|it| it.facts().sends_mime) => {
+            Kind::Email
+                if *purpose == TRANSACTIONAL
+                    || self.providers.iter().all(|it| it.facts().sends_mime) =>
+            {
                 (*email).to_owned()
             }
-            Kind::Email if *purpose == TRANSACTIONAL => format!("{email}{PRIVATE_COPIES}"),
             Kind::Email => format!("{email}# {PRIVATE_COPIES}"),
         };
         format!(
-            "# {comment}\n[channels.{name}]\nkind = \"{kind}\"\nproviders = {providers:?}\n\
+            "# {comment}\n[channels.{name}]\nkind = \"{kind}\"\npurpose = \"{purpose}\"\nproviders = {providers:?}\n\
              {sender}\n{settings}{for_codes}{specific}"
         )
     }
@@ -161,9 +153,7 @@ impl InitChannel {
             it.kinds.contains(&Kind::Email) && it.facts().suppression == SuppressionScope::Sender
         };
         let from = match self.kind {
-            Kind::Sms => self
-                .by_provider(|index, _| Some(format!("+15005550{index}{}", self.template.number)))
-                .unwrap_or_default(),
+            Kind::Sms => self.numbers(),
             Kind::Email if args.provider.iter().any(blocks_sender) => {
                 format!("{:?}", self.template.own_sender)
             }
@@ -176,17 +166,7 @@ impl InitChannel {
 
     /// What codes need at these vendors.
     fn code_settings(&self) -> String {
-        let validity = self.by_provider(|_, provider| {
-            let limits = provider.facts().validity.as_ref()?;
-            (limits.advised_min <= CODE_MINUTES * 60).then(|| format!("{CODE_MINUTES}m"))
-        });
-        let validity = validity.map(|value| {
-            format!(
-                "{:<28}    # then the provider stops trying\n",
-                format!("validity = {value}")
-            )
-        });
-        let mut lines = validity.unwrap_or_default();
+        let mut lines = String::new();
         for provider in &self.providers {
             let (name, facts) = (provider.name, provider.facts());
             let remedy = match facts.suppression {
@@ -205,28 +185,23 @@ impl InitChannel {
             }));
             lines.extend(
                 facts.untracked_permission.map(|it| {
-                    format!("# To turn tracking off, {name} needs the permission {it}.\n")
+                    format!("# Click tracking would rewrite reset links. To turn it off, {name} needs the permission {it}.\ntracking = false\n")
                 }),
             );
         }
         lines
     }
 
-    /// A TOML string if it has one provider, or else a table by provider. `None` if no provider has a value.
-    fn by_provider(
-        &self,
-        value: impl Fn(usize, &ProviderTemplate) -> Option<String>,
-    ) -> Option<String> {
-        if let [only] = self.providers[..] {
-            return Some(format!("{:?}", value(0, only)?));
+    /// A TOML string if it has one provider, or else a table by provider.
+    fn numbers(&self) -> String {
+        let number = |index| format!("\"+15005550{index}{}\"", self.template.number);
+        if self.providers.len() == 1 {
+            return number(0);
         }
-        let entries: Vec<String> = self
-            .providers
-            .iter()
-            .enumerate()
-            .filter_map(|(index, it)| Some(format!("{} = {:?}", it.name, value(index, it)?)))
-            .collect();
-        (!entries.is_empty()).then(|| format!("{{ {} }}", entries.join(", ")))
+        let entries = (0..)
+            .zip(&self.providers)
+            .map(|(index, it)| format!("{} = {}", it.name, number(index)));
+        format!("{{ {} }}", Vec::from_iter(entries).join(", "))
     }
 }
 

@@ -26,6 +26,7 @@ const EDIT_MARK: &str = "# EDIT";
 const HEADER: &str = "\
 # nuncio's configuration. Postgres is taken from NUNCIO_DATABASE_URL, and RabbitMQ, if used, from NUNCIO_AMQP_URL.
 # A secret is \"env:NAME\" or \"file:/run/secrets/name\". docs/reference/configuration.md describes every key.
+# A channel's `purpose` sets its policy, resends and limits. `nuncio check --verbose` shows them.
 
 decode_ce_headers = true        # the HTTP API percent-decodes ce-id, as the CloudEvents binding requires
 amqp_message_id_last = true     # some clients set a random message-id on each publish, so any other key outranks it
@@ -179,8 +180,15 @@ fn render(args: &InitArgs) -> String {
         parts.push(SMTP.replace("email-transactional", &channel));
     }
     parts.push(RECEIPTS_AND_CONSOLE.to_owned());
-    parts.extend(channels::plan(args).iter().map(|it| it.render(args)));
-    parts.extend(args.provider.iter().map(|provider| provider.render()));
+    let channels = channels::plan(args);
+    parts.extend(channels.iter().map(|it| it.render(args)));
+    let mut tables = Vec::from_iter(args.provider.iter().map(|it| it.table()));
+    for table in channels.iter().flat_map(|it| it.provider_tables()) {
+        if !tables.contains(&table) {
+            tables.push(table);
+        }
+    }
+    parts.extend(tables.into_iter().map(|it| it.text));
     if args.channels.is_empty()
         && args
             .provider

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use crate::domain::message::notification::Kind;
 use crate::provider::SERVICES;
-use crate::provider::facts::VendorFacts;
+use crate::provider::facts::{SuppressionScope, VendorFacts};
 
 pub(super) const SANDBOX: &str = "sandbox";
 
@@ -19,21 +19,48 @@ pub(super) struct ProviderTemplate {
     settings: &'static str,
 }
 
+/// A rendered [`ProviderTemplate`].
+#[derive(PartialEq)]
+pub(super) struct ProviderTable {
+    pub(super) name: String,
+    pub(super) text: String,
+}
+
 impl ProviderTemplate {
     pub(super) fn facts(&self) -> &'static VendorFacts {
         let service = SERVICES.iter().find(|(name, _)| *name == self.name);
         service.map_or(&VendorFacts::NONE, |(_, service)| &service.facts)
     }
 
-    pub(super) fn render(&self) -> String {
-        let Self { name, settings, .. } = self;
-        let kind = if *name == SANDBOX { "http" } else { *name };
+    pub(super) fn table(&self) -> ProviderTable {
+        self.render(self.name.to_owned(), "")
+    }
+
+    /// A second table, if the vendor has a stream for campaigns.
+    pub(super) fn table_for_campaigns(&self) -> ProviderTable {
+        let SuppressionScope::Stream { key, bulk, .. } = self.facts().suppression else {
+            return self.table();
+        };
+        let stream = format!(
+            "{key} = {bulk:?}    # for campaigns; it has its own opt-outs and its own webhook\n"
+        );
+        self.render(format!("{}-{bulk}", self.name), &stream)
+    }
+
+    fn render(&self, name: String, stream: &str) -> ProviderTable {
+        let settings = self.settings;
+        let kind = if self.name == SANDBOX {
+            "http"
+        } else {
+            self.name
+        };
         let for_smtp = if self.kinds == [Kind::Email] {
             AUTO_SUBMITTED
         } else {
             ""
         };
-        format!("[providers.{name}]\nkind = \"{kind}\"{settings}{for_smtp}")
+        let text = format!("[providers.{name}]\nkind = \"{kind}\"{settings}{stream}{for_smtp}");
+        ProviderTable { name, text }
     }
 
     /// The environment variables that hold its secrets.
@@ -91,6 +118,7 @@ pub(super) const WITHOUT_DEDUPE: &str = r#"# For the tutorial: like most SMS pro
 [channels.sms-no-dedupe]
 kind = "sms"
 providers = ["sandbox-no-dedupe"]
+purpose = false
 policy = "at-most-once"
 lease = "16s"
 

@@ -215,3 +215,24 @@ fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel(
         }
     }
 }
+
+#[test]
+fn six_channels_take_at_most_55_lines_of_settings_and_campaigns_use_the_broadcast_stream() {
+    let text =
+        render(&parse_args("--provider twilio postmark --no-broker --regions GB").expect("valid"));
+    let settings = text
+        .lines()
+        .filter(|it| it.starts_with(char::is_alphabetic));
+    assert!(settings.count() <= 55, "{text}");
+    let env = |name: &str| Some(format!("postgres://localhost/{name}"));
+    let config = config::parse("nuncio.toml", &text, &env).expect("valid");
+    assert_eq!(config.channels.len(), 6);
+    for channel in &config.channels {
+        let stream = channel.providers[0]
+            .template
+            .as_json()
+            .get("message_stream");
+        let expected = (&*channel.name == "email-marketing").then_some("broadcast");
+        assert_eq!(stream.and_then(|it| it.as_str()), expected);
+    }
+}

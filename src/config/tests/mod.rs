@@ -5,6 +5,7 @@ mod channels;
 mod environment;
 mod intake;
 mod keys;
+mod purposes;
 mod secrets;
 
 use std::time::Duration;

@@ -44,6 +44,7 @@ const FACTS: VendorFacts = VendorFacts {
     suppression: SuppressionScope::Stream {
         key: "message_stream",
         default: DEFAULT_STREAM,
+        bulk: "broadcast",
     },
     extra_fields: &[
         ExtraField::single("Tag", ValueRule::Text(1000)),
@@ -58,7 +59,6 @@ const FACTS: VendorFacts = VendorFacts {
     ],
     example: r#"
 server_token = "env:POSTMARK_SERVER_TOKEN"
-# Campaigns need a second provider with message_stream = "broadcast".
 "#,
     is_listable: true,
     ..VendorFacts::NONE

@@ -148,7 +148,7 @@ async fn the_tutorial_works_as_written() {
         ("sale/ann", Suppressed, 1),
         ("sale/bob", Sent, 1),
         ("order/", Sent, 2),
-        ("loop/", Sent, 5),
+        ("loop/", Sent, 15),
         ("loop/", Suppressed, 2),
     ];
     wait_until("each message has its documented result", async || {
@@ -162,7 +162,7 @@ async fn the_tutorial_works_as_written() {
         holds.then_some(())
     })
     .await;
-    assert_eq!(world.sandbox.summary().await["sent"], 12);
+    assert_eq!(world.sandbox.summary().await["sent"], 22);
     running.expect("a worker").stop().await;
 }
 
@@ -238,15 +238,15 @@ async fn plan_takes_the_settings_of_a_channel_unless_options_override_them() {
         plan.as_object_mut().expect("an object").remove("channel");
         plan
     };
-    let limits = "--tries 20 --margin 10s";
+    let limits = "--tries 20";
     let codes = format!(
-        "{limits} --act-after 30s --dedupe replay:24h --look-up by-reference:5m,30d \
+        "{limits} --margin 24s --act-after 44s --dedupe replay:24h --look-up by-reference:5m,30d \
          --resend-within 20s --expires-after 10m"
     );
     assert_eq!(plan("--channel sms-codes").await, plan(&codes).await);
     assert_eq!(
         plan("--channel sms-no-dedupe --look-up none").await,
-        plan(&format!("{limits} --act-after 16s")).await
+        plan(&format!("{limits} --margin 10s --act-after 16s")).await
     );
 
     let trusting = plan("--channel sms-no-dedupe").await;

@@ -3,6 +3,7 @@
 mod alerts;
 mod commands;
 mod metrics;
+mod purposes;
 
 use std::path::Path;
 
