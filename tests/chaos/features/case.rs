@@ -513,8 +513,7 @@ impl Case {
                 "kind = \"twilio\"\naccount_sid = \"AC0\"\nsecret = \"secret\"\nrequest_timeout = \"6s\"\n\
                  settle = \"1s\"\ntest_url = \"http://{address}\"".into());
         }
-        let knows_key = deployment != Deployment::PreviousRelease;
-        if self.has("login-codes") && knows_key {
+        if self.has("login-codes") {
             channel = channel.setting("latest_only = true\nexpires_after = \"2d\"");
         } else if self.resends_latest_only() {
             channel = channel.setting("resend.latest_only = true\nexpires_after = \"2d\"");
@@ -551,11 +550,9 @@ impl Case {
             ));
         }
         if self.has("rules") && !self.has("smtp") {
-            if knows_key {
-                channel = channel.setting(&format!(
+            channel = channel.setting(&format!(
                     "[[channels.{name}.rules]]\nwhen = 'event.cancel'\ncancel = true\nkey = '{{{{ event.cancel }}}}'"
-                ));
-            }
+));
             channel = channel.setting(&self.rules(name));
         }
         channel

@@ -111,11 +111,7 @@ impl Operator<'_> {
         let (key, copies) = (&messages[index].submitted_key, self.workload.copies(index));
         journal.record_each(&copies, &Fact::MayEnd(Cancelled));
         let listeners = &self.stage.application.listeners;
-        let is_mixed = journal
-            .timeline(index)
-            .first(&Fact::PreviousReleaseStarted)
-            .is_some();
-        if case.has("rules") && !case.has("smtp") && !is_mixed && !index.is_multiple_of(3) {
+        if case.has("rules") && !case.has("smtp") && !index.is_multiple_of(3) {
             let (query, event) = (format!("?channel={channel}"), json!({ "cancel": key }));
             if listeners
                 .call_api(Method::POST, &query, event.to_string())

@@ -57,7 +57,6 @@ impl Stage<'_> {
 
             workload.journal.record(None, Fact::ReceiptsResuming);
             let record = provider.log.lock().expect("not poisoned")[0].clone();
-            // Repeated, because a worker of the previous release does not record its time.
             self.poll("a receipt wakes the timer", async || {
                 provider.post_receipt("Delivery", record.clone()).await
                     && !is_resting(workload).await

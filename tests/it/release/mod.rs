@@ -6,6 +6,7 @@ mod stored_text;
 mod surface;
 mod upgrade_0d731e0;
 mod upgrade_26689f6;
+mod upgrade_4d73411;
 mod upgrade_5bacbaa;
 mod upgrade_60142e7;
 mod upgrade_66ec446;
@@ -33,6 +34,15 @@ const KILLED_JUST_NOW: &str = "
         loop
             execute format('update public.%I set %s', of_one.table_name, of_one.moved);
         end loop;
+        -- An incident's record has times of its own.
+        if to_regclass('public.incident') is not null then
+            for of_one in
+                select distinct (regexp_matches(record::text, '[0-9-]{10}T[0-9:.]+Z', 'g'))[1] as at from public.incident
+            loop
+                update public.incident set record = replace(record::text, of_one.at,
+                    to_json(of_one.at::timestamptz + (now() - 'STOPPED_AT')) #>> '{}')::jsonb;
+            end loop;
+        end if;
         -- A bucket starts at a whole minute, hour or day. The dump has only the current one of each length.
         if to_regclass('public.stats_rollup') is not null then
             update public.stats_rollup set at = to_timestamp(floor(extract(epoch from now()) / seconds) * seconds);
@@ -187,7 +197,24 @@ pub const SEVENTH: Release = Release {
     ],
 };
 
-const RELEASES: [Release; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
+pub const EIGHTH: Release = Release {
+    commit: "4d73411",
+    stopped_at: "2027-01-01 10:41:54+00",
+    channels: &[],
+    commands: &[
+        "list",
+        "explain login/1/1",
+        "find +442079460301",
+        "findings",
+        "stats --by channel",
+        "plan",
+        "plan --channel codes",
+        "workers",
+        "reconcile",
+    ],
+};
+
+const RELEASES: [Release; 8] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH];
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {
@@ -203,6 +230,19 @@ impl Release {
     fn toml(&self) -> String {
         let templates = format!("\"{}/", self.path("templates").display());
         self.read("nuncio.toml").replace("\"templates/", &templates)
+    }
+
+    /// Loads one of the release's configuration files, which must be valid.
+    fn load(&self, file: &str) -> nuncio::config::Config {
+        let environment = |name: &str| {
+            Some(match name {
+                "NUNCIO_DATABASE_URL" => "postgres://localhost/nuncio".to_owned(),
+                "NUNCIO_AMQP_URL" => "amqp://localhost".to_owned(),
+                _ => "a-secret-that-is-long-enough-for-anything".to_owned(),
+            })
+        };
+        nuncio::config::load(&self.path(file), &environment)
+            .unwrap_or_else(|errors| panic!("{errors}"))
     }
 
     /// Replaces the world's ledger with the release's dump.

@@ -14,7 +14,7 @@ use nuncio::telemetry::metrics::{
 };
 use serde_json::Value;
 
-use super::{RELEASES, SEVENTH, SIXTH};
+use super::{EIGHTH, RELEASES, SEVENTH, SIXTH};
 use crate::harness::World;
 
 /// The `surface.txt` lines of one kind, from all releases.
@@ -83,6 +83,12 @@ pub fn fields(value: &Value, path: String, found: &mut BTreeSet<String>) {
     }
 }
 
+pub fn field_paths(value: &Value) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    fields(value, String::new(), &mut found);
+    found
+}
+
 /// Every part of a release's OpenAPI description must still be served, though it may have moved behind a reference.
 /// Only the unions of one message and a batch are gone: batches have their own path.
 pub fn assert_described(released: &str, served: &Value) {
@@ -145,6 +151,7 @@ fn metrics() -> String {
         &metrics.sms_segments,
         &metrics.duplicates_dropped,
         &metrics.skipped,
+        &metrics.cancel_events,
         &metrics.possible_duplicates,
     ] {
         counter.get_or_create(&by_channel).inc();
@@ -261,7 +268,7 @@ fn every_released_alert_still_exists() {
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
         .map(str::to_owned)
         .collect();
-    for release in [SIXTH, SEVENTH] {
+    for release in [SIXTH, SEVENTH, EIGHTH] {
         assert_present(release.surface("alert "), &alerts);
     }
 }
@@ -269,17 +276,7 @@ fn every_released_alert_still_exists() {
 #[test]
 fn released_configurations_are_still_accepted() {
     for release in RELEASES {
-        let environment = |name: &str| {
-            Some(match name {
-                "NUNCIO_DATABASE_URL" => "postgres://localhost/nuncio".to_owned(),
-                "NUNCIO_AMQP_URL" => "amqp://localhost".to_owned(),
-                _ => "a secret that is long enough for anything".to_owned(),
-            })
-        };
-        for file in ["nuncio.toml", "example.toml"] {
-            if let Err(errors) = nuncio::config::load(&release.path(file), &environment) {
-                panic!("{errors}");
-            }
-        }
+        release.load("nuncio.toml");
+        release.load("example.toml");
     }
 }

@@ -1,14 +1,12 @@
 //! Delivery resends, rules, findings and alerts of c8bc0fb survive an upgrade.
 
-use std::collections::BTreeSet;
-
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::SEVENTH;
-use super::surface::{assert_present, fields};
-use super::upgraded::{Receiver, Upgraded, url};
-use crate::harness::{HttpClient, World, wait_until};
+use super::surface::{assert_present, field_paths};
+use super::upgraded::{Receiver, Upgraded, lines, url};
+use crate::harness::{HttpClient, wait_until};
 
 /// Starts with a receiver for both gateways, events and alerts, and with a rule that also takes `settled`.
 async fn start() -> (Upgraded, Receiver) {
@@ -21,17 +19,6 @@ async fn start() -> (Upgraded, Receiver) {
         .replace("== 'paid'", "in ['paid', 'settled']")
     });
     (upgraded.await, receiver)
-}
-
-async fn lines(world: &World, query: &'static str) -> Vec<String> {
-    let lines = sqlx::query_scalar(query).fetch_all(&world.database.pool);
-    lines.await.unwrap()
-}
-
-fn field_paths(value: &Value) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    fields(value, String::new(), &mut found);
-    found
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,7 @@ use crate::harness::{Config, HttpClient, Worker, World, wait_until};
 pub struct Upgraded {
     pub worker: Worker,
     pub config: Config,
-    api: String,
+    pub api: String,
     pub world: World,
 }
 
@@ -109,7 +109,9 @@ impl Receiver {
 
     /// Waits for the `count` events that the release could not deliver, and returns them.
     pub async fn refused_events(&self, world: &World, count: usize) -> Vec<Value> {
-        let retry = sqlx::query("update webhook_event set due_at = now()");
+        let retry = sqlx::raw_sql(
+            "update webhook_event set due_at = now(); update named_webhook_event set due_at = now()",
+        );
         retry.execute(&world.database.pool).await.unwrap();
         wait_until("the events arrive", async || {
             let events = self.bodies("events");
@@ -118,6 +120,11 @@ impl Receiver {
         })
         .await
     }
+}
+
+pub async fn lines(world: &World, query: &'static str) -> Vec<String> {
+    let lines = sqlx::query_scalar(query).fetch_all(&world.database.pool);
+    lines.await.unwrap()
 }
 
 pub async fn url(worker: &mut Worker, listener: &str) -> String {

@@ -21,11 +21,7 @@ impl<'a> Judge<'a> {
         // A restore may undo a suppression that was not reported yet.
         let hides_ends = !timeline.restores().is_empty()
             && (self.case.has("per-recipient") || self.case.has("same-text"));
-        if !self.case.has("login-codes")
-            || !self.has_fixed_timestamps()
-            || hides_ends
-            || timeline.first(&Fact::PreviousReleaseStarted).is_some()
-        {
+        if !self.case.has("login-codes") || !self.has_fixed_timestamps() || hides_ends {
             return false;
         }
         self.other_codes()
@@ -50,7 +46,6 @@ impl<'a> Judge<'a> {
                 && other.row.requests.is_some()
                 && timeline.lost_at(failed) == Millis::MAX
                 && timeline.first(&Fact::Reopening).is_none()
-                && timeline.first(&Fact::PreviousReleaseStarted).is_none()
         };
         self.own.row.is_diverted
             && (self.case.has("category-opt-out")

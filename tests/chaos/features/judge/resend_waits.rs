@@ -21,8 +21,7 @@ impl Judge<'_> {
             && !row.was_in_doubt;
         let mut requests = row.requests.iter().flatten();
         let is_resent = requests.any(|it| generation_of(it.send_key) > MAX_GENERATION);
-        let stops =
-            timeline.times(|fact| matches!(fact, Fact::MayEnd(_) | Fact::PreviousReleaseStarted));
+        let stops = timeline.times(|fact| matches!(fact, Fact::MayEnd(_)));
         let must_resend = timeline.first(&Fact::AccountBlamed).is_some() && stops.is_empty();
         is_judged && !is_resent && (must_resend || row.delivery < Some(Delivery::Undelivered))
     }
@@ -42,9 +41,7 @@ impl Judge<'_> {
                 || resends.sum::<usize>() <= count(timeline, |fact| *fact == Fact::Probing))
     }
 
-    /// What is sent while the timer rests is not resent, even after a receipt has woken it. A worker of the
-    /// previous release reports the receipts as uninterrupted, until the next report of a new one. That takes up to 5 s,
-    /// and the timer of these rounds is shorter.
+    /// What is sent while the timer rests is not resent, even after a receipt has woken it.
     pub(super) fn ignores_rest(self) -> bool {
         let timeline = &self.own.timeline;
         let rest = timeline.first_or_never(&Fact::TimerResting)
@@ -53,7 +50,6 @@ impl Judge<'_> {
             .copies()
             .first()
             .is_some_and(|at| rest.contains(at))
-            && timeline.first(&Fact::PreviousReleaseStarted).is_none()
             && !self.delivery_resends().is_empty()
     }
 }
