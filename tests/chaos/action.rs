@@ -102,7 +102,7 @@ impl Statement {
             Self::Claim => "insert into entry",
             Self::Due => "with due as",
             Self::Accept => "insert into acceptance",
-            Self::Settle => "as u(id, attempt",
+            Self::Settle => "phase = u.becomes,",
             Self::TakeOver => "with stale as",
         }
     }
