@@ -34,6 +34,7 @@ pub mod control;
 pub mod copies;
 mod error;
 pub mod event;
+mod named_query;
 pub(crate) mod pool;
 pub mod quarantine;
 pub mod query;

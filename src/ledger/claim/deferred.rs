@@ -100,75 +100,85 @@ impl Ledger {
             .filter(|c| is_in_doubt || self.may_have_lost(c));
         let in_gap: Vec<Uuid> = in_gap.map(|claim| claim.notification.id).collect();
         let query = insert_query!(
-            (new, terms),
+            "claim later",
+            (new, terms, recipients),
+            {
+                "ledger": "text" = known.heartbeat.identity,
+                "occurrence_times": "timestamptz[]" = &new.occurrence_times as _,
+                "is_strict": "bool" = is_strict,
+                "advances_streams": "bool" = deferral == Deferral::InDoubt { latest: true },
+                "ids_in_gap": "uuid[]" = &in_gap,
+                "sends_start": "timestamptz" = since,
+                "sends_end": "timestamptz" = sends_end,
+                "fence": "int" = FENCE,
+            },
             r#"
-            with inserted as (
+            -- Insert the rows whose keys are new: queued, in line, or in doubt for the resolver.
+            inserted as (
                 insert into entry (
                     id, channel, key, recipient, content, stream, seq, send_at, expires_at, provider, request_hash,
                     phase, attempt, sends, owner, due_at, waits_since,
                     first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation)
-                select u.id, $10, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
-                    u.expires_at, $11, u.request_hash,
+                select u.id, arg.channel, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
+                    u.expires_at, arg.provider, u.request_hash,
                     case when to_resolver then 'sending' else 'queued' end::phase,
-                    case when to_resolver then $20 + 1 else 0 end, to_resolver::int,
+                    case when to_resolver then arg.fence + 1 else 0 end, to_resolver::int,
                     case when to_resolver then gen_random_uuid() end,
                     case when not waits then greatest(u.send_at, now()) end,
                     case when waits then now() end,
-                    case when in_gap then $18::timestamptz end,
-                    case when in_gap then $19::timestamptz end,
+                    case when in_gap then arg.sends_start end,
+                    case when in_gap then arg.sends_end end,
                     case when in_gap then now() end,
                     case when in_gap then 'ledger_restored' end,
                     case when in_gap then gap_generation() end
-                from unnest($1::uuid[], $2::text[], $3::text[], $4::bytea[], $5::text[], $6::bigint[],
-                            $7::timestamptz[], $8::timestamptz[], $9::bytea[], $12::timestamptz[])
+                from arg, unnest(arg.ids, arg.keys, arg.recipients, arg.contents, arg.streams, arg.seqs,
+                        arg.send_times, arg.expiry_times, arg.request_hashes, arg.occurrence_times)
                     as u(id, key, recipient, content, stream, seq, send_at, expires_at, request_hash, occurred_at),
-                    lateral (select u.id = any($17) as in_gap, $15 and u.stream is not null as waits,
-                        not $15 and u.id = any($17) and coalesce(u.send_at <= now(), true) as to_resolver) state
+                    lateral (select u.id = any(arg.ids_in_gap) as in_gap, arg.is_strict and u.stream is not null as waits,
+                        not arg.is_strict and u.id = any(arg.ids_in_gap) and coalesce(u.send_at <= now(), true)
+                            as to_resolver) state
                 where (u.occurred_at is null or u.occurred_at > greatest(
-                        now() - make_interval(secs => $13), (select before from forgotten where one_row)))
-                    and (select ledger_is($14))
+                        now() - make_interval(secs => arg.retention), (select before from forgotten where one_row)))
+                    and (select ledger_is(arg.ledger))
                 on conflict (id) do nothing
                 returning id, stream, seq, attempt, send_at, waits_since, doubt_since
-            ), releasable as (
+            ),
+            -- Record the rows that only the gap puts in doubt, so that they can be released.
+            releasable as (
                 insert into gap_row (notification_id, since, scheduled, last_request_at)
-                select id, $18, (send_at > (select max(until) from gap)) is true, $19
-                from inserted where doubt_since is not null
+                select id, arg.sends_start, (send_at > (select max(until) from gap)) is true, arg.sends_end
+                from arg, inserted where doubt_since is not null
                 on conflict do nothing
-            ), polled as (
+            ),
+            -- Have workers poll the streams that gained a waiting row.
+            polled as (
                 insert into stream as s (channel, name, look_at)
-                select distinct $10, stream, now() from inserted where waits_since is not null order by 2
+                select distinct arg.channel, stream, now() from arg, inserted where waits_since is not null order by 2
                 on conflict (channel, name) do update set look_at = now()
-            ), advanced as (
+            ),
+            -- Advance each stream to its newest row that may have been sent.
+            advanced as (
                 insert into stream as s (channel, name, seq, taken_by)
-                select distinct on (stream) $10, stream, seq, id
-                from inserted where $16 and stream is not null and attempt > 0
+                select distinct on (stream) arg.channel, stream, seq, id
+                from arg, inserted where arg.advances_streams and stream is not null and attempt > 0
                 order by stream, seq desc, id
                 on conflict (name, channel) do update set
                     seq = greatest(s.seq, excluded.seq),
                     taken_by = case when s.seq >= excluded.seq then s.taken_by else excluded.taken_by end,
                     taken_at = now(),
                     before = s.seq
-            ), logged as (
+            ),
+            -- Explain the doubt in the history.
+            logged as (
                 insert into history (notification_id, attempt, actor, event, detail)
                 select id, attempt, 'ledger', 'decision',
                     'the message dates from a gap in the ledger, in which it may have been sent: in doubt'
-                from inserted where not $15 and doubt_since is not null
+                from arg, inserted where not arg.is_strict and doubt_since is not null
             )
             select id from inserted
-            where (select $21::bytea[] is null
-                or record_recipient_messages($10, $1, $21, $22, array(select id from inserted)))
-            "#,
-            &new.occurrence_times as _,                     // $12
-            seconds(terms.retention),                       // $13
-            known.heartbeat.identity,                       // $14
-            is_strict,                                      // $15
-            deferral == Deferral::InDoubt { latest: true }, // $16
-            &in_gap,                                        // $17
-            since,                                          // $18
-            sends_end,                                      // $19
-            FENCE,                                          // $20
-            recipients.hashes as _,                         // $21
-            recipients.timestamps as _,                     // $22
+            -- A write, which runs once and is always true: with `latest_only`, record when each new row was asked for.
+            where (select arg.recipient_hashes is null or record_recipient_messages(
+                arg.channel, arg.ids, arg.recipient_hashes, arg.asked_times, array(select id from inserted)) from arg)"#
         );
         query.map(|row| row.id)
     }

@@ -26,53 +26,59 @@ impl Ledger {
         self.run(async |connection| {
             let started = Instant::now();
             let row = insert_query!(
-                (new, terms),
+                "claim all",
+                (new, terms, recipients),
+                {
+                    "token": "uuid" = token,
+                    "lease": "float8" = seconds(terms.lease),
+                    "ledger": "text" = ledger,
+                    "latest_send_at": "timestamptz" = new.latest_send_at(),
+                    "earliest_expiry": "timestamptz" = new.earliest_expiry(),
+                    "oldest": "timestamptz" = new.oldest(),
+                    "list_kind": "text" = terms.suppression.map(Kind::as_str),
+                    "list_hashes": "bytea[]" = list as _,
+                    "diversion_look_back": "float8" = recipients.look_back,
+                },
                 r#"
-                with ordinary as materialized (
-                    select now() as at
+                -- One row if every message can be claimed, and otherwise none.
+                ordinary as materialized (
+                    select now() as at from arg
                     -- A cheaper ledger_identity(). On a mismatch the slow path raises the error.
-                    where 'entry'::regclass::oid::text || '/' || wal_timeline() = $20
-                        and not exists (select from entry where id = any($1))
-                        and coalesce($14 <= now(), true)
-                        and coalesce($15 > now(), true)
-                        and coalesce($16 > greatest(
-                            now() - make_interval(secs => $17),
+                    where 'entry'::regclass::oid::text || '/' || wal_timeline() = arg.ledger
+                        and not exists (select from arg, entry where id = any(arg.ids))
+                        and coalesce(arg.latest_send_at <= now(), true)
+                        and coalesce(arg.earliest_expiry > now(), true)
+                        and coalesce(arg.oldest > greatest(
+                            now() - make_interval(secs => arg.retention),
                             (select before from forgotten where one_row)), true)
                         and not exists (
-                            select from suppression where kind = $18 and recipient = any($19))
-                        and ($23::float8 is null or waiting_recipients($10, $21, $23) = '{}')
-                ), batch as (
-                    -- First claims are in no index and are found here: see migration 0001.
+                            select from arg, suppression where kind = arg.list_kind and recipient = any(arg.list_hashes))
+                        and (arg.diversion_look_back is null
+                            or waiting_recipients(arg.channel, arg.recipient_hashes, arg.diversion_look_back) = '{}')
+                ),
+                -- Record the lease. First claims are in no index and are found here: see migration 0001.
+                batch as (
                     insert into claim_batch (token, lease_ends, ids)
-                    select $13, at + make_interval(secs => $12), $1 from ordinary
-                ), inserted as (
+                    select arg.token, at + make_interval(secs => arg.lease), arg.ids from arg, ordinary
+                ),
+                -- Insert the rows as claimed.
+                inserted as (
                     insert into entry (
                         id, channel, key, recipient, content, stream, seq, send_at,
                         expires_at, provider, request_hash,
                         phase, attempt, sends, owner, first_request_at, last_request_at)
                     select
-                        u.id, $10, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
-                        u.expires_at, $11, u.request_hash,
-                        'sending', 1, 1, $13, at, at + make_interval(secs => $12)
-                    from ordinary cross join unnest(
-                        $1::uuid[], $2::text[], $3::text[], $4::bytea[], $5::text[], $6::bigint[],
-                        $7::timestamptz[], $8::timestamptz[], $9::bytea[])
+                        u.id, arg.channel, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
+                        u.expires_at, arg.provider, u.request_hash,
+                        'sending', 1, 1, arg.token, at, at + make_interval(secs => arg.lease)
+                    from arg, ordinary, unnest(arg.ids, arg.keys, arg.recipients, arg.contents, arg.streams, arg.seqs,
+                            arg.send_times, arg.expiry_times, arg.request_hashes)
                         as u(id, key, recipient, content, stream, seq, send_at, expires_at, request_hash)
                 )
-                select at, $21 is null or record_recipient_messages($10, $1, $21, $22, $1) as recorded
-                from ordinary"#,
-                seconds(terms.lease),                // $12
-                token,                               // $13
-                new.latest_send_at(),                // $14
-                new.earliest_expiry(),               // $15
-                new.oldest(),                        // $16
-                seconds(terms.retention),            // $17
-                terms.suppression.map(Kind::as_str), // $18
-                list as _,                           // $19
-                ledger,                              // $20
-                recipients.hashes as _,              // $21
-                recipients.timestamps as _,          // $22
-                recipients.look_back,                // $23
+                -- With `latest_only`, record when each row was asked for.
+                select at, arg.recipient_hashes is null or record_recipient_messages(
+                    arg.channel, arg.ids, arg.recipient_hashes, arg.asked_times, arg.ids) as recorded
+                from arg, ordinary"#
             )
             .fetch_optional(connection)
             .await?;

@@ -2,6 +2,7 @@
 //! each row's phase.
 
 use std::collections::{HashMap, HashSet};
+use std::iter::zip;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -58,23 +59,31 @@ pub(crate) struct ClaimColumns<'b> {
     pub hashes: Vec<&'b [u8]>,
 }
 
-/// `sqlx::query!` for an insert of [`ClaimColumns`] under [`ClaimTerms`]. Its own arguments begin at `$12`.
+/// `named_query!` for an insert of [`ClaimColumns`] under [`ClaimTerms`]. The SQL continues the `with` list.
 macro_rules! insert_query {
-    (($new:ident, $terms:ident), $sql:literal, $($own:tt)*) => {
-        sqlx::query!(
-            $sql,
-            &$new.ids,                        // $1
-            &$new.keys as &[&str],            // $2
-            &$new.recipients as &[&str],      // $3
-            &$new.contents,                   // $4
-            &$new.streams as &[Option<&str>], // $5
-            &$new.seqs as &[Option<i64>],     // $6
-            &$new.send_times as _,            // $7
-            &$new.expiry_times as _,          // $8
-            &$new.hashes as &[&[u8]],         // $9
-            &*$terms.channel,                 // $10
-            &*$terms.provider,                // $11
-            $($own)*
+    ($title:literal, ($new:ident, $terms:ident, $recipients:ident), { $($own:tt)* }, $sql:literal) => {
+        $crate::ledger::named_query::named_query!(
+            $title,
+            {
+                "ids": "uuid[]" = &$new.ids,
+                "keys": "text[]" = &$new.keys as &[&str],
+                "recipients": "text[]" = &$new.recipients as &[&str],
+                "contents": "bytea[]" = &$new.contents,
+                "streams": "text[]" = &$new.streams as &[Option<&str>],
+                "seqs": "bigint[]" = &$new.seqs as &[Option<i64>],
+                "send_times": "timestamptz[]" = &$new.send_times as _,
+                "expiry_times": "timestamptz[]" = &$new.expiry_times as _,
+                "request_hashes": "bytea[]" = &$new.hashes as &[&[u8]],
+                "channel": "text" = &*$terms.channel,
+                "provider": "text" = &*$terms.provider,
+                "retention": "float8" = seconds($terms.retention),
+                // Both are null without `latest_only`.
+                "recipient_hashes": "bytea[]" = $recipients.hashes as _,
+                "asked_times": "timestamptz[]" = $recipients.timestamps as _,
+                $($own)*
+            },
+            ",",
+            $sql
         )
     };
 }
@@ -226,113 +235,113 @@ impl Ledger {
     ) -> Result<InsertedBatch, LedgerError> {
         let repeated = new.repeated_streams();
         let recipients = RecipientColumns::of(terms, new, &*self.list_key().await?);
-        self.run(async |connection| {
-            let started = Instant::now();
-            let rows = insert_query!(
-                (new, terms),
-                r#"
-                with inserted as (
-                    insert into entry (
-                        id, channel, key, recipient, content, stream, seq, send_at,
-                        expires_at, provider, request_hash,
-                        phase, attempt, sends, owner, due_at, first_request_at, last_request_at, settled_at)
-                    select
-                        p.id, $10, p.key, p.recipient, p.content, p.stream, p.seq, p.send_at,
-                        p.expires_at, $11, p.request_hash,
-                        p.phase, (p.phase = 'sending')::int, (p.phase = 'sending')::int,
-                        case when p.phase = 'sending' then $13::uuid end,
-                        case when p.phase = 'queued' then greatest(p.send_at, now()) end,
-                        case when p.phase = 'sending' then now() end,
-                        case when p.phase = 'sending' then now() + make_interval(secs => $12) end,
-                        case when p.phase not in ('sending', 'queued') then now() end
-                    from (
-                        select u.*, case
-                            when u.expires_at <= now() then 'expired'
-                            when $16 or u.send_at > now() then 'queued'
-                            when u.list_hash = any(array(
-                                select recipient from suppression
-                                where kind = $17 and recipient = any($18))) then 'suppressed'
-                            when $24::float8 is not null
-                                and u.hash = any((select waiting_recipients($10, $22, $24))::bytea[]) then 'queued'
-                            else 'sending' end::phase as phase
-                        from unnest($1::uuid[], $2::text[], $3::text[], $4::bytea[], $5::text[],
-                                    $6::bigint[], $7::timestamptz[], $8::timestamptz[], $9::bytea[],
-                                    $14::timestamptz[], $18::bytea[], $22::bytea[])
-                            as u(id, key, recipient, content, stream, seq, send_at, expires_at,
-                                 request_hash, occurred_at, list_hash, hash)
-                        where (u.occurred_at is null or u.occurred_at > greatest(
-                                now() - make_interval(secs => $15),
-                                (select before from forgotten where one_row)))
-                            and (select ledger_is($21))
-                        -- Without this, Postgres evaluates the phase again at every use.
-                        offset 0
-                    ) p
-                    on conflict (id) do nothing
-                    returning id, phase, expires_at, stream, seq, send_at
-                ), batch as (
-                    -- First claims are in no index and are found here: see migration 0001.
-                    insert into claim_batch (token, lease_ends, ids)
-                    select $13, now() + make_interval(secs => $12), array_agg(id)
-                    from inserted where phase = 'sending' having count(*) > 0
-                ), advanced as (
-                    -- Scheduled rows advance their stream when they come due.
-                    insert into stream as s (channel, name, seq, taken_by)
-                    select distinct on (stream) $10, stream, seq, id
-                    from inserted
-                    where $19 and stream is not null and coalesce(send_at <= now(), true)
-                    order by stream, seq desc, id
-                    on conflict (name, channel) do update set
-                        seq = greatest(s.seq, excluded.seq),
-                        taken_by = case when s.seq >= excluded.seq
-                            then s.taken_by else excluded.taken_by end,
-                        taken_at = now(),
-                        before = s.seq
-                    returning name, seq, taken_by, before
-                )
-                select id, phase as "phase: Phase",
-                    extract(epoch from expires_at - now())::float8 as expires_in,
-                    null::bigint as plain, null::bool as behind, null as stream, null::bigint as before
-                from inserted where phase <> 'sending' or expires_at is not null
-                union all
-                select null, null, null, count(*) filter (where expires_at is null),
-                    bool_or($19 and stream is not null and id not in (select taken_by from advanced)),
-                    null, null
-                from inserted where phase = 'sending'
-                having $22 is null or record_recipient_messages($10, $1, $22, $23, array(select id from inserted))
-                union all
-                -- Report only streams that may have a sequence gap.
-                select null, null, null, null, null, name, before from advanced
-                where name = any($20)
-                    or case when before < seq then before <> seq - 1 else before is not null end"#,
-                seconds(terms.lease),                // $12
-                token,                               // $13
-                &new.occurrence_times as _,          // $14
-                seconds(terms.retention),            // $15
-                terms.queued,                        // $16
-                terms.suppression.map(Kind::as_str), // $17
-                list as _,                           // $18
-                latest,                              // $19
-                &repeated as &[&str],                // $20
-                ledger,                              // $21
-                recipients.hashes as _,              // $22
-                recipients.timestamps as _,          // $23
-                recipients.look_back,                // $24
+        let query = insert_query!(
+            "claim each",
+            (new, terms, recipients),
+            {
+                "token": "uuid" = token,
+                "lease": "float8" = seconds(terms.lease),
+                "ledger": "text" = ledger,
+                "occurrence_times": "timestamptz[]" = &new.occurrence_times as _,
+                "queues_all": "bool" = terms.queued,
+                "list_kind": "text" = terms.suppression.map(Kind::as_str),
+                "list_hashes": "bytea[]" = list as _,
+                "diversion_look_back": "float8" = recipients.look_back,
+                "advances_streams": "bool" = latest,
+                "repeated_streams": "text[]" = &repeated as &[&str],
+            },
+            r#"
+            -- Insert the rows whose keys are new. Those in `sending` are thereby claimed.
+            inserted as (
+                insert into entry (
+                    id, channel, key, recipient, content, stream, seq, send_at, expires_at, provider, request_hash,
+                    phase, attempt, sends, owner, due_at, first_request_at, last_request_at, settled_at)
+                select id, arg.channel, key, recipient, content, stream, seq, send_at, expires_at, arg.provider, request_hash,
+                    phase, (phase = 'sending')::int as attempt, (phase = 'sending')::int as sends,
+                    case when phase = 'sending' then arg.token end as owner,
+                    case when phase = 'queued' then greatest(send_at, now()) end as due_at,
+                    case when phase = 'sending' then now() end as first_request_at,
+                    case when phase = 'sending' then now() + make_interval(secs => arg.lease) end as last_request_at,
+                    case when phase not in ('sending', 'queued') then now() end as settled_at
+                from arg, (
+                    -- Decide each message's phase.
+                    select u.*, case
+                        when u.expires_at <= now() then 'expired'
+                        when arg.queues_all or u.send_at > now() then 'queued'
+                        when u.list_hash = any(array(select recipient from suppression
+                            where kind = arg.list_kind and recipient = any(arg.list_hashes))) then 'suppressed'
+                        -- The recipient's last message has not arrived, so this one may need another provider.
+                        when arg.diversion_look_back is not null and u.recipient_hash = any((select waiting_recipients(
+                            arg.channel, arg.recipient_hashes, arg.diversion_look_back))::bytea[]) then 'queued'
+                        else 'sending' end::phase as phase
+                    from arg, unnest(arg.ids, arg.keys, arg.recipients, arg.contents, arg.streams, arg.seqs, arg.send_times,
+                            arg.expiry_times, arg.request_hashes, arg.occurrence_times, arg.list_hashes, arg.recipient_hashes)
+                        as u(id, key, recipient, content, stream, seq, send_at,
+                            expires_at, request_hash, occurred_at, list_hash, recipient_hash)
+                    -- An older message may have had a row that was pruned.
+                    where (u.occurred_at is null or u.occurred_at > greatest(
+                            now() - make_interval(secs => arg.retention), (select before from forgotten where one_row)))
+                        -- Raises an error after a restore.
+                        and (select ledger_is(arg.ledger))
+                    -- Without this, Postgres evaluates the phase again at every use.
+                    offset 0
+                ) decided
+                on conflict (id) do nothing
+                returning id, phase, expires_at, stream, seq, send_at,
+                    phase <> 'sending' or expires_at is not null as is_exception
+            ),
+            -- Record the lease. First claims are in no index and are found here: see migration 0001.
+            batch as (
+                insert into claim_batch (token, lease_ends, ids)
+                select arg.token, now() + make_interval(secs => arg.lease), claimed.ids
+                from arg, (select array_agg(id) as ids from inserted where phase = 'sending') claimed
+                where claimed.ids is not null
+            ),
+            -- Advance each stream to its newest row. Scheduled rows do so when they come due.
+            advanced as (
+                insert into stream as s (channel, name, seq, taken_by)
+                select distinct on (stream) arg.channel, stream, seq, id
+                from arg, inserted
+                where arg.advances_streams and stream is not null and coalesce(send_at <= now(), true)
+                order by stream, seq desc, id
+                on conflict (name, channel) do update set
+                    seq = greatest(s.seq, excluded.seq),
+                    taken_by = case when s.seq >= excluded.seq then s.taken_by else excluded.taken_by end,
+                    taken_at = now(),
+                    before = s.seq
+                returning name, seq, taken_by, before
             )
-            .fetch_all(connection)
+            -- Report the result as one row: see `InsertedBatch`.
+            select array_agg(id) filter (where is_exception) as ids,
+                array_agg(phase) filter (where is_exception) as "phases: Vec<Phase>",
+                array_agg(extract(epoch from expires_at - now())::float8) filter (where is_exception)
+                    as "expire_in: Vec<Option<f64>>",
+                count(*) filter (where not is_exception) as "plain!",
+                bool_or(arg.advances_streams and phase = 'sending' and stream is not null
+                    and id not in (select taken_by from advanced)) is true as "some_are_behind!",
+                array(select (name, before) from arg, advanced where name = any(arg.repeated_streams)
+                    or case when before < seq then before <> seq - 1 else before is not null end)
+                    as "before!: Vec<(String, Option<i64>)>",
+                -- A write: with `latest_only`, record when each new row was asked for.
+                (select arg.recipient_hashes is null or record_recipient_messages(
+                    arg.channel, arg.ids, arg.recipient_hashes, arg.asked_times, array(select id from inserted))
+                    from arg) as recorded
+            from arg, inserted"#
+        );
+        let (started, row) = self
+            .run(async |connection| Ok((Instant::now(), query.fetch_one(connection).await?)))
             .await?;
-            let mut written = InsertedBatch::default();
-            for row in rows {
-                if let (Some(id), Some(phase)) = (row.id, row.phase) {
-                    let inserted = Inserted::new(phase, started, row.expires_in);
-                    written.exceptions.insert(id, inserted);
-                }
-                written.plain += row.plain.map_or(0, to_usize);
-                written.some_are_behind |= row.behind == Some(true);
-                written.before.extend(row.stream.map(|stream| (stream, row.before)));
-            }
-            Ok(written)
+        let exceptions = zip(
+            row.phases.unwrap_or_default(),
+            row.expire_in.unwrap_or_default(),
+        )
+        .map(|(phase, expires_in)| Inserted::new(phase, started, expires_in));
+        Ok(InsertedBatch {
+            exceptions: zip(row.ids.unwrap_or_default(), exceptions).collect(),
+            plain: to_usize(row.plain),
+            some_are_behind: row.some_are_behind,
+            before: row.before,
         })
-        .await
     }
 }
 

@@ -1,5 +1,6 @@
 //! Read-only queries about notifications, for operators and applications.
 
+mod conditions;
 pub mod export_evidence;
 pub mod filter;
 pub(crate) mod incident;

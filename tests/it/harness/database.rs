@@ -106,7 +106,7 @@ impl Database {
             let waiting: i64 = sqlx::query_scalar(
                 "select count(*) from pg_stat_activity where datname = current_database()
                  and application_name = 'nuncio' and wait_event_type = 'Lock'
-                 and query ~ 'insert into entry \\(|with ordinary as'",
+                 and query ~ 'insert into entry \\(|^/. claim '",
             )
             .fetch_one(&self.pool)
             .await

@@ -1,6 +1,6 @@
 //! Query plans of the frequent statements on a populated ledger.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgConnection};
@@ -28,6 +28,8 @@ const POPULATE: &str = "
         when n % 10 = 1 then 'queued' else 'sent' end as phase) p
     cross join lateral (select (p.phase <> 'queued')::int as tried) t;
     analyze entry;";
+
+const OPEN_IDS: &str = "/* list open ids */";
 
 /// Finds a statement in `.sqlx` by a unique substring.
 fn statement(part: &str) -> String {
@@ -135,8 +137,8 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let due = statement("with due as");
     let streams = statement("as parked_for");
     let status = statement("as \"attempt!\", owner,");
-    let claim = statement("with ordinary as");
-    let decide = statement("null::bigint as plain");
+    let claim = statement("/* claim all */");
+    let decide = statement("/* claim each */");
     let behind = statement("n.owner = $2 and n.attempt = 1");
     let set = |names: &[&str]| -> BTreeSet<String> {
         names.iter().map(|name| (*name).to_owned()).collect()
@@ -249,15 +251,13 @@ async fn queries_for_attempted_rows_do_not_scan_scheduled_rows() {
         .execute(&mut session)
         .await
         .expect("set");
-    let unset = |parameters| vec!["null"; parameters].join(", ");
     for (part, arguments) in [
-        ("as \"past_lease!\"", unset(8)),
+        ("as \"past_lease!\"", ["null"; 8].join(", ")),
         (
-            "where phase = any($23::phase[]) and ($24::bool or attempt > 0)",
-            format!(
-                "null, true, {}, '{{}}', null, null, '{{}}', {}, 51, '{{parked,sending}}', false, false",
-                unset(12),
-                unset(3)
+            OPEN_IDS,
+            list_arguments(
+                &statement(OPEN_IDS),
+                &[("stuck", "true"), ("phases", "'{parked,sending}'")],
             ),
         ),
         (
@@ -305,7 +305,7 @@ async fn generic_plans_for_open_rows_do_not_scan_the_time_index() {
         "as \"past_lease!\"",
         "as \"has_channel!\"",
         "then 'late_retry'",
-        "where phase = any($23::phase[]) and ($24::bool or attempt > 0)",
+        OPEN_IDS,
     ] {
         let found = indexes(&mut session, &statement(part), 1).await;
         assert!(!found.contains("entry_accepted"), "{part}: {found:?}");
@@ -400,24 +400,22 @@ async fn the_statistics_collector_bounds_a_step_without_sorting() {
 /// Documents the optional indexes.
 const SCALING: &str = "docs/operations/scaling.md";
 
-/// The arguments of the `nuncio list` statement: defaults, with `overrides` by parameter number.
-fn list_arguments(overrides: &[(usize, &str)]) -> String {
-    let mut all = ["null"; 34];
-    for (position, unset) in [
-        (2, "false"),
-        (27, "false"),
-        (23, "'{}'"),
-        (22, "51"),
-        (24, "'{}'"),
-        (15, "'{}'"),
-        (18, "'{}'"),
-    ] {
-        all[position - 1] = unset;
-    }
-    for (position, value) in overrides {
-        all[position - 1] = value;
-    }
-    all.join(", ")
+/// The arguments of a list's statement: those of an empty filter, with `overrides` by name.
+fn list_arguments(statement: &str, overrides: &[(&str, &str)]) -> String {
+    let (declarations, _) = statement.split_once(')').expect("`arg` comes first");
+    let mut overrides = BTreeMap::from_iter(overrides.iter().copied());
+    let arguments = Vec::from_iter(declarations.split(", ").map(|declaration| {
+        let (parameter, name) = declaration.rsplit_once(" as ").expect("a name");
+        overrides.remove(name).unwrap_or(match name {
+            "max_rows" => "51",
+            "ids" | "channels" => "null",
+            _ if parameter.ends_with("[]") => "'{}'",
+            _ if parameter.ends_with("bool") => "false",
+            _ => "null",
+        })
+    }));
+    assert!(overrides.is_empty(), "unknown arguments: {overrides:?}");
+    arguments.join(", ")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -434,43 +432,63 @@ async fn every_list_filter_uses_an_index() {
     let ledger_settings =
         "set enable_seqscan = off; set enable_hashjoin = off; set enable_mergejoin = off";
     run(&mut session, ledger_settings).await;
-    let rows = statement(r#"turn.turn_phase as "turn_phase?: Phase""#);
+    let rows = statement("/* list rows */");
     let newest = "entry_accepted";
     for (filters, index) in [
         (vec![], newest),
-        (vec![(23, "'{queued}'")], "entry_phase"),
-        (vec![(23, "'{failed}'")], "entry_phase"),
-        (vec![(23, "'{unconfirmed}'")], "entry_phase"),
+        (vec![("phases", "'{queued}'")], "entry_phase"),
+        (vec![("phases", "'{failed}'")], "entry_phase"),
+        (vec![("phases", "'{unconfirmed}'")], "entry_phase"),
         (
-            vec![(23, "'{queued}'"), (18, r#"'{"%spring%"}'"#)],
+            vec![
+                ("phases", "'{queued}'"),
+                ("metadata_patterns", r#"'{"%spring%"}'"#),
+            ],
             "entry_phase",
         ),
-        (vec![(23, "'{queued}'"), (13, "-900")], "entry_phase"),
-        (vec![(23, "'{expired}'"), (29, "3600")], "entry_phase"),
         (
-            vec![(23, "'{unconfirmed}'"), (29, "3600"), (30, "'lost'")],
+            vec![("phases", "'{queued}'"), ("send_before_ago", "-900")],
+            "entry_phase",
+        ),
+        (
+            vec![("phases", "'{expired}'"), ("ended_since_ago", "3600")],
+            "entry_phase",
+        ),
+        (
+            vec![
+                ("phases", "'{unconfirmed}'"),
+                ("ended_since_ago", "3600"),
+                ("subset", "'lost'"),
+            ],
             "history_of_notification",
         ),
         (
-            vec![(23, "'{unconfirmed}'"), (29, "3600"), (30, "'lost'")],
+            vec![
+                ("phases", "'{unconfirmed}'"),
+                ("ended_since_ago", "3600"),
+                ("subset", "'lost'"),
+            ],
             "entry_phase",
         ),
-        (vec![(23, "'{sent}'")], newest),
-        (vec![(3, "'{sms}'")], newest),
-        (vec![(4, "'p'")], newest),
-        (vec![(7, "3600")], newest),
-        (vec![(9, "3600")], newest),
-        (vec![(24, "'{bounced}'")], newest),
-        (vec![(14, "'+44'")], newest),
-        (vec![(16, "'order'")], newest),
-        (vec![(18, r#"'{"%spring%"}'"#)], newest),
-        (vec![(17, "'order/'")], newest),
-        (vec![(11, "60")], newest),
-        (vec![(15, "'{^[+]33}'")], newest),
-        (vec![(25, "'30005'"), (26, "'30005'")], newest),
-        (vec![(1, "array[gen_random_uuid()]")], "entry_pkey"),
+        (vec![("phases", "'{sent}'")], newest),
+        (vec![("channels", "'{sms}'")], newest),
+        (vec![("provider", "'p'")], newest),
+        (vec![("since_ago", "3600")], newest),
+        (vec![("until_ago", "3600")], newest),
+        (vec![("deliveries", "'{bounced}'")], newest),
+        (vec![("to", "'+44'")], newest),
+        (vec![("stream", "'order'")], newest),
+        (vec![("metadata_patterns", r#"'{"%spring%"}'"#)], newest),
+        (vec![("key_prefix", "'order/'")], newest),
+        (vec![("send_from_ago", "60")], newest),
+        (vec![("recipient_patterns", "'{^[+]33}'")], newest),
+        (
+            vec![("error", "'30005'"), ("error_pattern", "'30005'")],
+            newest,
+        ),
+        (vec![("ids", "array[gen_random_uuid()]")], "entry_pkey"),
     ] {
-        let plan = plan_for(&mut session, &rows, |_| list_arguments(&filters)).await;
+        let plan = plan_for(&mut session, &rows, |_| list_arguments(&rows, &filters)).await;
         let mut found = BTreeSet::new();
         collect_scans(&plan, &mut found);
         let seq_scan = found.iter().find(|index| index.starts_with("all of"));
@@ -537,7 +555,7 @@ async fn a_claim_needs_no_sequential_scan() {
         .execute(&mut session)
         .await
         .expect("set");
-    for part in ["with ordinary as", "null::bigint as plain"] {
+    for part in ["/* claim all */", "/* claim each */"] {
         let plan = plan(&mut session, &statement(part), 200).await;
         // With `enable_seqscan = off`, a sequential scan costs 10,000,000,000.
         let cost = plan["Total Cost"].as_f64().expect("a cost");
