@@ -17,7 +17,7 @@ mod statuses;
 mod stream;
 mod table;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod times;
 mod unnamed;
 mod verdicts;

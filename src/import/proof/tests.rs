@@ -56,7 +56,7 @@ fn row(n: u32) -> Row {
     }
 }
 
-fn rows(count: u32) -> Vec<Row> {
+pub(crate) fn rows(count: u32) -> Vec<Row> {
     (0..count).map(row).collect()
 }
 

@@ -9,6 +9,7 @@ mod incident;
 mod listing;
 mod plan;
 mod proof_file;
+mod proof_plan;
 mod summary;
 
 use std::collections::BTreeMap;
@@ -18,9 +19,8 @@ use chrono::{DateTime, Utc};
 pub(crate) use self::apply::{apply, store};
 pub(crate) use self::listing::ProviderLogs;
 pub(crate) use self::plan::{MAX_NOTIFICATIONS, includes_resendable, plan};
-pub(crate) use self::proof_file::{
-    ProofContent, ProofReport, ProofRequest, ProofSource, RestAction, tolerance,
-};
+pub(crate) use self::proof_file::{ProofContent, ProofRequest, ProofSource, tolerance};
+pub(crate) use self::proof_plan::{ProofReport, RestAction};
 pub(crate) use self::summary::PlanGroup;
 use super::OpsError;
 use super::cancel::QuarantinedMatches;
