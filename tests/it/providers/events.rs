@@ -130,11 +130,13 @@ async fn every_twilio_status_is_mapped() {
     };
     check(&table, &post).await;
     let causes = [
-        "failed 30001, failed 30002, failed 21704, failed 21611, failed 30036, undelivered 30034",
-        "undelivered 30003, undelivered 30005, failed 21211",
-        "failed 21610, undelivered 30004, undelivered 30007, failed 30450, failed 30023, failed 21408, failed 21608",
-        "undelivered 30008, failed 30410",
-        "undelivered 39999, canceled, sent 30008",
+        "failed 30001, failed 30002, failed 21704, failed 21611, failed 30036, undelivered 30034, \
+         undelivered 30018, undelivered 30022, undelivered 30042, undelivered 30043, failed 30012, failed 30045",
+        "undelivered 30003, undelivered 30005, failed 21211, failed 30011",
+        "failed 21610, undelivered 30004, undelivered 30007, failed 30450, failed 30023, failed 21408, failed 21608, \
+         failed 30010, undelivered 30019, undelivered 30027, failed 30044",
+        "undelivered 30008, failed 30410, failed 30020, failed 30021, undelivered 30046",
+        "undelivered 39999, undelivered 30099, failed 30038, canceled, sent 30008",
     ];
     check_causes(causes, &post).await;
 }
