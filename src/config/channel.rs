@@ -508,6 +508,13 @@ fn resends(
         pauses.error("longest", "must not be shorter than resend.first");
     }
     resends.within = pauses.optional("within", duration);
+    resends.after_error = pauses.optional("after_error", duration);
+    if resends.within.is_some() && resends.after_error >= resends.within {
+        pauses.error(
+            "after_error",
+            "must be shorter than resend.within, which would resend first",
+        );
+    }
     resends.undelivered = pauses.optional("undelivered", boolean).unwrap_or_default();
     resends.undelivered_after = pauses.optional("undelivered_after", duration);
     if expires_after.is_some() && resends.undelivered_after >= expires_after {
@@ -526,6 +533,7 @@ fn resends(
     };
     for (key, is_set) in [
         ("within", resends.within.is_some()),
+        ("after_error", resends.after_error.is_some()),
         ("undelivered", resends.undelivered),
         ("undelivered_after", resends.undelivered_after.is_some()),
     ] {

@@ -14,7 +14,11 @@ use crate::section::values::format_duration;
 pub fn max_copies(channel: &Channel) -> u32 {
     match channel.policy {
         Policy::AtMostOnce => 1,
-        Policy::AtLeastOnce => channel.resends.max.saturating_add(1).min(channel.max_sends),
+        Policy::AtLeastOnce => channel
+            .resends
+            .max_total()
+            .saturating_add(1)
+            .min(channel.max_sends),
     }
 }
 
@@ -55,7 +59,7 @@ fn describe_counted_copies(channel: &Channel, heading: &str) -> Vec<String> {
             "{heading}: one copy of a notification per recipient"
         )];
     }
-    let because = if max > channel.resends.max {
+    let because = if max > channel.resends.max_total() {
         format!("the first, and {} sent while in doubt", max - 1)
     } else {
         "limited by max_sends".to_owned()
@@ -76,6 +80,12 @@ fn describe_counted_copies(channel: &Channel, heading: &str) -> Vec<String> {
             "after about {deadline} in doubt, a counted copy is sent, {condition}"
         ));
     }
+    lines.extend(channel.resends.after_error.map(|after| {
+        format!(
+            "after an error response, the first counted copy is sent after {}",
+            format_duration(after)
+        )
+    }));
     lines
 }
 

@@ -278,6 +278,7 @@ fn case(
         controls: ControlResult::None,
         sends_left: row.sends < channel.max_sends,
         possible_duplicates: row.possible_duplicates,
+        first_resend_at: row.first_resend_at,
         resends: channel.resends,
         lifetime: row
             .expires_in

@@ -212,6 +212,7 @@ impl CheckQueue {
             resolve_within: channel.resolve_within,
             resends: channel.policy == Policy::AtLeastOnce && channel.resends.max > 0,
             resend_within: channel.resends.within,
+            resend_after_error: channel.resends.after_error,
             has_spare: channel.providers.iter().any(|spare| {
                 *spare.name != *self.provider && resolver.breakers.is_healthy(spare, None)
             }),

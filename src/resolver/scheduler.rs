@@ -26,6 +26,8 @@ const ALL_STEPS: [ResolverStep; 4] = [
 ];
 /// The steps that `resolver.max_resends` limits.
 const RESEND_STEPS: [ResolverStep; 2] = [ResolverStep::Policy, ResolverStep::Deadline];
+/// The shortest time between passes that quick resends can cause, which bounds the database's load during an outage.
+const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// How often a database that failed is checked for accepting writes.
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -83,14 +85,40 @@ impl Scheduler {
         let result = async {
             let started = Instant::now();
             self.scan().await?;
+            let pause = self.pause_after(started, every).await?;
             self.start_queues(&ALL_STEPS, None).await?;
-            self.next_pass = started + every.max(started.elapsed() * SCAN_SHARE).min(every * 4);
+            self.next_pass = started + pause.max(started.elapsed() * SCAN_SHARE).min(every * 4);
             timeout_at(self.next_pass, self.join_queues())
                 .await
                 .unwrap_or(Ok(()))
         }
         .await;
         self.take_report(result).await
+    }
+
+    /// The time from this pass to the next: `every`, unless a quick resend is due earlier.
+    async fn pause_after(
+        &self,
+        started: Instant,
+        every: Duration,
+    ) -> Result<Duration, LedgerError> {
+        let channels: Vec<_> = self
+            .resolver
+            .channels
+            .values()
+            .filter_map(|channel| Some((&*channel.name, channel.resends.after_error?)))
+            .collect();
+        if channels.is_empty() {
+            return Ok(every);
+        }
+        let next = self
+            .resolver
+            .ledger
+            .next_quick_resend(&channels, every)
+            .await?;
+        Ok(next.map_or(every, |left| {
+            (started.elapsed() + left).max(MIN_PAUSE).min(every)
+        }))
     }
 
     /// Waits until the next pass is due. On shutdown, finishes the checks in progress and returns `false`.

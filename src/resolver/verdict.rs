@@ -263,7 +263,7 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         Verdict::SendAgain { .. } if case.is_overdue() => format!(
             "not settled within its deadline of {}{}, so {} sends it again: a possible duplicate",
             rounded_duration(case.deadline().unwrap_or_default()),
-            if case.deadline() == case.resends.within { "" } else { ", which follows from its expiry" },
+            describe_deadline(case),
             case.policy
         ),
         Verdict::SendAgain { .. } => format!(
@@ -293,7 +293,7 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         }
         Verdict::Park
             if case.policy == Policy::AtLeastOnce
-                && case.possible_duplicates >= case.resends.max =>
+                && case.scheduled_resends() >= case.resends.max =>
         {
             format!(
                 "cannot be settled, and it was sent again {} times (max_possible_duplicates = {}): parked for an \
@@ -325,6 +325,18 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         Verdict::Unconfirmed => {
             "not sent again, since it has expired; the first request may have sent it".into()
         }
+    }
+}
+
+/// Where the deadline comes from, unless that is the usual schedule.
+fn describe_deadline(case: &Case) -> &'static str {
+    let follows_quick_resend = case.possible_duplicates > 0 && case.scheduled_resends() == 0;
+    if case.quick_resend().is_some() {
+        " (resend.after_error)"
+    } else if follows_quick_resend || case.deadline() == case.resends.within {
+        ""
+    } else {
+        ", which follows from its expiry"
     }
 }
 

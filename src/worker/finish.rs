@@ -14,7 +14,7 @@ use crate::domain::message::segments::segments;
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::policy::Policy;
 use crate::domain::send::choice::Candidates;
-use crate::domain::send::outcome::{NotSent, Outcome, describe, label};
+use crate::domain::send::outcome::{Doubt, NotSent, Outcome, describe, label};
 use crate::domain::send::settle::Attempt;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::transition::Move;
@@ -80,9 +80,17 @@ pub(super) async fn finish(
         let lifetime = expires
             .filter(|_| !claim.in_doubt)
             .map(|end| end.saturating_duration_since(Instant::now()));
-        decided.wait = decided
-            .wait
-            .min(channel.resends.deadline(lifetime).or(decided.wait));
+        let is_plain_error = matches!(
+            outcome,
+            Outcome::Unknown {
+                cause: Doubt::ServerError,
+                check_after: None,
+                ..
+            }
+        );
+        let quick = channel.resends.after_error.filter(|_| is_plain_error);
+        let waits = [decided.wait, channel.resends.deadline(lifetime), quick];
+        decided.wait = waits.into_iter().flatten().min();
     }
     let id = claim.id;
     match as_move(lane, notification, claim, index, outcome, decided) {

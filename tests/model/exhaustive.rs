@@ -223,6 +223,25 @@ fn every_property_holds_with_a_deadline_alone_and_with_a_spare_beside_the_previo
 }
 
 #[test]
+fn every_property_holds_with_a_quick_resend() {
+    assert_all_hold(scenarios(|scenario| {
+        // Without a log, the model's first resend is immediate anyway.
+        (scenario.policy == AtLeastOnce
+            && scenario.dedupe == Deduplication::Nothing
+            && scenario.log != Log::Nothing)
+            .then_some(Scenario {
+                after_error: Some(1),
+                deadline: Some(2),
+                max_possible_duplicates: 1,
+                max_sends: 4,
+                may_pause: true,
+                redeliveries: 0,
+                ..scenario
+            })
+    }));
+}
+
+#[test]
 fn every_property_holds_with_operator_decisions_and_failover() {
     assert_all_hold(scenarios(|scenario| {
         (scenario.dedupe == Deduplication::Nothing).then_some(Scenario {

@@ -264,6 +264,29 @@ fn detects_a_wait_beyond_the_deadline() {
 }
 
 #[test]
+fn detects_a_quick_resend_that_is_late_or_replaces_another() {
+    let scenario = Scenario {
+        policy: AtLeastOnce,
+        after_error: Some(1),
+        deadline: Some(2),
+        max_possible_duplicates: 1,
+        max_sends: 4,
+        log: Log::ByRecipient,
+        ..BY_REFERENCE
+    };
+    assert_detected(
+        Mutation::QuickResendIsIgnored,
+        scenario.clone(),
+        BY_DEADLINE,
+    );
+    assert_detected(
+        Mutation::QuickResendUsesUpTheLimit,
+        scenario,
+        UNSENT_HAS_REASON,
+    );
+}
+
+#[test]
 fn detects_failover_after_a_timeout() {
     let scenario = Scenario {
         fails_over: true,

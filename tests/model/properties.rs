@@ -60,7 +60,8 @@ pub fn all() -> Vec<Property<Protocol>> {
         }),
         always(BOUNDED, |m, s| {
             let counted = s.row.map_or(0, |row| row.possible_duplicates);
-            counted <= m.max_possible_duplicates + s.history.forced
+            counted
+                <= m.max_possible_duplicates + u8::from(m.after_error.is_some()) + s.history.forced
         }),
         always(UNCLASSIFIED, |_, s| {
             let again = s.row.filter(|row| row.phase == Phase::Queued);
@@ -128,8 +129,11 @@ fn has_valid_reason(scenario: &Scenario, state: &State) -> bool {
             state.expired || state.opted_out || state.history.was_overtaken || state.history.closed
         }
         Phase::Parked => {
+            let had_quick_resend = row
+                .first_resend_at
+                .is_some_and(|at| Some(at) < scenario.deadline);
             exhausted
-                || row.possible_duplicates >= scenario.max_possible_duplicates
+                || row.possible_duplicates >= scenario.max_possible_duplicates + u8::from(had_quick_resend)
                 || state.provider.several
                 || state.provider.reported_mismatch
                 || state.provider.unclassified

@@ -236,7 +236,9 @@ fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change)
         && !next.overtaken
         && !(takeover.is_released || next.expired || next.paused > 0 || change.requested);
     if let Some(deadline) = scenario
-        .deadline
+        .after_error
+        .filter(|_| is_first && takeover.cause == Doubt::ServerError)
+        .or(scenario.deadline)
         .filter(|_| is_hastened && change.to == Phase::Sending)
     {
         let age = if is_first {
@@ -353,6 +355,7 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         older_key_in_doubt: takeover.older_key_in_doubt,
         sends_left: takeover.sends < scenario.max_sends,
         possible_duplicates: takeover.possible_duplicates.into(),
+        first_resend_at: takeover.first_resend_at.map(ticks),
         resends: scenario.resends(),
         replay_exhausted: takeover.repeated,
         empty_reads: takeover.empty_reads.into(),
@@ -362,6 +365,12 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
     };
     if takeover.is_released || scenario.mutated(Mutation::DeadlineIsIgnored) {
         case.resends.within = None;
+    }
+    if takeover.is_released || scenario.mutated(Mutation::QuickResendIsIgnored) {
+        case.resends.after_error = None;
+    }
+    if scenario.mutated(Mutation::QuickResendUsesUpTheLimit) {
+        case.first_resend_at = None;
     }
     if let Some(phase) = blocked(scenario, state, Path::Replay, takeover.left).and_then(final_phase)
     {

@@ -52,6 +52,8 @@ pub struct Row {
     pub doubt: Option<InDoubt>,
     pub empty_reads: u8,
     pub possible_duplicates: u8,
+    /// The age of its doubt at the first resend, in scenarios with a quick resend.
+    pub first_resend_at: Option<u8>,
     pub source: Option<Source>,
     /// What `due` counts down to.
     pub lease: Lease,
@@ -81,6 +83,7 @@ pub struct Takeover {
     pub doubt_age: u8,
     pub empty_reads: u8,
     pub possible_duplicates: u8,
+    pub first_resend_at: Option<u8>,
     pub proved: bool,
     pub repeated: bool,
     /// The resolver is of 0.3.0.
@@ -114,6 +117,7 @@ impl Row {
             doubt: None,
             empty_reads: 0,
             possible_duplicates: 0,
+            first_resend_at: None,
             source: None,
             lease: if now { Lease::Claim } else { Lease::Other },
             proved: false,
@@ -231,6 +235,7 @@ impl Row {
             doubt_age: doubt.age,
             empty_reads: self.empty_reads,
             possible_duplicates: self.possible_duplicates,
+            first_resend_at: self.first_resend_at,
             proved: self.proved,
             repeated: self.repeated,
             is_released: false,
@@ -298,6 +303,10 @@ impl Row {
             self.provider = u8::try_from(index).unwrap_or(u8::MAX);
         }
         self.empty_reads += u8::from(change.empty_read);
+        self.first_resend_at = self.doubt.and_then(|doubt| {
+            let is_recorded = change.possible_duplicate && scenario.after_error.is_some();
+            self.first_resend_at.or(is_recorded.then_some(doubt.age))
+        });
         if !scenario.mutated(Mutation::ResendIsNotCounted) {
             self.possible_duplicates += u8::from(change.possible_duplicate);
         }

@@ -123,6 +123,8 @@ pub enum Mutation {
     DueClaimMovesDoubt,
     MoveKeepsTheKey,
     DeadlineIsIgnored,
+    QuickResendIsIgnored,
+    QuickResendUsesUpTheLimit,
     UnboundedResends,
     UnclassifiedIsResent,
     LateProofIsDropped,
@@ -175,6 +177,8 @@ pub struct Scenario {
     pub fails_over: bool,
     /// `resend.within`.
     pub deadline: Option<u8>,
+    /// `resend.after_error`.
+    pub after_error: Option<u8>,
     /// The spare may refuse the message for its account's limits.
     pub has_limited_spare: bool,
     /// After a resend, the provider may accept other messages again.
@@ -223,6 +227,7 @@ impl Scenario {
             may_move: false,
             fails_over: false,
             deadline: None,
+            after_error: None,
             has_limited_spare: false,
             may_recover: false,
             may_be_overtaken: false,
@@ -321,6 +326,7 @@ impl Scenario {
             first: Duration::ZERO,
             longest: Duration::ZERO,
             within: self.deadline.map(ticks),
+            after_error: self.after_error.map(ticks),
             ..Resends::DEFAULT
         }
     }
@@ -427,6 +433,7 @@ impl fmt::Display for Scenario {
             (", configuration may change", self.may_change),
             (", provider may change", self.may_move),
             (", two providers", self.fails_over),
+            (", quick resend", self.after_error.is_some()),
             (", deadline", self.deadline.is_some()),
             (", limited spare", self.has_limited_spare),
             (", recovery", self.may_recover),

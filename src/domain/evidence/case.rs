@@ -76,6 +76,8 @@ pub struct Case {
     pub sends_left: bool,
     /// Times that it was sent again while in doubt.
     pub possible_duplicates: u32,
+    /// The `doubt_age` at which the first of those was decided.
+    pub first_resend_at: Option<Duration>,
     /// How often, and when, at-least-once does that.
     pub resends: Resends,
     /// The `doubt_age` at which it expires.
@@ -161,7 +163,7 @@ impl Case {
             return None;
         }
         if self.possible_duplicates == 0 {
-            return self.resends.deadline(self.lifetime);
+            return self.quick_resend().or(self.resends.deadline(self.lifetime));
         }
         // Replays must not postpone it. Where they are possible, each resend starts a send key.
         let since_resend = match self.capability.dedupe.window() {
@@ -169,6 +171,11 @@ impl Case {
             None => self.last_request_age,
         };
         let last_resend = self.doubt_age.saturating_sub(since_resend);
+        if self.scheduled_resends() == 0 {
+            // A quick resend that had to wait for its provider gets as much time for evidence as the first request.
+            let earliest = last_resend + self.resends.after_error.unwrap_or_default();
+            return Some(self.first_scheduled_resend().max(earliest));
+        }
         self.recovery_delay()
             .filter(|_| self.has_recovered)
             .map(|delay| last_resend.saturating_add(delay))
@@ -177,19 +184,44 @@ impl Case {
             .min()
     }
 
+    /// The `doubt_age` of the quick resend, if that comes next. Once a scheduled resend is due, it is too late for one.
+    #[must_use]
+    pub fn quick_resend(&self) -> Option<Duration> {
+        self.resends.after_error.filter(|after| {
+            self.possible_duplicates == 0
+                && self.cause == Doubt::ServerError
+                && self.doubt_age.max(*after) < self.first_scheduled_resend()
+        })
+    }
+
+    /// The possible duplicates without the quick resend, which is one that preceded the schedule.
+    #[must_use]
+    pub fn scheduled_resends(&self) -> u32 {
+        let had_quick = self.resends.after_error.is_some()
+            && self
+                .first_resend_at
+                .is_some_and(|at| at < self.first_scheduled_resend());
+        self.possible_duplicates.saturating_sub(had_quick.into())
+    }
+
+    fn first_scheduled_resend(&self) -> Duration {
+        let deadline = self.resends.deadline(self.lifetime);
+        self.usual_resend(0).min(deadline.unwrap_or(Duration::MAX))
+    }
+
     /// The time from a resend to the next once it [has recovered](Case::has_recovered). `None` if that changes nothing.
     #[must_use]
     pub fn recovery_delay(&self) -> Option<Duration> {
-        let is_further = self.possible_duplicates > 0 && self.may_be_doubled() && !self.in_gap;
+        let is_further = self.scheduled_resends() > 0 && self.may_be_doubled() && !self.in_gap;
         let within = self.resends.within.filter(|_| is_further)?;
-        Some(within.max(self.resends.pause(self.possible_duplicates)))
+        Some(within.max(self.resends.pause(self.scheduled_resends())))
     }
 
     /// A further resend that would miss the expiry waits half of the remaining lifetime.
     fn deadline_by_expiry(&self, last_resend: Duration) -> Option<Duration> {
         let end = self.lifetime?;
         // No earlier than without a deadline, if that is in time: the resends then outlast the same outages.
-        let usual = (0..=self.possible_duplicates)
+        let usual = (0..=self.scheduled_resends())
             .map(|before| self.usual_resend(before))
             .take_while(|usual| *usual < end)
             .last();
@@ -254,7 +286,7 @@ impl Case {
         self.policy == Policy::AtLeastOnce
             && !self.is_over()
             && self.sends_left
-            && self.possible_duplicates < self.resends.max
+            && self.scheduled_resends() < self.resends.max
             // A resend would get the same response.
             && !matches!(self.cause, Doubt::KeyMismatch | Doubt::Unclassified)
     }

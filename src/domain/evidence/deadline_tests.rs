@@ -217,3 +217,78 @@ fn an_overtaken_message_is_neither_replayed_nor_resent_and_never_counts_as_expir
         }
     }
 }
+
+/// The seconds at which a code is resent while every request ends with `cause`, and lookups fail.
+fn resend_times(
+    cause: Doubt,
+    log: Lookup,
+    has_recovered: bool,
+    after_error: Option<Duration>,
+) -> Vec<u32> {
+    let mut times: Vec<u32> = Vec::new();
+    for second in 0..600 {
+        let evidence = if log == Lookup::None {
+            Evidence::None
+        } else {
+            failed_lookup(1)
+        };
+        let mut case = Case {
+            cause,
+            has_recovered,
+            lifetime: Some(10 * MINUTE),
+            failing_for: Duration::ZERO,
+            possible_duplicates: times.len().try_into().unwrap(),
+            first_resend_at: times.first().map(|at| *at * SECOND),
+            last_request_age: (second - times.last().unwrap_or(&0)) * SECOND,
+            ..aged(second, Dedupe::None, log, evidence)
+        };
+        case.capability.receipts = ReceiptSupport::None;
+        case.resends.after_error = after_error;
+        times.extend((decide(&case) == COUNTED).then_some(second));
+    }
+    times
+}
+
+#[test]
+fn only_an_error_response_adds_a_quick_resend_and_the_others_keep_their_times() {
+    for log in [Lookup::None, EXACT, FUZZY] {
+        for has_recovered in [false, true] {
+            for cause in [
+                Doubt::ServerError,
+                Doubt::Timeout,
+                Doubt::ConnectionLost,
+                Doubt::WorkerLost,
+            ] {
+                let mut expected = resend_times(cause, log, has_recovered, None);
+                assert_eq!(expected.len(), 3);
+                if cause == Doubt::ServerError {
+                    expected.insert(0, 4);
+                }
+                let times = resend_times(cause, log, has_recovered, Some(4 * SECOND));
+                assert_eq!(times, expected, "{cause} {log:?} {has_recovered}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_quick_resend_yields_to_a_lookup_a_replay_a_pause_and_the_policy() {
+    let due = |dedupe, evidence| {
+        let mut case = aged(4, dedupe, FUZZY, evidence);
+        (case.cause, case.resends.after_error) = (Doubt::ServerError, Some(4 * SECOND));
+        case
+    };
+    assert_eq!(decide(&due(Dedupe::None, Evidence::None)), Verdict::LookUp);
+    assert_eq!(decide(&due(REPLAY, Evidence::None)), Verdict::Replay);
+    assert_eq!(decide(&due(Dedupe::None, ABSENT)), COUNTED);
+    for change in [
+        |c: &mut Case| c.paused = true,
+        |c: &mut Case| c.overtaken = true,
+        |c: &mut Case| c.in_gap = true,
+        |c: &mut Case| c.policy = Policy::AtMostOnce,
+    ] {
+        let mut case = due(Dedupe::None, ABSENT);
+        change(&mut case);
+        assert!(matches!(decide(&case), Verdict::Wait { .. }), "{case:?}");
+    }
+}

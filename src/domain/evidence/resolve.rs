@@ -301,7 +301,7 @@ fn proved_absent(case: &Case) -> Verdict {
 fn without_evidence(case: &Case) -> Verdict {
     let mut since_request = case.capability.receipts.settle_within().unwrap_or_default();
     if case.may_be_doubled() && !(keeps_key(case) && case.possible_duplicates == 0) {
-        since_request = since_request.max(case.resends.pause(case.possible_duplicates));
+        since_request = since_request.max(case.resends.pause(case.scheduled_resends()));
     }
     let pause = since_request.saturating_sub(case.last_request_age);
     let pause = pause.max(until_second_resend(case));
@@ -322,7 +322,7 @@ fn without_evidence(case: &Case) -> Verdict {
 /// Without a spare, the second resend is no earlier than without a deadline, so the resends outlast the same outages.
 fn until_second_resend(case: &Case) -> Duration {
     if case.resends.deadline(case.lifetime).is_none()
-        || case.possible_duplicates != 1
+        || case.scheduled_resends() != 1
         || case.has_spare
         || !case.may_be_doubled()
     {

@@ -63,6 +63,7 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         has_spare: false,
         provider_is_failing: false,
         has_recovered: false,
+        first_resend_at: None,
         replay_exhausted: false,
         empty_reads: 0,
         checks: 0,

@@ -69,6 +69,8 @@ pub struct Resends {
     pub longest: Duration,
     /// `resend.within`: how long doubt may last before the first resend, whatever evidence may still come.
     pub within: Option<Duration>,
+    /// `resend.after_error`: one *quick resend* this long after an error response, before the others and beyond `max`.
+    pub after_error: Option<Duration>,
     /// `resend.latest_only`: no automatic resend or replay once a provider has accepted a newer message of the channel
     /// to the same recipient.
     pub latest_only: bool,
@@ -86,10 +88,17 @@ impl Resends {
         first: Duration::from_secs(10),
         longest: Duration::from_secs(3600),
         within: None,
+        after_error: None,
         latest_only: false,
         undelivered: false,
         undelivered_after: None,
     };
+
+    /// The most possible duplicates of one notification, with the quick resend.
+    #[must_use]
+    pub fn max_total(&self) -> u32 {
+        self.max + u32::from(self.after_error.is_some())
+    }
 
     /// How long doubt may last before the first resend. `lifetime` is the time from its start to the expiry: half of that
     /// is left for the resend.

@@ -119,6 +119,8 @@ pub struct SelectedChannel<'a> {
     pub resends: bool,
     /// `resend.within`.
     pub resend_within: Option<Duration>,
+    /// `resend.after_error`.
+    pub resend_after_error: Option<Duration>,
     /// Another of its providers is healthy.
     pub has_spare: bool,
 }
@@ -152,6 +154,34 @@ impl Ledger {
         Ok(backlog.collect())
     }
 
+    /// The time until the next quick resend of these channels, each with its `resend.after_error`. Only rows that are due
+    /// `within` that time are read.
+    pub async fn next_quick_resend(
+        &self,
+        channels: &[(&str, Duration)],
+        within: Duration,
+    ) -> Result<Option<Duration>, LedgerError> {
+        let (names, delays): (Vec<&str>, Vec<f64>) = channels
+            .iter()
+            .map(|(name, after)| (*name, seconds(*after)))
+            .unzip();
+        let query = sqlx::query_scalar!(
+            "select greatest(extract(epoch from at - now()), 0)::float8
+             from unnest((select $1::text[]), (select $2::float8[])) c(name, delay), lateral (
+                select doubt_since + make_interval(secs => delay) as at from entry
+                where channel = name and attempt > 0
+                    and due_at between now() - make_interval(secs => delay + 1) and now() + make_interval(secs => $3)
+                    and (phase = 'sending' and doubt_cause = 'server_error' and possible_duplicates = 0) is true
+                offset 0) resend
+             -- A row may become due a moment after its deadline.
+             where at > now() - interval '1 second' order by at limit 1",
+            &names as &[&str],
+            &delays,
+            seconds(within),
+        );
+        Ok(self.fetch_optional(query).await?.flatten().map(age))
+    }
+
     /// Returns up to `limit` ids in the order in which to [take them over](Ledger::take_over). This reads the whole
     /// backlog, so callers reuse the result for many take-overs.
     ///
@@ -170,6 +200,9 @@ impl Ledger {
         let within: Vec<f64> = channels().map(|c| seconds(c.resolve_within)).collect();
         let resends: Vec<bool> = channels().map(|c| c.resends && !c.paused).collect();
         let resend_within: Vec<_> = channels().map(|c| c.resend_within.map(seconds)).collect();
+        let after_error: Vec<_> = channels()
+            .map(|c| c.resend_after_error.map(seconds))
+            .collect();
         let has_spare: Vec<bool> = channels().map(|c| c.has_spare).collect();
         let step = match selection.step {
             ResolverStep::Replay => "replay",
@@ -195,7 +228,9 @@ impl Ledger {
                         when delivery is not null then $5 = 'policy'
                         when ($13::bool[])[c] and doubt_generation <> gap_generation()
                             and doubt_cause <> 'unintelligible' and (expires_at <= now()) is not true
-                            and now() >= case when possible_duplicates = 0 then doubt_since + least(
+                            and now() >= case when possible_duplicates <= 1 and ($16::float8[])[c] is not null
+                                    then doubt_since + make_interval(secs => $16[c])
+                                when possible_duplicates = 0 then doubt_since + least(
                                     make_interval(secs => ($14::float8[])[c]), (expires_at - doubt_since) / 2)
                                 when last_request_at + make_interval(secs => $14[c]) <= now() and last_request_at < (
                                     select max(requested_at) from last_acceptance a
@@ -244,6 +279,7 @@ impl Ledger {
             &resends,                             // $13
             &resend_within as &[Option<f64>],     // $14
             &has_spare,                           // $15
+            &after_error as &[Option<f64>],       // $16
         );
         let mut ids = self.fetch_all(query).await?;
         let mut seen = HashSet::new();

@@ -45,6 +45,8 @@ pub struct StaleRow {
     pub behind: bool,
     /// How often it was resent while in doubt.
     pub possible_duplicates: u32,
+    /// The age of its doubt when the first of those resends was queued.
+    pub first_resend_at: Option<Duration>,
     /// Its request was replayed, and another replay would get the same unclassified response.
     pub replay_exhausted: bool,
     /// Inconclusive resolver passes so far.
@@ -300,6 +302,10 @@ async fn take(
             n.id, n.channel, n.key, n.recipient, n.content, n.stream, n.seq, n.send_at,
             n.expires_at, n.attempt, n.sends, n.generation, n.provider, n.checks,
             n.possible_duplicates,
+            -- Queueing a resend records the request before it.
+            (select extract(epoch from min(recorded_at - n.doubt_since))::float8 from provider_request
+                where n.possible_duplicates > 0 and notification_id = n.id and (recorded_at >= n.doubt_since) is true
+            ) as first_resend_at,
             exists (select from unread_answer a where a.notification_id = n.id and a.repeated
                     and a.sends = n.sends)
                 as "replay_exhausted!",
@@ -374,6 +380,7 @@ async fn take(
             scope: row.scope,
             behind: row.behind,
             possible_duplicates: count(row.possible_duplicates),
+            first_resend_at: row.first_resend_at.map(age),
             replay_exhausted: row.replay_exhausted,
             checks: count(row.checks),
             empty_reads: count(row.empty_reads),

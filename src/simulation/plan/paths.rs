@@ -213,6 +213,7 @@ fn decide(
         has_spare: false,
         provider_is_failing: false,
         has_recovered: false,
+        first_resend_at: None,
         replay_exhausted: false,
         other_scope: false,
         hidden_by: None,

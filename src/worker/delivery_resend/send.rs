@@ -67,7 +67,7 @@ impl ResendLane {
             leased_at.elapsed() < 2 * channel.lease
         };
         let take = &mut |requests: &mut Requests| {
-            lease = requests.lease_resend(channel.resends.max, channel.lease)
+            lease = requests.lease_resend(channel.resends.max_total(), channel.lease)
         };
         if let Err(error) = ledger.edit_requests(&[id], take).await {
             should_retry(&error);

@@ -513,6 +513,9 @@ impl Case {
                 "kind = \"twilio\"\naccount_sid = \"AC0\"\nsecret = \"secret\"\nrequest_timeout = \"6s\"\n\
                  settle = \"1s\"\ntest_url = \"http://{address}\"".into());
         }
+        if self.has_deadline() && deployment != Deployment::PreviousRelease {
+            channel = channel.setting("resend.after_error = \"100ms\"");
+        }
         if self.has("login-codes") {
             channel = channel.setting("latest_only = true\nexpires_after = \"2d\"");
         } else if self.resends_latest_only() {

@@ -43,6 +43,7 @@ async fn the_nearest_deadline_alternates_with_the_newest_doubt() {
             channels: vec![SelectedChannel {
                 resends: false,
                 resend_within: None,
+                resend_after_error: None,
                 has_spare: false,
                 name: "sms",
                 paused,
@@ -104,6 +105,7 @@ async fn the_newest_doubt_of_each_channel_at_a_provider_can_lead_a_ranking() {
     let channel = |name| SelectedChannel {
         resends: false,
         resend_within: None,
+        resend_after_error: None,
         has_spare: false,
         name,
         paused: false,
