@@ -780,15 +780,30 @@ $$;
 CREATE FUNCTION public.quota_usage(of_channel text, recipient_hash bytea, except_id uuid, period_seconds double precision, quota bigint, is_lenient boolean) RETURNS TABLE(id uuid, at timestamp with time zone, state text)
     LANGUAGE sql STABLE
     AS $$
-    select id, at, case when has_failed and row_number() over (partition by has_failed order by at, id) <= quota
-        then 'tolerated' else state end
+    select id, at, case
+        when result = 'unpaid' or has_failed and number <= quota + has_none::int then 'tolerated'
+        when has_failed and has_none and number = quota + 2 then
+            case when (select true from last_acceptance a
+                where a.provider = any(providers) and a.requested_at > last_at limit 1)
+            then 'tolerated' else 'in flight' end
+        else state end
     from (
-        select r.*, case when is_lenient and r.state = 'used' then (
-            select n.phase <> 'sent' or n.delivery is distinct from 'delivered' and (
-                select bool_and((delivery = 'undelivered' and cause in ('route', 'unclear')) is true)
-                from notification_requests(n.id) where outcome = 'accepted')
-            from notification n where n.id = r.id) end as has_failed
+        select r.*, result, has_failed, row_number() over (partition by has_failed order by r.at, r.id) as number,
+            bool_and(r.state <> 'used' or (result in ('in doubt', 'unpaid')) is true) over () as has_none,
+            max(r.at) filter (where has_failed) over () as last_at, array_agg(provider) over () as providers
         from quota_reservations(of_channel, recipient_hash, except_id, period_seconds, quota) r
+        left join lateral (
+            select n.provider, case when n.phase <> 'sent' then 'in doubt'
+                when n.delivery is distinct from 'delivered' then (
+                    select case
+                        when bool_and((select blames_account from provider_request p
+                            where p.notification_id = n.id and p.sends = request.sends) is true) then 'unpaid'
+                        when bool_and((delivery = 'undelivered' and cause in ('route', 'unclear')) is true)
+                            filter (where outcome = 'accepted') then 'undelivered' end
+                    from notification_requests(n.id) request where outcome in ('accepted', 'unknown')) end as result
+            from notification n where is_lenient and r.state = 'used' and n.id = r.id
+            offset 0) known on true
+        cross join lateral (select (result in ('in doubt', 'undelivered')) is true as has_failed) failure
         offset 0) reservations
 $$;
 
@@ -1486,12 +1501,15 @@ CREATE TABLE public.closed_provider (
     opens_at timestamp with time zone NOT NULL,
     times integer NOT NULL,
     probe_ends_at timestamp with time zone,
+    probed_at timestamp with time zone,
     CONSTRAINT cause_is_known CHECK ((cause = ANY (ARRAY['account_refused'::text, 'failing'::text, 'throttled'::text]))),
     CONSTRAINT closed_at_least_once CHECK ((times >= 1)),
     CONSTRAINT throttled_ones_open_by_themselves CHECK (((probe_ends_at IS NULL) OR (cause <> 'throttled'::text)))
 );
 
 COMMENT ON TABLE public.closed_provider IS 'Providers that are currently unavailable, with the reason.';
+
+COMMENT ON COLUMN public.closed_provider.probed_at IS 'When its last probe began, which paces the early probes of latest_only.';
 
 CREATE TABLE public.console_key (
     key bytea DEFAULT sha256((uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid()))) NOT NULL,

@@ -119,7 +119,7 @@ impl QueueConsumer {
 
     fn choose_mode(&self, one_by_one: usize) -> ConsumeMode {
         let providers = self.lane.availabilities();
-        if !providers.contains(&Availability::Available) {
+        if !providers.contains(&Availability::Available) && !self.lane.stores_during_outage() {
             ConsumeMode::Probe
         } else if one_by_one > 0 {
             ConsumeMode::OneByOne(one_by_one)
@@ -147,7 +147,8 @@ impl QueueConsumer {
         }
     }
 
-    /// Waits until a provider is available or due for a probe. Returns `false` on timeout or `stop`.
+    /// Waits until a provider is available or due for a probe, unless the channel
+    /// [keeps reading](Lane::stores_during_outage). Returns `false` on timeout or `stop`.
     pub(crate) async fn wait_for_provider(
         &self,
         timeout: Duration,
@@ -157,6 +158,9 @@ impl QueueConsumer {
         while let Route::Unavailable(left) = self.lane.route() {
             status::set_paused(&self.lane, &self.state, true);
             self.lane.watermark.stall();
+            if self.lane.stores_during_outage() {
+                return !stop.is_cancelled();
+            }
             // An operator's pause will not end soon.
             let is_over = timeout < Duration::MAX && self.lane.is_paused();
             if stop.is_cancelled() || is_over || began.elapsed() >= timeout {
@@ -167,6 +171,16 @@ impl QueueConsumer {
         }
         status::set_paused(&self.lane, &self.state, false);
         !stop.is_cancelled()
+    }
+
+    /// Waits until [`Self::wait_for_provider`] must be called again.
+    pub(crate) async fn wait_for_route_change(&self) {
+        if self.lane.stores_during_outage() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        } else {
+            self.wait_until(|lane| matches!(lane.route(), Route::Unavailable(_)))
+                .await;
+        }
     }
 
     pub(crate) async fn wait_until(&self, condition: impl Fn(&Lane) -> bool) {

@@ -294,6 +294,11 @@ impl<'a> ConsumerSession<'a> {
     async fn next_batch(&mut self) -> Result<DeliveryBatch, SessionEnd> {
         self.fill().await?;
         let lane = &self.consumer.lane;
+        if lane.stores_during_outage() {
+            let count = self.batch_len(MAX_BATCH);
+            let deliveries = self.subscription.waiting.drain(..count).collect();
+            return DeliveryBatch::new(deliveries, None).ok_or(SessionEnd::Over);
+        }
         let max = match lane.route() {
             Route::Probe(_) => 1,
             Route::Available(_) | Route::Unavailable(_) => self.batch_len(MAX_BATCH),
@@ -379,7 +384,7 @@ impl<'a> ConsumerSession<'a> {
             let (consumer, stop) = (self.consumer, self.stop);
             tokio::select! {
                 () = stop.cancelled() => return Err(SessionEnd::Over),
-                () = consumer.wait_until(|lane| matches!(lane.route(), Route::Unavailable(_))) => {}
+                () = consumer.wait_for_route_change() => {}
                 received = self.receive() => if !received {
                     return Err(SessionEnd::Over);
                 }

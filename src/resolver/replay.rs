@@ -45,7 +45,11 @@ impl Resolver {
         let Some(limiter) = limiter.filter(|_| !lease.dry_run) else {
             return Ok(Announcement::NotHeld);
         };
-        if let (Availability::Unavailable, mut left) = self.breakers.availability(provider) {
+        if let (Availability::Unavailable, mut left) = self.breakers.availability(provider)
+            && !self
+                .breakers
+                .is_early_probe_due(gate.channel, provider, Some(gate.notification))
+        {
             if self.breakers.is_paused(provider) {
                 left = left.min(PAUSED_RECHECK);
             }

@@ -154,7 +154,11 @@ impl Gate<'_> {
             }
             limiter.redeem(reservation, priority).await
         });
-        while self.breakers.availability(provider).0 != Availability::Unavailable {
+        while self.breakers.availability(provider).0 != Availability::Unavailable
+            || self
+                .breakers
+                .is_early_probe_due(self.channel, provider, Some(self.notification))
+        {
             if let Ok(permit) = tokio::time::timeout(RECHECK_EVERY, &mut permit).await {
                 self.pass().await?;
                 return Ok(permit);

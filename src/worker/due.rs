@@ -190,10 +190,12 @@ async fn pass(
                 .await?
         }
         Some(since) => match ledger
-            .least_tried(&channel.name, &unavailable(), lane.probes_need_expiry())
+            .pick_probe(&channel.name, &unavailable(), lane.probe_order())
             .await?
         {
-            Some((id, tries)) if may_probe(tries, since.elapsed()) => Some(vec![id]),
+            Some((id, tries)) if may_probe(tries, since.elapsed()) || lane.is_early_probe_due() => {
+                Some(vec![id])
+            }
             Some(_) | None => return Ok(false),
         },
     };

@@ -13,6 +13,7 @@ use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::message::segments::segments;
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::policy::Policy;
+use crate::domain::send::breaker::EARLY_PROBE_INTERVAL;
 use crate::domain::send::choice::Candidates;
 use crate::domain::send::outcome::{Doubt, NotSent, Outcome, describe, label};
 use crate::domain::send::settle::Attempt;
@@ -142,7 +143,28 @@ fn decide(
         }
     }
     let schedule = &lane.channel.schedule;
-    Candidates(&providers).after_attempt(attempt, claim.resend, outcome, schedule, fastrand::f64())
+    let mut decided = Candidates(&providers).after_attempt(
+        attempt,
+        claim.resend,
+        outcome,
+        schedule,
+        fastrand::f64(),
+    );
+    // These causes use no attempt, and the breaker paces them. A code must be due for the next early probe.
+    if lane.channel.latest_only
+        && decided.to == Phase::Queued
+        && matches!(
+            outcome,
+            Outcome::NotSent {
+                cause: NotSent::Account | NotSent::Unreachable,
+                retry_after: None,
+                ..
+            }
+        )
+    {
+        decided.wait = decided.wait.min(Some(EARLY_PROBE_INTERVAL));
+    }
+    decided
 }
 
 /// Converts the decision to a ledger move, with a history entry unless the attempt succeeded without doubt.

@@ -7,7 +7,7 @@ use crate::domain::message::notification::Notification;
 use crate::domain::send::avoidance::{is_risky_probe, trial_delay};
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::choice::{Candidate, Candidates, Choice};
-use crate::ledger::transition::due::DueRow;
+use crate::ledger::transition::due::{DueRow, ProbeOrder};
 
 /// Where a channel's next claims go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Lane {
                 let each = self.channel.providers.iter();
                 let waits = each.map(|provider| {
                     self.breakers
-                        .availability_for(&self.channel.name, provider)
+                        .availability_for(&self.channel, provider, None)
                         .1
                 });
                 Route::Unavailable(waits.min().unwrap_or(Duration::MAX))
@@ -55,7 +55,7 @@ impl Lane {
         let each = self.channel.providers.iter();
         each.map(|provider| {
             self.breakers
-                .availability_for(&self.channel.name, provider)
+                .availability_for(&self.channel, provider, None)
                 .0
         })
         .collect()
@@ -68,7 +68,7 @@ impl Lane {
         each.map(|provider| Candidate {
             availability: self
                 .breakers
-                .availability_for(&self.channel.name, provider)
+                .availability_for(&self.channel, provider, notification)
                 .0,
             ..self.breakers.candidate(provider, notification)
         })
@@ -96,8 +96,35 @@ impl Lane {
         unavailable.map(|(provider, _)| &*provider.name).collect()
     }
 
+    /// Whether new messages go to the ledger although no provider is available, so that the newest can be the probe.
+    #[must_use]
+    pub fn stores_during_outage(&self) -> bool {
+        self.channel.latest_only
+            && !self.availabilities().contains(&Availability::Available)
+            && !self.is_paused()
+    }
+
+    /// Which due row is the next probe.
+    pub(super) fn probe_order(&self) -> ProbeOrder {
+        if self.channel.latest_only {
+            ProbeOrder::Newest
+        } else if self.probes_need_expiry() {
+            ProbeOrder::Expiring
+        } else {
+            ProbeOrder::LeastTried
+        }
+    }
+
+    /// Whether the probe that is due is an early one, which only channels with `latest_only` can make.
+    pub(super) fn is_early_probe_due(&self) -> bool {
+        self.channel
+            .providers
+            .iter()
+            .any(|it| self.breakers.is_early_probe_due(&self.channel, it, None))
+    }
+
     /// Whether only the channel's messages with an expiry may probe one of its providers now.
-    pub(super) fn probes_need_expiry(&self) -> bool {
+    fn probes_need_expiry(&self) -> bool {
         is_risky_probe(self.channel.policy, false)
             && self
                 .channel

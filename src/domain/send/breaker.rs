@@ -25,8 +25,15 @@ const PAUSES: Schedule = Schedule {
 pub const RECEIPT_TRIP_PAUSE: Duration = Duration::from_secs(5 * 60);
 
 /// How long it stays unavailable after accepting the probe, which a receipt may still refuse. Such receipts arrive
-/// within seconds.
+/// within seconds. A delivery ends the wait.
 pub const RECEIPT_WAIT: Duration = Duration::from_secs(2 * 60);
+
+/// The time between *early probes*, which a channel with `latest_only` makes during a pause. A person is waiting, and
+/// can ask again if a probe loses the code.
+pub const EARLY_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long early probes keep that pace. A longer fault is unlikely to end within seconds.
+const EARLY_PROBES_FOR: Duration = Duration::from_secs(2 * 60);
 
 codes! {
     /// Why a provider is unavailable. Its name is used in the ledger and the metrics.
@@ -128,6 +135,14 @@ pub fn pause(times: u32, retry_after: Option<Duration>, schedule: &Schedule) -> 
         .unwrap_or_else(|| PAUSES.pause(times, None, 1.0))
 }
 
+/// The time from a probe to the next early one. `outage`: how long the provider had been unavailable at that probe.
+#[must_use]
+pub fn early_probe_pause(outage: Duration) -> Duration {
+    outage
+        .saturating_sub(EARLY_PROBES_FOR)
+        .clamp(EARLY_PROBE_INTERVAL, PAUSES.longest)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -166,6 +181,16 @@ mod tests {
         ] {
             assert_eq!(not_sent(cause), HealthSignal::NoSignal, "{cause}");
         }
+    }
+
+    #[test]
+    fn early_probes_come_every_five_seconds_for_two_minutes_and_then_back_off_to_a_minute() {
+        let next = |at: &u64| Some(at + early_probe_pause(Duration::from_secs(*at)).as_secs());
+        let hour: Vec<u64> = std::iter::successors(next(&0), next)
+            .take_while(|at| *at < 3600)
+            .collect();
+        assert_eq!(hour[22..31], [115, 120, 125, 130, 140, 160, 200, 260, 320]);
+        assert_eq!(hour.len(), 85);
     }
 
     #[test]

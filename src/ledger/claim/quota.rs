@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use sqlx::PgConnection;
 use uuid::Uuid;
 
+use super::content::read_segments;
 use crate::domain::gate::quota::Quota;
 use crate::domain::message::notification::Notification;
 use crate::ledger::retention::prune::delete_in_order;
@@ -54,7 +56,7 @@ pub struct BudgetUsage {
 
 impl Ledger {
     /// Whether other notifications that were sent, or may have been, have used up the recipient's quota. With
-    /// `latest_only`, failed ones count only towards twice the quota.
+    /// `latest_only`, `quota_usage()` tolerates some that failed.
     pub async fn is_recipient_exhausted(
         &self,
         notification: &Notification,
@@ -163,6 +165,45 @@ impl Ledger {
         );
         self.fetch_all(query).await
     }
+}
+
+/// Returns the charges of requests that were accepted and cost nothing, unless their period is over. Each is given by its
+/// notification and its start. Not idempotent: call it in the transaction that records why.
+pub(in crate::ledger) async fn refund_requests(
+    connection: &mut PgConnection,
+    requests: &[(Uuid, DateTime<Utc>)],
+) -> sqlx::Result<()> {
+    if requests.is_empty() {
+        return Ok(());
+    }
+    let (ids, times): (Vec<Uuid>, Vec<DateTime<Utc>>) = requests.iter().copied().unzip();
+    let charges = sqlx::query!(
+        r#"select channel, period_seconds, period_start, case when is_sms_recipient(recipient) then content end as sms
+         from unnest($1::uuid[], $2::timestamptz[]) r(id, at) join entry using (id) join budget_usage using (channel)
+         where at >= period_start order by channel, period_seconds"#,
+        &ids,
+        &times,
+    );
+    let charges = charges.fetch_all(&mut *connection).await?;
+    for budget in
+        charges.chunk_by(|a, b| a.channel == b.channel && a.period_seconds == b.period_seconds)
+    {
+        let units: u32 = budget
+            .iter()
+            .map(|it| it.sms.as_deref().and_then(read_segments).unwrap_or(1))
+            .sum();
+        sqlx::query!(
+            "update budget_usage set used = greatest(used - $4, 0)
+             where channel = $1 and period_seconds = $2 and period_start = $3",
+            budget[0].channel,
+            budget[0].period_seconds,
+            budget[0].period_start,
+            i64::from(units),
+        )
+        .execute(&mut *connection)
+        .await?;
+    }
+    Ok(())
 }
 
 pub(super) fn period_seconds(budget: Quota) -> i64 {

@@ -11,8 +11,9 @@ use super::routes::{AvoidedRoute, FailingProvider};
 use crate::domain::recipient::mailbox;
 use crate::domain::send::attribution::RUN_LENGTH;
 use crate::domain::send::breaker::{RECEIPT_TRIP_PAUSE, TripCause};
+use crate::domain::send::outcome::NotSent;
 use crate::domain::send::route::CountryRoute;
-use crate::domain::stored_text::RECEIPT_DETAIL;
+use crate::domain::stored_text::{PAUSED_DETAIL, RECEIPT_DETAIL};
 use crate::ledger::claim::content::read_content;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 
@@ -32,8 +33,25 @@ pub struct UnavailableProvider {
     pub pause_left: Duration,
     /// The remaining lease of the probe in flight; zero if there is none.
     pub probe_left: Duration,
+    /// When its last probe began.
+    pub probed_at: Option<DateTime<Utc>>,
     /// The database's clock.
     pub now: DateTime<Utc>,
+}
+
+impl UnavailableProvider {
+    /// Whether receipts have blamed the account, so that only a receipt can show a recovery. After an accepted probe the
+    /// cause is `Throttled`, since that wait ends by itself.
+    #[must_use]
+    pub fn awaits_delivery(&self) -> bool {
+        match self.cause {
+            TripCause::Account => self.detail == RECEIPT_DETAIL,
+            TripCause::Throttled => {
+                ![PAUSED_DETAIL, NotSent::Throttled.as_str()].contains(&&*self.detail)
+            }
+            TripCause::Failing => false,
+        }
+    }
 }
 
 /// Unavailable providers, active pauses, blocked ranges and avoided routes.
@@ -57,7 +75,7 @@ impl Ledger {
     pub async fn availability_snapshot(&self) -> Result<AvailabilitySnapshot, LedgerError> {
         let query = sqlx::query!(
             r#"select null as part, provider as "name!", cause as "why!", detail as "detail!",
-                    closed_since as "since!", null::timestamptz as until, times as "times!", now() as "now!",
+                    closed_since as "since!", probed_at as until, times as "times!", now() as "now!",
                     greatest(extract(epoch from opens_at - now()), 0)::float8 as "pause!",
                     greatest(extract(epoch from probe_ends_at - now()), 0)::float8 as "probe!"
                from closed_provider
@@ -88,6 +106,7 @@ impl Ledger {
                     times: count(row.times),
                     pause_left: age(row.pause),
                     probe_left: age(row.probe),
+                    probed_at: row.until,
                     now: row.now,
                 }),
                 Some(Some(part)) => found.pauses.push(Pause {
@@ -143,7 +162,9 @@ impl Ledger {
     ) -> Result<bool, LedgerError> {
         let query = sqlx::query!(
             "insert into closed_provider as c (provider, cause, detail, opens_at, times)
-             values ($1, $2, $3, now() + make_interval(secs => $4), $5)
+             select $1, $2, $3, now() + make_interval(secs => $4), $5
+             -- A probe's delivery may be reported before its response.
+             where $5 = 1 or $3 <> 'accepted' or exists (select from closed_provider where provider = $1)
              on conflict (provider) do update set
                 cause = excluded.cause,
                 detail = excluded.detail,
@@ -176,6 +197,8 @@ impl Ledger {
                 detail = excluded.detail,
                 -- Somebody may have paused it for longer.
                 opens_at = greatest(c.opens_at, excluded.opens_at),
+                -- Nor may an early probe cut a `Retry-After` short.
+                probed_at = case when c.detail = 'throttled' then c.opens_at else c.probed_at end,
                 times = c.times + 1,
                 probe_ends_at = null
              where c.cause <> excluded.cause",
@@ -208,12 +231,30 @@ impl Ledger {
         lease: Duration,
     ) -> Result<bool, LedgerError> {
         let query = sqlx::query!(
-            "update closed_provider set probe_ends_at = now() + make_interval(secs => $3)
+            "update closed_provider set probe_ends_at = now() + make_interval(secs => $3), probed_at = now()
              where provider = $1 and times = $2 and opens_at <= now()
                 and coalesce(probe_ends_at <= now(), true)",
             provider,
             i32::try_from(times).unwrap_or(i32::MAX),
             seconds(lease),
+        );
+        Ok(self.execute(query).await? == 1)
+    }
+
+    /// Acquires an early probe, if the last probe began at least `pause` ago. It has no lease, so that a request that
+    /// hangs does not delay the next.
+    pub async fn take_early_probe(
+        &self,
+        provider: &str,
+        times: u32,
+        pause: Duration,
+    ) -> Result<bool, LedgerError> {
+        let query = sqlx::query!(
+            "update closed_provider set probed_at = now()
+             where provider = $1 and times = $2 and coalesce(probed_at, closed_since) + make_interval(secs => $3) <= now()",
+            provider,
+            i32::try_from(times).unwrap_or(i32::MAX),
+            seconds(pause),
         );
         Ok(self.execute(query).await? == 1)
     }

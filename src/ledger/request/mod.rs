@@ -8,10 +8,12 @@ pub mod waiting;
 
 use std::collections::{BTreeMap, HashMap};
 
+use chrono::{DateTime, Utc};
 use serde_json::json;
 use sqlx::{Connection, PgConnection};
 use uuid::Uuid;
 
+use super::claim::quota::refund_requests;
 use super::receipt::{DeliveryUpdate, write_deliveries};
 use super::{Ledger, LedgerError, count};
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
@@ -190,7 +192,24 @@ impl LockedRequests {
         .execute(&mut *connection)
         .await?;
         write_deliveries(connection, &released, true).await?;
-        Ok(())
+        refund_requests(connection, &self.newly_blaming_account()).await
+    }
+
+    /// The notification and start of each request whose receipt has just blamed the account.
+    fn newly_blaming_account(&self) -> Vec<(Uuid, DateTime<Utc>)> {
+        let mut found = Vec::new();
+        for (old, new) in self.stored.values().zip(self.edited.values()) {
+            for request in new.list.iter().filter(|it| it.blames_account) {
+                if !old
+                    .list
+                    .iter()
+                    .any(|it| it.sends == request.sends && it.blames_account)
+                {
+                    found.extend(request.requested_at.map(|at| (new.row.id, at)));
+                }
+            }
+        }
+        found
     }
 }
 

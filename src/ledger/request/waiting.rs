@@ -6,6 +6,8 @@ use uuid::Uuid;
 use super::delivery_resend::PAGE;
 use crate::domain::request::Requests;
 use crate::domain::request::resend_wait::{MAX_WAIT, ResendWait};
+use crate::ledger::control::breakers::AvailabilitySnapshot;
+use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::{Ledger, LedgerError, seconds, to_usize};
 
 /// The resends of one channel that have one reason to wait.
@@ -76,20 +78,45 @@ impl Ledger {
         Ok(())
     }
 
-    /// Releases the resends that wait for an account, if one of these delivered notifications was sent through it after
-    /// its last refusal.
+    /// Makes a provider available whose account receipts have blamed, and releases the resends that wait for it, if one of
+    /// these delivered notifications was its probe or was sent after its last refusal.
     pub async fn end_account_refusals(&self, delivered: &[Uuid]) -> Result<(), LedgerError> {
-        let query = sqlx::query!(
-            "delete from account_refusal a where (
+        let query = sqlx::query_scalar!(
+            // The refusal of one probe may arrive after the next has begun.
+            "select provider from account_refusal a left join closed_provider c using (provider) where (
                 select true from unnest((select $1::uuid[])) u(id),
                     lateral (select * from notification_requests(u.id) offset 0) r
-                where r.provider = a.provider and r.delivery = 'delivered' and r.requested_at > a.refused_at limit 1)",
+                where r.provider = a.provider and r.delivery = 'delivered'
+                    and r.requested_at > least(a.refused_at, c.closed_since) limit 1)",
             delivered,
         );
-        if self.execute(query).await? > 0 {
-            self.wake_waiting_resends(ResendWait::Credit).await?;
+        let recovered = self.fetch_all(query).await?;
+        if recovered.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let AvailabilitySnapshot {
+            unavailable,
+            pauses,
+            ..
+        } = self.availability_snapshot().await?;
+        for row in unavailable {
+            let is_paused = pauses
+                .iter()
+                .any(|it| it.part == PauseTarget::Provider && it.name == row.provider);
+            if recovered.contains(&row.provider)
+                && row.awaits_delivery()
+                && !is_paused
+                && self.mark_available(&row.provider, row.times).await?
+            {
+                tracing::info!(provider = %row.provider, "provider delivered a probe, and is available again");
+            }
+        }
+        let query = sqlx::query!(
+            "delete from account_refusal where provider = any($1)",
+            &recovered
+        );
+        self.execute(query).await?;
+        self.wake_waiting_resends(ResendWait::Credit).await
     }
 
     /// Lets the newest resend that waits for this provider's account test it. Returns whether there is one. An overtaken

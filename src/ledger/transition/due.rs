@@ -80,7 +80,7 @@ pub struct DueQuery<'a> {
     pub in_order: bool,
     /// Finalize overtaken rows in the same way: see [`crate::ledger::claim::latest_only`].
     pub latest_only: bool,
-    /// Claim only among these rows, in this order: see [`Ledger::least_tried`] and [`Ledger::due_sizes`].
+    /// Claim only among these rows, in this order: see [`Ledger::pick_probe`] and [`Ledger::due_sizes`].
     pub only: Option<&'a [Uuid]>,
     /// Skip rows that a `reschedule` could still move: see [`Ledger::has_reschedulable_due`].
     pub skips_reschedulable: bool,
@@ -88,6 +88,17 @@ pub struct DueQuery<'a> {
     pub limit: usize,
     /// Identifies this call: see [`Ledger::requeue_unconfirmed_claims`].
     pub token: Uuid,
+}
+
+/// Which due rows are preferred as a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeOrder {
+    /// The least tried of the oldest, because those already tried may have tripped the breaker.
+    LeastTried,
+    /// Those with an expiry, and then the least tried.
+    Expiring,
+    /// The newest that no provider has refused, and then the least tried.
+    Newest,
 }
 
 /// The request that is about to be made under a claim.
@@ -370,36 +381,38 @@ impl Ledger {
         Ok(zones.collect())
     }
 
-    /// Picks the due row with which to probe an unavailable provider, and returns its attempt count. It is the least
-    /// tried of the oldest rows, because those already tried may have tripped the breaker. After a run of refusals it
-    /// is a random one of the oldest and newest, with different content if possible.
-    pub async fn least_tried(
+    /// Picks the due row with which to probe an unavailable provider, and returns its attempt count. After a run of
+    /// refusals it is a random one of the oldest and newest, with different content if possible.
+    pub async fn pick_probe(
         &self,
         channel: &str,
         unavailable: &[&str],
-        prefers_expiring: bool,
+        order: ProbeOrder,
     ) -> Result<Option<(Uuid, u32)>, LedgerError> {
         let query = sqlx::query!(
             r#"with run as (
                 select fingerprint from closed_provider c, run_members(c.provider) m where m.channel = $1
              ), due as not materialized (
-                select id, attempt, due_at, expires_at, content from entry
+                select id, attempt, due_at, accepted_at, expires_at, content from entry
                 where due_at <= now() and (phase = 'queued') is true and channel = $1
                     and (doubt_since is null or provider <> all($2)) and delivery is null
              )
              select id as "id!", attempt as "attempt!" from (
                 (select * from due order by due_at limit 1000)
                 union all
-                (select * from due where exists (select from run) order by due_at desc limit 1000)
+                (select * from due where $4 or exists (select from run) order by due_at desc limit 1000)
              ) candidates
              order by coalesce(expires_at <= now(), false), $3 and expires_at is null,
                 case when exists (select from run)
                     then (content_fingerprint(content) in (select fingerprint from run))::int + random() end,
+                case when $4 and (select true from refusal where notification_id = id limit 1) is null
+                    then accepted_at end desc nulls last,
                 attempt, due_at
              limit 1"#,
             channel,
             unavailable as &[&str],
-            prefers_expiring,
+            order == ProbeOrder::Expiring,
+            order == ProbeOrder::Newest,
         );
         let row = self.fetch_optional(query).await?;
         Ok(row.map(|row| (row.id, count(row.attempt))))

@@ -187,6 +187,7 @@ mod tests {
             times: 1,
             pause_left: Duration::ZERO,
             probe_left: Duration::ZERO,
+            probed_at: None,
             now,
         };
         for (providers, waiting, in_doubt, broker_error, expected) in [

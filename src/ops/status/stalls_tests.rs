@@ -87,6 +87,7 @@ fn a_tripped_breaker_neither_delays_nor_ends_the_finding() {
                 times: 1,
                 pause_left: Duration::ZERO,
                 probe_left: Duration::ZERO,
+                probed_at: None,
                 now: ago(0),
             }));
         status.health.failed_requests.push(FailedRequests {

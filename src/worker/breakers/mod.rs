@@ -148,6 +148,7 @@ impl Breakers {
         let permit = |epoch, probe_ends| BreakerPermit {
             epoch,
             probe_ends,
+            is_early: false,
             issued: Instant::now(),
         };
         if self.is_paused(provider) {
@@ -161,6 +162,7 @@ impl Breakers {
                 (Availability::ProbeDue, Some(trip)) => {
                     // Blocks other tasks of this process; the next poll corrects it.
                     trip.probed_until = Instant::now() + lease;
+                    trip.early_probe = None;
                     (state.epoch, trip.times, trip.probed_until)
                 }
                 (Availability::Available | Availability::ProbeDue, _) => {

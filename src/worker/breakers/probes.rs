@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::{BreakerPermit, Breakers, POLL_INTERVAL};
+use crate::config::Channel;
 use crate::domain::gate::Path;
+use crate::domain::message::notification::Notification;
 use crate::domain::send::attribution::probe_delay;
 use crate::domain::send::avoidance::{ProviderEvent, is_risky_probe};
 use crate::domain::send::breaker::Availability;
@@ -31,6 +33,11 @@ impl Breakers {
         let is_allowed = match self.availability(provider).0 {
             Availability::Available => true,
             Availability::ProbeDue => Box::pin(self.may_probe(gate, provider)).await,
+            Availability::Unavailable
+                if self.is_early_probe_due(gate.channel, provider, Some(gate.notification)) =>
+            {
+                return Box::pin(self.take_early_probe(provider)).await;
+            }
             Availability::Unavailable => false,
         };
         if is_allowed {
@@ -40,25 +47,80 @@ impl Breakers {
         }
     }
 
-    /// Like [`Breakers::availability`], without a probe that this channel had to leave to others.
+    /// Like [`Breakers::availability`], with this channel's early probe, and without one that it had to leave to others.
     #[must_use]
     pub fn availability_for(
         &self,
-        channel: &Arc<str>,
+        channel: &Channel,
         provider: &Provider,
+        notification: Option<&Notification>,
     ) -> (Availability, Duration) {
         let current = self.availability(provider);
+        if current.0 == Availability::Unavailable
+            && self.is_early_probe_due(channel, provider, notification)
+        {
+            return (Availability::ProbeDue, Duration::ZERO);
+        }
         if current.0 == Availability::ProbeDue
             && self.withholds_probes(provider)
             && let Some(at) = self
                 .withheld
                 .lock()
-                .get(&(channel.clone(), provider.name.clone()))
+                .get(&(channel.name.clone(), provider.name.clone()))
             && at.elapsed() < WITHHELD_FOR
         {
             return (Availability::Unavailable, POLL_INTERVAL);
         }
         current
+    }
+
+    /// Whether a channel with `latest_only` may probe this provider during its pause, because no other can take the
+    /// notification.
+    #[must_use]
+    pub fn is_early_probe_due(
+        &self,
+        channel: &Channel,
+        provider: &Provider,
+        notification: Option<&Notification>,
+    ) -> bool {
+        let can_take = |other: &Provider| {
+            self.availability(other).0 != Availability::Unavailable
+                && notification.is_none_or(|it| other.serves(it))
+        };
+        if !channel.latest_only
+            || self.is_paused(provider)
+            || channel.providers.iter().any(can_take)
+        {
+            return false;
+        }
+        let states = self.states.lock();
+        let next = states
+            .get(&provider.name)
+            .and_then(|state| state.trip?.early_probe);
+        next.is_some_and(|probe| probe.due <= Instant::now())
+    }
+
+    async fn take_early_probe(&self, provider: &Provider) -> Option<BreakerPermit> {
+        // Blocks other tasks of this process until the next poll.
+        let (epoch, times, probe) = {
+            let mut states = self.states.lock();
+            let state = states.get_mut(&provider.name)?;
+            let trip = state.trip.as_mut()?;
+            (state.epoch, trip.times, trip.early_probe.take()?)
+        };
+        let taken = self
+            .ledger
+            .take_early_probe(&provider.name, times, probe.pause)
+            .await;
+        if taken.is_err() {
+            self.metrics.ledger_errors.inc();
+        }
+        matches!(taken, Ok(true)).then(|| BreakerPermit {
+            epoch,
+            issued: Instant::now(),
+            probe_ends: None,
+            is_early: true,
+        })
     }
 
     /// Whether a provider's test fails, and no [risky probe](is_risky_probe) is due.

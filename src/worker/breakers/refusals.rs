@@ -182,7 +182,11 @@ impl Breakers {
             .ledger
             .record_refusal(id, name, &signature, hint)
             .await?;
-        let attribution = attribute(hint, &history, permit.probe_ends.is_some());
+        let attribution = attribute(
+            hint,
+            &history,
+            permit.probe_ends.is_some() || permit.is_early,
+        );
         if attribution == Attribution::Run {
             self.ledger
                 .record_run(name, &signature, history.run_age.is_none())

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use crate::domain::send::attribution::MAX_RUN_PAUSE;
 use crate::domain::send::breaker::{
-    Availability, FAILURE_THRESHOLD, HealthSignal, RECEIPT_WAIT, TripCause, health_signal, pause,
+    Availability, FAILURE_THRESHOLD, HealthSignal, RECEIPT_WAIT, TripCause, early_probe_pause,
+    health_signal, pause,
 };
 use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::domain::send::schedule::Schedule;
-use crate::domain::stored_text::RECEIPT_DETAIL;
 use crate::ledger::control::breakers::UnavailableProvider;
 use crate::telemetry::log_throttle::LogThrottle;
 
@@ -19,6 +19,8 @@ pub struct BreakerPermit {
     pub(super) issued: Instant,
     /// For a probe: until when it is the only request that may be made.
     pub(super) probe_ends: Option<Instant>,
+    /// It is an early probe, whose failure does not prolong the pause: other channels keep their turn to probe.
+    pub(super) is_early: bool,
 }
 
 #[derive(Default)]
@@ -41,6 +43,16 @@ pub(super) struct Trip {
     pub(super) probed_until: Instant,
     /// Receipts refused the account although requests were accepted, so an accepted probe proves nothing yet.
     pub(super) reported: bool,
+    /// `None` while the provider throttles or is paused, and until the ledger has the trip.
+    pub(super) early_probe: Option<EarlyProbe>,
+}
+
+/// The next probe that a channel with `latest_only` may make before the pause ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct EarlyProbe {
+    pub(super) due: Instant,
+    /// From the last probe to this one.
+    pub(super) pause: Duration,
 }
 
 /// A change of availability that is shared with the other workers.
@@ -87,11 +99,17 @@ impl BreakerState {
             HealthSignal::Healthy => {
                 self.failures = 0;
                 let trip = self.trip?;
-                if trip.reported {
+                if trip.reported && permit.is_early {
+                    return None;
+                }
+                if trip.reported && trip.cause.needs_probe() {
                     return Some(self.trip(TripCause::Throttled, RECEIPT_WAIT));
                 }
                 self.change(None);
                 return Some(BreakerTransition::Recovered { times: trip.times });
+            }
+            HealthSignal::Failure | HealthSignal::Trips(TripCause::Account) if permit.is_early => {
+                return None;
             }
             HealthSignal::Failure => {
                 self.failures += 1;
@@ -133,6 +151,7 @@ impl BreakerState {
             until: now + pause,
             probed_until: now,
             reported: false,
+            early_probe: None,
         };
         self.change(Some(trip));
         BreakerTransition::Tripped { trip, pause }
@@ -141,12 +160,17 @@ impl BreakerState {
 
 impl Trip {
     pub(super) fn read(row: &UnavailableProvider, now: Instant) -> Self {
+        let last_probe = row.probed_at.unwrap_or(row.since);
+        let pause = early_probe_pause((last_probe - row.since).to_std().unwrap_or_default());
+        let due = now + (last_probe + pause - row.now).to_std().unwrap_or_default();
         Self {
             cause: row.cause,
             times: row.times,
             until: now + row.pause_left,
             probed_until: now + row.probe_left,
-            reported: row.cause == TripCause::Account && row.detail == RECEIPT_DETAIL,
+            reported: row.awaits_delivery(),
+            early_probe: (row.cause.needs_probe() || row.awaits_delivery())
+                .then_some(EarlyProbe { due, pause }),
         }
     }
 }

@@ -229,10 +229,11 @@ pub const FAILED_DELIVERIES: [&[&str]; 8] = [
 pub const RESEND_WITHOUT_SPARE: [&str; 3] = ["at-least-once", "receipts", "undelivered"];
 
 /// The levels with which it waits for a spare or for credit, or its timer rests.
-pub const RESEND_WAITS: [&[&str]; 8] = [
+pub const RESEND_WAITS: [&[&str]; 9] = [
     &["dead-spare", "two-providers", "cancel"],
     &["dead-spare", "two-providers", "http", "pause-channel"],
     &["blamed-account", "outbox"],
+    &["blamed-account", "login-codes", "budget"],
     &["blamed-account", "http", "delete"],
     &["blamed-account", "bulk-cancel", "pause-provider"],
     &["blamed-account", "dead-spare", "two-providers", "outbox"],

@@ -200,24 +200,37 @@ async fn an_overtaken_row_that_waited_beyond_its_expiry_ends_as_superseded() {
 }
 
 #[tokio::test]
-async fn doubt_and_failures_of_the_route_count_only_towards_twice_the_quota() {
+async fn failures_count_towards_twice_the_quota_and_without_an_accepted_code_there_is_one_more() {
     const SENT: &str = "phase = 'sent', settled_by = 'answer', settled_at = now()";
     const IN_DOUBT: &str =
         "due_at = now(), doubt_since = now(), doubt_cause = 'timeout', doubt_generation = 1";
     let (sent, doubt, in_flight) = ((SENT, None), (IN_DOUBT, None), ("sends = 1", None));
     let failed = |cause| (SENT, Some(cause));
+    let unpaid = failed("account");
+    // In doubt at a provider that has accepted a later request.
+    let at_recovered = format!("{IN_DOUBT}, provider = 'recovered'");
+    let outlasted = (&*at_recovered, None);
     let world = World::new().await;
     let ledger = open(&world, 1);
     let quota = Quota {
         limit: 2,
         period: HOUR,
     };
-    let cases: [(bool, &[_], _); 8] = [
+    let acceptances =
+        "insert into last_acceptance values ('sms', now()), ('recovered', 'infinity')";
+    execute(&world, acceptances).await;
+    let cases: [(bool, &[_], _); 14] = [
         (true, &[sent, sent], Exhausted),
         (false, &[doubt, failed("route")], Exhausted),
         (true, &[doubt, failed("route"), failed("unclear")], Reserved),
         (true, &[doubt, doubt, failed("route"), doubt], Exhausted),
-        (true, &[doubt, doubt, doubt, in_flight], Pending),
+        (true, &[doubt, doubt, doubt, doubt, in_flight], Pending),
+        (true, &[doubt; 5], Pending),
+        (true, &[outlasted; 6], Exhausted),
+        (true, &[sent, outlasted, outlasted, outlasted], Exhausted),
+        (true, &[unpaid; 7], Reserved),
+        (true, &[unpaid, sent, sent], Exhausted),
+        (false, &[unpaid; 2], Exhausted),
         (true, &[sent, doubt, doubt], Reserved),
         (true, &[doubt, sent, sent], Exhausted),
         (true, &[failed("refused"), failed("recipient")], Exhausted),
@@ -247,8 +260,10 @@ async fn doubt_and_failures_of_the_route_count_only_towards_twice_the_quota() {
             let change = format!(
                 "with changed as (update entry set {columns} where id = $1)
                  insert into provider_request
-                    (notification_id, sends, provider, send_key, requested_at, ended_at, outcome, delivery, cause)
-                 select $1, 1, 'sms', $1, now(), now(), 'accepted', 'undelivered', $2 where $2::text is not null"
+                    (notification_id, sends, provider, send_key, requested_at, ended_at, outcome, delivery, cause,
+                     blames_account)
+                 select $1, 1, 'sms', $1, now(), now(), 'accepted', 'undelivered', replace($2, 'account', 'route'),
+                    $2 = 'account' where $2::text is not null"
             );
             let change = sqlx::query(AssertSqlSafe(change))
                 .bind(notification.id)

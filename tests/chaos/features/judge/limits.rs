@@ -50,7 +50,10 @@ impl Judge<'_> {
         let copies: Vec<_> = self
             .all
             .iter()
-            .flat_map(|one| one.timeline.copies())
+            .flat_map(|one| {
+                let refunded = one.timeline.times(|fact| *fact == Fact::AccountBlamed);
+                one.timeline.copies().into_iter().skip(refunded.len())
+            })
             .collect();
         let raised = timeline
             .first(&Fact::BudgetRaised)

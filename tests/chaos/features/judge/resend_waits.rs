@@ -22,7 +22,9 @@ impl Judge<'_> {
         let mut requests = row.requests.iter().flatten();
         let is_resent = requests.any(|it| generation_of(it.send_key) > MAX_GENERATION);
         let stops = timeline.times(|fact| matches!(fact, Fact::MayEnd(_)));
-        let must_resend = timeline.first(&Fact::AccountBlamed).is_some() && stops.is_empty();
+        let must_resend = timeline.first(&Fact::AccountBlamed).is_some()
+            && stops.is_empty()
+            && !self.may_have_newer_code();
         is_judged && !is_resent && (must_resend || row.delivery < Some(Delivery::Undelivered))
     }
 
