@@ -284,6 +284,12 @@ pub struct Binding {
 }
 
 impl ChannelSettings {
+    /// Whether it has the settings of a channel for codes.
+    #[must_use]
+    pub fn sends_codes(&self) -> bool {
+        self.latest_only || (self.expires_after.is_some() && self.resends.within.is_some())
+    }
+
     /// Whether a send limit causes a loss. With both `expires_after` and `resend.within`, a channel is for codes, and
     /// its limits are meant to stop abuse.
     #[must_use]

@@ -153,6 +153,8 @@ pub struct ChannelOutcomes {
     /// The most that expired, ran out of attempts or ended unconfirmed within an hour. It is read only if
     /// [`Self::depends_on_peak`].
     pub peak_hour: u64,
+    /// On a channel for codes, the most recipients that `per_recipient` began to stop within an hour.
+    pub locked_out: u64,
 }
 
 impl ChannelOutcomes {
@@ -192,7 +194,18 @@ impl ChannelOutcomes {
             return INVALID_RECIPIENTS.is_reached(group.count, self.intended() + stopped);
         }
         let is_over_limit = group.is_suppressed_by(NotSent::OverRecipientLimit);
-        group.is_suppressed_by(NotSent::RangeBlocked) || (is_over_limit && self.has_lossy_limits)
+        // One person may be an abuser. Several at once suggest that codes do not arrive.
+        let is_lockout = LOSSES.is_reached(self.locked_out, self.intended() / 24);
+        group.is_suppressed_by(NotSent::RangeBlocked)
+            || (is_over_limit && (self.has_lossy_limits || is_lockout))
+    }
+
+    /// Whether [`Self::locked_out`] can be high enough to matter.
+    #[must_use]
+    pub fn may_have_lockout(&self) -> bool {
+        self.groups
+            .iter()
+            .any(|it| it.is_suppressed_by(NotSent::OverRecipientLimit) && it.count >= LOSSES.count)
     }
 
     /// Whether the finding `unsent` applies.

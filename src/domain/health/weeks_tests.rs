@@ -160,6 +160,7 @@ impl Shop {
                     count,
                 })
                 .into(),
+            locked_out: 0,
             peak_hour: day.iter().map(|hour| hour.expired).max().unwrap(),
         };
         codes.extend(outcomes.has_too_many_losses().then_some(Unsent));

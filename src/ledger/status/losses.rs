@@ -7,6 +7,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use crate::config::ChannelSettings;
 use crate::domain::health::balance::{CLOSED_ON_PURPOSE, ChannelOutcomes, FinalGroup};
 use crate::domain::phase::Phase;
+use crate::domain::send::outcome::NotSent;
 use crate::domain::stats::Dimension;
 use crate::domain::stats::period::floor;
 use crate::ledger::query::filter::{Filter, Moment, Subset};
@@ -47,10 +48,14 @@ impl Ledger {
                 ignores_suppression: settings.ignores_suppression,
                 groups: own.flat_map(final_groups).collect(),
                 peak_hour: 0,
+                locked_out: 0,
             };
             let with_unconfirmed = self.separate_closes(&mut outcomes, since).await?;
             if outcomes.depends_on_peak() {
                 outcomes.peak_hour = self.peak_hour(channel, since, with_unconfirmed).await?;
+            }
+            if settings.sends_codes() && outcomes.may_have_lockout() {
+                outcomes.locked_out = self.count_locked_out(channel, since).await?;
             }
             all.push(outcomes);
         }
@@ -88,6 +93,31 @@ impl Ledger {
         });
         outcomes.groups.retain(|group| group.count > 0);
         Ok(closed < all)
+    }
+
+    /// See [`ChannelOutcomes::locked_out`]. Reads the latest 10,000 suppressions of the channel.
+    async fn count_locked_out(
+        &self,
+        channel: &str,
+        since: DateTime<Utc>,
+    ) -> Result<u64, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select max(recipients) from (
+                select count(*) over (order by min(settled_at) range interval '1 hour' preceding) as recipients
+                from (select id, recipient, settled_at from entry
+                    where phase = 'suppressed' and settled_at >= $2 and channel = $1
+                    order by settled_at desc limit 10000) e
+                where (select true from error_detail where notification_id = e.id and reason = $3 limit 1)
+                group by recipient) hours",
+            channel,
+            since,
+            NotSent::OverRecipientLimit.as_str(),
+        );
+        Ok(self
+            .fetch_one(query)
+            .await?
+            .unwrap_or_default()
+            .unsigned_abs())
     }
 
     /// See [`ChannelOutcomes::peak_hour`].

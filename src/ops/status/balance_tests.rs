@@ -67,6 +67,7 @@ impl Day {
             has_lossy_limits: policy == Policy::AtLeastOnce,
             groups: Vec::new(),
             peak_hour: 0,
+            locked_out: 0,
         });
         let minutes = (1..5).filter(|_| per_minute > 0);
         status.health.cohorts.extend(minutes.map(|age| Cohort {

@@ -27,13 +27,18 @@ pub(super) fn findings(health: &HealthData, day: &ChannelOutcomes) -> Vec<Health
         .groups
         .iter()
         .filter(|group| outcomes.is_dropped(group));
-    let dropped = groups.map(|group| dropped(&day.channel, group, since, period));
+    let dropped = groups.map(|group| dropped(outcomes, group, since, period));
     let (outcomes, since, period) = counted_by(Unsent);
     dropped.chain(unsent(outcomes, since, period)).collect()
 }
 
-fn dropped(channel: &str, group: &FinalGroup, since: DateTime<Utc>, period: &str) -> HealthFinding {
-    let (cause, count) = (&group.cause, number(group.count));
+fn dropped(
+    outcomes: &ChannelOutcomes,
+    group: &FinalGroup,
+    since: DateTime<Utc>,
+    period: &str,
+) -> HealthFinding {
+    let (channel, cause, count) = (&outcomes.channel, &group.cause, number(group.count));
     let (headline, details) = if cause == NotSent::RangeBlocked.as_str() {
         (
             format!("{count} dropped by a block on {channel}"),
@@ -44,6 +49,11 @@ fn dropped(channel: &str, group: &FinalGroup, since: DateTime<Utc>, period: &str
     } else {
         let details = if cause == NotSent::OutsideRegions.as_str() {
             format!("`regions` suppressed them {period}: too many to be stray foreign numbers.")
+        } else if outcomes.locked_out > 1 {
+            format!(
+                "`per_recipient` suppressed them {period}. {} people reached it within an hour, and may be locked out. Check whether codes arrive late.",
+                number(outcomes.locked_out)
+            )
         } else {
             format!(
                 "`per_recipient` suppressed them {period}, although the channel is at-least-once."
