@@ -38,9 +38,9 @@ impl Shop {
         Self::run(world, spare, config).await
     }
 
-    pub async fn without_spare() -> Self {
+    pub async fn without_spare(settings: &str) -> Self {
         let (world, unused, _) = with_spare(channel()).await;
-        let config = world.config().channel(channel());
+        let config = world.config().channel(channel().setting(settings));
         Self::run(world, unused, config).await
     }
 

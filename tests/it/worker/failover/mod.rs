@@ -13,4 +13,5 @@ mod resend_waits;
 mod resends;
 mod routes;
 mod routing;
+mod short_faults;
 mod stand_in;

@@ -25,7 +25,7 @@ impl Shop {
     }
 
     /// The level, cause and count of each finding with this code.
-    async fn findings(&self, code: &str) -> Value {
+    pub(super) async fn findings(&self, code: &str) -> Value {
         let status = self.json("list --stuck").await;
         let all = status["health"].as_array().unwrap().iter();
         all.filter(|it| it["code"] == code)
@@ -131,7 +131,7 @@ async fn resends_outlast_a_pause_as_a_finding_unless_an_operator_replaces_them()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_credit_resends_wait_until_the_provider_delivers_a_later_message() {
-    let shop = Shop::without_spare().await;
+    let shop = Shop::without_spare("").await;
     for (index, key) in (0..).zip(["network", "earlier", "first", "probe"]) {
         shop.send(key, &american(index)).await;
     }

@@ -1,0 +1,142 @@
+//! Codes at a channel's only provider: the quick resend, early probes, and what a fault costs.
+
+use nuncio::domain::evidence::receipt::Delivery::{Delivered, Undelivered};
+use nuncio::domain::evidence::receipt::ReceiptScope;
+use nuncio::domain::phase::Phase::{Parked, Queued, Sent, Suppressed};
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::domain::request::RequestOutcome::Accepted;
+use nuncio::simulation::sandbox::Fault;
+use serde_json::json;
+
+use super::breaker::always;
+use super::delivery_resends::Shop;
+use super::routes::{american, execute, ledger, message, send};
+use crate::harness::{Channel, Supports, World, wait_until};
+
+const CODES: &str = "latest_only = true\nexpires_after = \"1h\"";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_response_gets_a_quick_resend_beyond_the_limit_of_duplicates() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).setting(
+        "resend = { after_error = \"100ms\", first = \"1h\" }\nmax_possible_duplicates = 1",
+    );
+    let config = world.config().channel(channel);
+    world.sandbox.plan(always(Fault::Fail500)).await;
+    let _worker = world.start(&config).await;
+    world
+        .publisher(&config)
+        .await
+        .json("sms", &message("k", &american(0)))
+        .await;
+    let skip_the_wait =
+        "update entry set due_at = now(), doubt_since = doubt_since - interval '1 h',
+            last_request_at = last_request_at - interval '1 h'
+        where possible_duplicates = 1 and due_at > now() + interval '30 min'";
+    wait_until("it waits for the scheduled resend", async || {
+        let mut transaction = world.database.pool.begin().await.unwrap();
+        let skipped = sqlx::query(skip_the_wait)
+            .execute(&mut *transaction)
+            .await
+            .unwrap();
+        (skipped.rows_affected() == 1).then_some(())?;
+        let age =
+            sqlx::query("update provider_request set recorded_at = recorded_at - interval '1 h'");
+        age.execute(&mut *transaction).await.unwrap();
+        transaction.commit().await.ok()
+    })
+    .await;
+    let row = world
+        .wait_for_row("is parked", "sms", "k", |row| row.phase == Parked)
+        .await;
+    assert_eq!((row.sends, row.possible_duplicates), (3, 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_credit_the_newest_code_probes_for_free_and_its_delivery_releases_the_others() {
+    let mut shop = Shop::without_spare(&format!("{CODES}\nbudget = \"100/d\"")).await;
+    let publisher = shop.world.publisher(&shop.config).await;
+    shop.send("lost", &american(0)).await;
+    shop.worker.stop().await;
+    execute(&shop.world, "update budget_usage set used = used + 10").await;
+    shop.worker = shop.world.start_with_roles(&shop.config, "resolver").await;
+    for _ in 0..2 {
+        shop.report_about("lost", 0, Undelivered, ReceiptScope::Account)
+            .await;
+    }
+    let world = &shop.world;
+    let used = sqlx::query_scalar::<_, i64>("select used from budget_usage");
+    assert_eq!(used.fetch_one(&world.database.pool).await.unwrap(), 10);
+
+    // No probe is due until both are stored.
+    execute(world, "update closed_provider set probed_at = now() + interval '1 h', opens_at = now() + interval '1 h'").await;
+    let _worker = world.start(&shop.config).await;
+    for (index, key) in (1..).zip(["older", "newest"]) {
+        publisher.json("sms", &message(key, &american(index))).await;
+        world
+            .wait_for_row("waits", "sms", key, |row| row.phase == Queued)
+            .await;
+    }
+    // After this probe, the next is a minute away.
+    execute(
+        world,
+        "update closed_provider set probed_at = null, closed_since = now() - interval '1 h'",
+    )
+    .await;
+    world
+        .wait_for_row("probes", "sms", "newest", |row| row.phase == Sent)
+        .await;
+    assert_ne!(world.row("sms", "older").await.phase, Sent);
+    assert_eq!(
+        ledger(world).unavailable_providers().await.unwrap().len(),
+        1
+    );
+
+    shop.report("newest", 0, Delivered).await;
+    assert_eq!(ledger(world).unavailable_providers().await.unwrap(), []);
+    world
+        .wait_for_row("follows", "sms", "older", |row| row.phase == Sent)
+        .await;
+    shop.wait_for_resend("lost", Accepted).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_code_makes_no_early_probe_while_a_spare_can_take_it() {
+    let shop = Shop::start(CODES).await;
+    shop.worker.stop().await;
+    let trip = "insert into closed_provider (provider, cause, detail, closed_since, opens_at, times)
+        values ('sms', 'account_refused', 'HTTP 401', now() - interval '1 min', now() + interval '1 h', 1)";
+    execute(&shop.world, trip).await;
+    let _worker = shop.world.start(&shop.config).await;
+    let publisher = shop.world.publisher(&shop.config).await;
+    let row = send(&shop.world, &publisher, "sms", message("k", &american(0))).await;
+    assert_eq!((row.phase, &*row.provider), (Sent, "spare"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_people_at_the_limit_of_a_code_channel_are_a_finding_and_one_who_insists_is_not() {
+    let shop = Shop::without_spare(&format!(
+        "{CODES}\nresend.within = \"20s\"\nper_recipient = \"1/h\""
+    ))
+    .await;
+    let publisher = shop.world.publisher(&shop.config).await;
+    for (person, presses, expected) in [
+        (0, 3, json!([])),
+        (1, 1, json!([])),
+        (2, 1, json!([["warning", "over_recipient_limit", 5]])),
+    ] {
+        shop.send(&person.to_string(), &american(person)).await;
+        for press in 0..presses {
+            let again = message(&format!("{person}/{press}"), &american(person));
+            assert_eq!(
+                send(&shop.world, &publisher, "sms", again).await.phase,
+                Suppressed
+            );
+        }
+        wait_until("the statistics have them", async || {
+            ledger(&shop.world).catch_up_stats().await.unwrap();
+            (shop.findings("dropped").await == expected).then_some(())
+        })
+        .await;
+    }
+}
