@@ -127,6 +127,7 @@ pub trait Transport: Send + Sync {
 pub struct Client {
     /// Built on first use, because reqwest has these settings per client.
     pools: Arc<Mutex<HashMap<PoolSettings, reqwest::Client>>>,
+    max_connect_timeout: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -147,14 +148,24 @@ impl Client {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = Self {
             pools: Arc::default(),
+            max_connect_timeout: Duration::MAX,
         };
         client.pool(REQUEST_TIMEOUT, false)?;
         Ok(client)
     }
 
+    /// A client whose requests get no more time to connect than one with this `limit`.
+    #[must_use]
+    pub fn connecting_as_for(&self, limit: Duration) -> Self {
+        Self {
+            pools: self.pools.clone(),
+            max_connect_timeout: connect_timeout(limit),
+        }
+    }
+
     fn pool(&self, limit: Duration, is_direct: bool) -> reqwest::Result<reqwest::Client> {
         let settings = PoolSettings {
-            connect_timeout: connect_timeout(limit),
+            connect_timeout: connect_timeout(limit).min(self.max_connect_timeout),
             is_direct,
         };
         let mut pools = self.pools.lock();
@@ -319,6 +330,17 @@ pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_longer_request_can_keep_the_default_time_to_connect() {
+        let client = Client::new().unwrap().connecting_as_for(REQUEST_TIMEOUT);
+        client.pool(Duration::from_secs(24), false).unwrap();
+        let pools = client.pools.lock();
+        assert_eq!(
+            Vec::from_iter(pools.keys().map(|it| it.connect_timeout.as_secs())),
+            [6]
+        );
+    }
 
     #[test]
     fn the_connect_timeout_grows_with_the_request_timeout_and_ends_before_it() {

@@ -80,7 +80,7 @@ pub enum AccountStatus {
 impl Provider {
     /// Tests the current credentials, the account's status, and whether an SMTP relay accepts `senders`.
     pub async fn test_credentials(&self, senders: &[&str], client: &Client) -> CredentialsTest {
-        let (adapter, limit) = (self.current_adapter(), self.request_timeout);
+        let (adapter, limit) = (self.current_adapter(), self.query_timeout());
         if let Some(transport) = adapter.transport() {
             return match timeout(limit, transport.test(senders)).await {
                 Ok(Ok(())) => CredentialsTest::Passed(AccountStatus::Unrestricted),
@@ -116,7 +116,7 @@ impl Provider {
         let body = match adapter.account_request() {
             None => Some(tested.json().unwrap_or_default()),
             Some(request) => {
-                let response = client.exchange(request, self.request_timeout).await;
+                let response = client.exchange(request, self.query_timeout()).await;
                 response.ok().and_then(|it| it.success_json())
             }
         };

@@ -197,7 +197,7 @@ impl<'a> LogReader<'a> {
             provider,
             question,
             responses: Vec::new(),
-            time_left: provider.request_timeout,
+            time_left: provider.query_timeout(),
         }
     }
 

@@ -68,6 +68,17 @@ pub struct ProviderSettings {
 }
 
 impl ProviderSettings {
+    /// The timeout of a request that sends nothing, such as a lookup, and the basis of the time to connect. Giving up on
+    /// these leaves no doubt, so a longer default for sends does not apply to them.
+    #[must_use]
+    pub const fn query_timeout(&self) -> Duration {
+        if self.has_explicit_timeout {
+            self.request_timeout
+        } else {
+            REQUEST_TIMEOUT
+        }
+    }
+
     /// Whether its `regions` allow this recipient.
     #[must_use]
     pub fn serves_region_of(&self, recipient: &str) -> bool {

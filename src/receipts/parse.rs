@@ -106,7 +106,7 @@ impl ReceiptParser {
                 let text = format!("not verified after {MAX_FETCHES} requests");
                 return Err(WebhookError::InvalidPayload(text).into());
             }
-            let limit = provider.request_timeout;
+            let limit = provider.query_timeout();
             responses.push(self.client.exchange(request, limit).await?);
         }
     }

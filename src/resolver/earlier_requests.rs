@@ -64,7 +64,7 @@ impl Resolver {
             };
             let search = async {
                 let search = timeout(
-                    log.provider.request_timeout,
+                    log.provider.query_timeout(),
                     session.read_own(&earlier, channel),
                 );
                 search.await.unwrap_or(Err(Interrupted::NoPermit))

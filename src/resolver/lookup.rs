@@ -118,7 +118,7 @@ impl Drop for ActiveLookup<'_> {
 impl Resolver {
     /// Looks a row up, and adds to `case` what the controls say and how long lookups have been failing.
     /// `None` means that it got no permit, which says nothing about the row or the log. A row with a deadline waits at
-    /// most one request timeout beyond it.
+    /// most one lookup's timeout beyond it.
     pub(super) async fn look_up(
         &self,
         row: &StaleRow,
@@ -143,7 +143,7 @@ impl Resolver {
         };
         let left = case.until_deadline();
         let limit = left.map_or(Duration::MAX, |left| {
-            left.saturating_add(case.request_timeout)
+            left.saturating_add(log.provider.query_timeout())
         });
         let search = timeout(limit, session.search(row, channel, case));
         let search = search.map(|result| result.unwrap_or(Err(Interrupted::NoPermit)));

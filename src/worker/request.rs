@@ -62,7 +62,12 @@ pub fn attempt(
         };
         let adapter = provider.current_adapter();
         let exchanged = match adapter.transport() {
-            None => client.send(request, limit, &had_no_effect).await,
+            None => {
+                client
+                    .connecting_as_for(provider.query_timeout())
+                    .send(request, limit, &had_no_effect)
+                    .await
+            }
             Some(carrier) => carrier.exchange(&request, limit).await,
         };
         match exchanged {

@@ -189,7 +189,7 @@ impl Breakers {
     }
 
     async fn keep_testing(&self, provider: &Provider, client: &Client) {
-        let start = ProviderEvent::TestStarted(provider.request_timeout + PROBE_MARGIN);
+        let start = ProviderEvent::TestStarted(provider.query_timeout() + PROBE_MARGIN);
         loop {
             sleep(POLL_INTERVAL).await;
             if self.share(provider, start).await {
@@ -245,7 +245,7 @@ fn test_request(provider: &Provider) -> Option<Request> {
 
 /// Makes a request that sends nothing. A provider that has none passes.
 async fn responds(provider: &Provider, client: &Client) -> bool {
-    let (adapter, limit) = (provider.current_adapter(), provider.request_timeout);
+    let (adapter, limit) = (provider.current_adapter(), provider.query_timeout());
     if let Some(transport) = adapter.transport() {
         return matches!(timeout(limit, transport.test(&[])).await, Ok(Ok(())));
     }
