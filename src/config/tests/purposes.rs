@@ -61,6 +61,21 @@ fn the_promised_policies_consent_erasure_and_limits_never_change() {
 }
 
 #[test]
+fn only_codes_without_a_spare_get_a_quick_resend() {
+    for (of, seconds) in [
+        ("sms codes twilio", Some(4)),
+        ("sms codes twilio vonage", None),
+        ("sms transactional twilio", None),
+    ] {
+        assert_eq!(
+            channel(of, "").resends.after_error.map(|it| it.as_secs()),
+            seconds,
+            "{of}"
+        );
+    }
+}
+
+#[test]
 fn an_explicit_key_wins_and_false_turns_a_value_off() {
     let lines = "resend = { within = '30s', undelivered_after = false }\nper_recipient = false\nkeep_content = '0s'\ntracking = true";
     let it = channel("email codes postmark", lines);
@@ -94,6 +109,9 @@ fn a_value_that_does_not_suit_the_channel_is_left_out() {
         ("sms codes twilio", "policy = 'at-most-once'", "resend.within"),
         ("sms codes twilio", "max_sends = 1", "resend.undelivered"),
         ("sms codes twilio", "max_possible_duplicates = 0", "resend.undelivered_after"),
+        ("sms codes twilio", "max_possible_duplicates = 1", "resend.after_error"),
+        ("sms codes twilio", "resend.within = '4s'", "resend.after_error"),
+        ("sms codes twilio", "resend.after_error = '20s'", "resend.within"),
         ("sms codes twilio", "expires_after = '45s'", "resend.undelivered_after"),
         ("sms codes twilio", "expires_after = false", "latest_only"),
         ("sms codes twilio", "resend.latest_only = false", "latest_only"),
@@ -235,6 +253,7 @@ fn the_timeout_is_24_seconds_if_every_channel_has_a_purpose_and_no_spare_and_the
         let text = format!("{head}{}", file(&format!("sms codes {providers}"), lines));
         let config = parse_valid(&text);
         let provider = &config.channels[0].providers[0];
+        assert_eq!(provider.query_timeout().as_secs(), 10);
         let of = |name: &str| config.names.providers[name].request_timeout.as_secs();
         assert_eq!(
             [
