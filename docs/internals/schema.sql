@@ -204,6 +204,12 @@ CREATE FUNCTION public.content_metadata(content bytea) RETURNS bytea
     select substring(content from nullif(position('"metadata":{'::bytea in content), 0))
 $$;
 
+CREATE FUNCTION public.content_without_metadata(content bytea) RETURNS bytea
+    LANGUAGE sql IMMUTABLE
+    AS $$
+    select substring(content for greatest(length(content) - coalesce(length(content_metadata(content)), 0) - 1, 0))
+$$;
+
 CREATE FUNCTION public.destination(recipient text) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -485,6 +491,44 @@ $$;
 
 COMMENT ON FUNCTION public.is_erased(content bytea) IS 'Whether keep_content or nuncio forget has replaced this value of notification.content.';
 
+CREATE FUNCTION public.is_overtaken(of_channel text, hash bytea, own uuid, ignores_repeats boolean) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    AS $$
+declare
+    -- Messages that are posted together arrive within this time, and AMQP timestamps have whole seconds.
+    margin constant interval := interval '3 seconds';
+    latest uuid;
+begin
+    select notification_id into latest from recipient_message
+    where recipient = hash and channel = of_channel order by asked_at desc limit 1;
+    if not found or latest = own then
+        return false;
+    end if;
+    return exists (
+        select from entry older, lateral (
+            select notification_id from recipient_message
+            where recipient = hash and channel = of_channel
+                -- One that had expired by then was lost, not overtaken.
+                and asked_at <= coalesce(older.expires_at, 'infinity')
+                -- It has no record if it arrived before the setting.
+                and asked_at >= margin + coalesce((
+                    select asked_at from recipient_message where recipient = hash and notification_id = own
+                    order by asked_at desc limit 1), older.accepted_at)
+            offset 0) later
+        where older.id = own and (
+            select case
+                when send_at > now() then false
+                when phase = 'cancelled' then coalesce(send_at <= settled_at, true)
+                when phase = 'suppressed' then not exists (
+                    select from error_detail d
+                    where d.notification_id = newer.id and d.attempt = newer.attempt and d.reason = 'same_text')
+                when ignores_repeats and older.doubt_since is not null and phase not in ('sent', 'failed')
+                    then content_without_metadata(newer.content) <> content_without_metadata(older.content)
+                else true end
+            from notification newer where id = later.notification_id));
+end $$;
+
 CREATE FUNCTION public.is_request_lease(due_at timestamp with time zone, last_request_at timestamp with time zone) RETURNS boolean
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$ select coalesce(due_at, last_request_at) = last_request_at $$;
@@ -506,6 +550,19 @@ CREATE FUNCTION public.is_unused_attachment(of_id uuid, hash bytea, stored_at ti
          from entry where id = of_id),
         stored_at < now() - interval '1 hour')
 $$;
+
+CREATE FUNCTION public.known_due_time(hash bytea, own uuid) RETURNS timestamp with time zone
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    AS $$
+begin
+    return (
+        select case when send_at >= accepted_at then send_at else (
+            select case when is_time_known then greatest(asked_at, send_at) end from recipient_message
+            where recipient = hash and asked_at <= accepted_at and notification_id = own
+            order by asked_at desc limit 1) end
+        from entry where id = own);
+end $$;
 
 CREATE FUNCTION public.lease_end(due_at timestamp with time zone, last_request_at timestamp with time zone) RETURNS timestamp with time zone
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -901,8 +958,8 @@ CREATE FUNCTION public.record_recipient_messages(of_channel text, notifications 
     SET plan_cache_mode TO 'force_generic_plan'
     AS $$
 begin
-    insert into recipient_message (notification_id, channel, recipient, asked_at)
-    select id, of_channel, hash, least(occurred_at, now())
+    insert into recipient_message (notification_id, channel, recipient, asked_at, is_time_known)
+    select id, of_channel, hash, least(occurred_at, now()), occurred_at is not null
     from unnest(notifications, hashes, timestamps) u(id, hash, occurred_at) where id = any(inserted);
     return true;
 end $$;
@@ -990,6 +1047,12 @@ begin
     end if;
     return coalesce(ids, '{}');
 end $$;
+
+CREATE FUNCTION public.replaced_texts(own uuid) RETURNS integer
+    LANGUAGE sql STABLE
+    AS $$
+    select coalesce((select 1 from history where notification_id = own and event = 'replace' limit 1), 0)
+$$;
 
 CREATE FUNCTION public.requested_duplicates(possible_duplicates integer, sends integer, doubt_generation integer) RETURNS integer
     LANGUAGE sql IMMUTABLE
@@ -2543,7 +2606,10 @@ CREATE TABLE public.recent_text (
     channel text NOT NULL,
     hash bytea NOT NULL,
     notification_id uuid NOT NULL,
-    until timestamp with time zone NOT NULL
+    until timestamp with time zone NOT NULL,
+    due_at timestamp with time zone,
+    is_replaced boolean,
+    awaited_by uuid
 );
 
 COMMENT ON TABLE public.recent_text IS 'Hashes of recent texts on channels with same_text_within. Old rows are deleted as new ones are added.';
@@ -2578,12 +2644,14 @@ CREATE TABLE public.recipient_message (
     asked_at timestamp with time zone NOT NULL,
     diverted_to text,
     diverted_after uuid,
+    is_time_known boolean,
+    counts_as_rescue boolean,
     CONSTRAINT diversion_is_whole CHECK (((diverted_to IS NULL) = (diverted_after IS NULL)))
 );
 
 ALTER TABLE ONLY public.recipient_message REPLICA IDENTITY FULL;
 
-COMMENT ON TABLE public.recipient_message IS 'When each notification of a channel with latest_only was asked for, by recipient.';
+COMMENT ON TABLE public.recipient_message IS 'When each notification of a channel with latest_only or same_text_within was asked for, by recipient.';
 
 CREATE TABLE public.recipient_quota (
     channel text NOT NULL,

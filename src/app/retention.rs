@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use super::RunningProcess;
+use crate::config::ChannelSettings;
 use crate::ledger::{Ledger, LedgerError};
 use crate::ops::prune;
 
@@ -60,7 +61,7 @@ impl RunningProcess {
             });
         }
         let latest_only = self.config.channels.iter().filter(|it| it.latest_only);
-        let latest_only = Vec::from_iter(latest_only.map(|it| it.name.to_string()));
+        let latest_only = Vec::from_iter(latest_only.map(|it| it.settings.clone()));
         if !latest_only.is_empty() {
             self.spawn_periodic((self.ledger.clone(), latest_only), |(ledger, channels)| {
                 close_overtaken_parked(ledger, channels).boxed()
@@ -119,7 +120,7 @@ async fn close_expired_parked(ledger: &Ledger, channels: &[String]) -> Duration 
     )
 }
 
-async fn close_overtaken_parked(ledger: &Ledger, channels: &[String]) -> Duration {
+async fn close_overtaken_parked(ledger: &Ledger, channels: &[ChannelSettings]) -> Duration {
     let result = ledger.close_overtaken_parked(channels).await;
     pause_after(
         "close overtaken parked notifications",

@@ -172,10 +172,9 @@ fn read(
     let schedule = schedule(&mut section);
     let ordering = ordering(&mut section);
     let expires_after = section.optional("expires_after", duration);
-    let mut resends = resends(&mut section, policy, max_sends, expires_after);
+    let resends = resends(&mut section, policy, max_sends, expires_after);
     let expires = section.is_specified("expires_after");
     let latest_only = latest_only(&mut section, expires);
-    resends.latest_only |= latest_only;
     let from = section.optional("from", line);
     let from = sender(&section, kind, &listed, from);
     if let Some(from) = &from {

@@ -248,7 +248,7 @@ pub struct ChannelSettings {
     pub resolve_within: Duration,
     /// The expiry age of notifications without `expires_at`.
     pub expires_after: Option<Duration>,
-    /// Only a recipient's newest message is sent. It implies [`Resends::latest_only`].
+    /// Only a recipient's newest message is sent. With it, [`Resends::latest_only`] has no effect.
     pub latest_only: bool,
     /// SMS: how numbers without a plus are read. If `None`, such numbers are rejected.
     pub default_region: Option<DefaultRegion>,
@@ -288,6 +288,18 @@ impl ChannelSettings {
     #[must_use]
     pub fn sends_codes(&self) -> bool {
         self.latest_only || (self.expires_after.is_some() && self.resends.within.is_some())
+    }
+
+    /// Whether it prefers a counted possible duplicate to a possible loss.
+    #[must_use]
+    pub fn allows_duplicates(&self) -> bool {
+        self.policy == Policy::AtLeastOnce && self.resends.max > 0
+    }
+
+    /// Whether a message in doubt stops its repeats, which therefore must not overtake it.
+    #[must_use]
+    pub fn doubt_stops_repeats(&self) -> bool {
+        self.same_text_within.is_some() && !self.allows_duplicates()
     }
 
     /// Whether a send limit causes a loss. With both `expires_after` and `resend.within`, a channel is for codes, and

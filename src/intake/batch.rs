@@ -338,6 +338,7 @@ async fn claim_and_dispatch(
     let terms = ClaimTerms {
         provider: lane.channel.providers[provider].name.clone(),
         queued: slots.is_none(),
+        is_from_caller: writer.fails_fast,
         ..lane.terms.clone()
     };
     let (claims, details): (Vec<NewClaim>, Vec<_>) = group

@@ -146,6 +146,7 @@ async fn store_group(
     let lane = writer.lane;
     let terms = ClaimTerms {
         provider: lane.channel.providers[group.provider].name.clone(),
+        is_from_caller: writer.fails_fast,
         ..lane.terms.clone()
     };
     let mut pending = Vec::from_iter((!group.messages.is_empty()).then_some(&group.messages[..]));

@@ -30,7 +30,7 @@ const RETRY_WINDOW: Duration = Duration::from_secs(2);
 pub(super) struct Writer<'a> {
     pub(super) ledger: &'a Ledger,
     pub(super) lane: &'a Lane,
-    fails_fast: bool,
+    pub(super) fails_fast: bool,
     pub(super) stop: &'a CancellationToken,
 }
 

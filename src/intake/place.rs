@@ -4,7 +4,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::prepare::PreparedMessage;
 
-/// A message of this age may already have a newer one: the margin of the SQL function `has_newer_message`.
+/// A message of this age may already have a newer one: the margin of the SQL function `is_overtaken`.
 const OVERTAKE_MARGIN: TimeDelta = TimeDelta::seconds(3);
 
 /// The state of a channel when a batch arrives.

@@ -62,9 +62,15 @@ pub(crate) async fn test(
     if let Some(pause) = outages.pause(PauseTarget::Provider, name) {
         return Ok(ProviderTest::Untested(describe_pause_with_command(pause)));
     }
+    let latest_only: Vec<&str> = names
+        .channels
+        .values()
+        .filter(|it| it.latest_only)
+        .map(|it| &*it.name)
+        .collect();
     let was_avoided = ledger.end_avoidance(name).await?;
     let Some(before) = outages.provider(name) else {
-        return Ok(if ledger.release_probe_resend(name).await? {
+        return Ok(if ledger.release_probe_resend(name, &latest_only).await? {
             ProviderTest::Released
         } else if was_avoided {
             ProviderTest::Restored
@@ -78,7 +84,7 @@ pub(crate) async fn test(
     }
     // `None` if the provider has just recovered; the first poll then reports that.
     let times = ledger.probe_now(name).await?.unwrap_or(before.times);
-    ledger.release_probe_resend(name).await?;
+    ledger.release_probe_resend(name, &latest_only).await?;
     let started = Instant::now();
     loop {
         sleep(POLL_INTERVAL).await;

@@ -143,7 +143,9 @@ impl ResendCheck {
         };
         let mut notification = without_content(row);
         if channel.latest_only && !self.is_list_unread {
-            facts.overtaken = ledger.has_newer_message(&notification).await?;
+            facts.overtaken = ledger
+                .has_newer_message(&notification, channel.doubt_stops_repeats())
+                .await?;
         }
         let quota = channel
             .limits
@@ -163,7 +165,12 @@ impl ResendCheck {
         if channel.same_text_within.is_some() && !self.is_list_unread {
             notification.content = ledger.content_to_resend(row.id).await?;
             let own = *text.insert(hash(to, &notification.content));
-            if self.texts.contains(&own) || ledger.find_same_text(&notification).await?.is_some() {
+            if self.texts.contains(&own)
+                || ledger
+                    .find_same_text(&notification, channel)
+                    .await?
+                    .is_some()
+            {
                 facts.same_text_sent = Some("");
             }
         }

@@ -53,6 +53,7 @@ impl Gate<'_> {
         };
         let breaker = self.breakers.permit(self, provider).await;
         let breaker = breaker.ok_or_else(|| provider_unavailable(Duration::ZERO))?;
+        self.count_replacement().await?;
         self.pass().await?;
         Ok(Admission {
             capacity,

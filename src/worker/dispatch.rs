@@ -225,6 +225,7 @@ async fn prepare(
         diversion: failed.map(|failed| Diversion {
             recipient: row.notification.to.clone(),
             after: failed.notification,
+            counts_as_rescue: failed.counts_as_rescue,
         }),
     });
     (index, Ok((request, record)))

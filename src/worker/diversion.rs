@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::lane::Lane;
 use crate::domain::request::ProviderRequest;
-use crate::domain::send::diversion::FailedRequest;
+use crate::domain::send::diversion::{FailedRequest, MissingReceipt};
 use crate::ledger::LedgerError;
 use crate::ledger::transition::due::DueRow;
 
@@ -51,18 +51,26 @@ impl Lane {
             Some(_) | None => None,
         };
         let failed = new.into_iter().filter_map(|notification| {
-            let expects_receipt = |request: &ProviderRequest| {
+            let missing_receipt = |request: &ProviderRequest| {
                 let (Some((wait, routes, uptimes)), Some(provider)) = (&timer, &request.provider)
                 else {
-                    return false;
+                    return MissingReceipt::Meaningless;
                 };
-                let since = uptimes.get(provider).copied();
-                since.is_some()
-                    && since <= request.requested_at
-                    && routes.usually_reports_within(provider, &notification.to, *wait)
+                let (since, to) = (uptimes.get(provider).copied(), &notification.to);
+                // Pumping goes to new routes, and must not move a whole country to the spare.
+                let is_allowed = channel.limits.regions.is_some();
+                if since.is_none() || since > request.requested_at {
+                    MissingReceipt::Meaningless
+                } else if routes.usually_reports_within(provider, to, *wait)
+                    || is_allowed && routes.lacks_history(provider, to)
+                {
+                    MissingReceipt::BlamesRoute
+                } else {
+                    MissingReceipt::Suspicious
+                }
             };
             let history = histories.get(&notification.id)?;
-            Some((notification.id, history.failed_request(expects_receipt)?))
+            Some((notification.id, history.failed_request(missing_receipt)?))
         });
         Ok(failed.collect())
     }

@@ -295,6 +295,7 @@ async fn claim(
         suppression: channel.suppression(),
         in_order: channel.ordering.is_some(),
         latest_only: channel.latest_only,
+        doubt_stops_repeats: channel.doubt_stops_repeats(),
         only,
         // A row may become due between `awaits_queue` and the claim.
         skips_reschedulable: lane.watermark.is_catching_up(),

@@ -16,12 +16,13 @@ use crate::domain::gate::{Blocked, Facts, Path, evaluate};
 use crate::domain::message::notification::Notification;
 use crate::domain::recipient::regions::RegionFault;
 use crate::domain::send::outcome::NotSent;
-use crate::ledger::claim::gate::{BudgetState, SameText, Snapshot};
+use crate::ledger::claim::gate::{BudgetState, Snapshot};
 use crate::ledger::claim::gate_batch::{GateQuery, GateTerms};
 use crate::ledger::claim::quota::{RecipientQuota, RequestId};
+use crate::ledger::claim::same_text::SameText;
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Provider;
-use crate::telemetry::metrics::Metrics;
+use crate::telemetry::metrics::{self, Metrics};
 
 /// Bounds how long after an opt-out a request can start, unless the statement that refreshes the snapshot takes longer.
 /// Its result is used however old it is: otherwise a slow database would stop all sending.
@@ -36,7 +37,7 @@ const MAX_PAUSES_AGE: Duration = Duration::from_secs(2);
 enum Step {
     /// Reads the category's list, the clock and newer messages, which a claim does not.
     ReadFacts,
-    /// For `resend.latest_only`.
+    /// For `resend.latest_only` without `latest_only`, which has its own definition of *newer*.
     FindNewer,
     ReserveText,
     /// Applies `per_recipient` and `budget`, and reads all facts.
@@ -84,10 +85,9 @@ impl Gate<'_> {
         for step in STEPS {
             if self.needs(step) {
                 // Boxed, so that only tasks that need the ledger need the memory for it.
-                Box::pin(self.run(step)).await.map_err(|error| {
-                    self.metrics.ledger_errors.inc();
-                    unchecked(&error.to_string())
-                })?;
+                Box::pin(self.run(step))
+                    .await
+                    .map_err(|error| self.fail_closed(&error))?;
                 self.check()?;
             }
         }
@@ -122,7 +122,10 @@ impl Gate<'_> {
             window_wait: self.window_wait(),
             same_text_sent: match &snapshot.same_text {
                 SameText::Sent { key, .. } => Some(key.as_str()),
-                SameText::Unreserved | SameText::Reserved | SameText::Pending => None,
+                SameText::Unreserved
+                | SameText::Reserved
+                | SameText::Replacing
+                | SameText::Pending => None,
             },
             same_text_in_doubt: matches!(snapshot.same_text, SameText::Sent { in_doubt: true, .. }),
             same_text_pending: snapshot.same_text == SameText::Pending,
@@ -134,6 +137,24 @@ impl Gate<'_> {
                 || self.provider.is_some_and(|p| self.breakers.is_paused(p)),
         };
         evaluate(self.path, &facts)
+    }
+
+    /// Counts a repeat that replaces its original. Call it last, when little else can prevent the request.
+    pub(super) async fn count_replacement(&self) -> Result<(), Blocked> {
+        if self.snapshot.same_text != SameText::Replacing {
+            return Ok(());
+        }
+        let counted = Box::pin(self.ledger.count_replacement(self.notification.id)).await;
+        if counted.map_err(|error| self.fail_closed(&error))? {
+            let label = metrics::channel(&self.channel.name);
+            self.metrics.possible_duplicates.get_or_create(&label).inc();
+        }
+        Ok(())
+    }
+
+    fn fail_closed(&self, error: &LedgerError) -> Blocked {
+        self.metrics.ledger_errors.inc();
+        unchecked(&error.to_string())
     }
 
     /// Reads all facts, for a request whose lease has read none.
@@ -168,7 +189,10 @@ impl Gate<'_> {
             self.run(Step::FindNewer).await?;
         }
         if self.channel.same_text_within.is_some()
-            && let Some(sent) = self.ledger.find_same_text(self.notification).await?
+            && let Some(sent) = self
+                .ledger
+                .find_same_text(self.notification, self.channel)
+                .await?
         {
             self.snapshot.same_text = sent;
         }
@@ -206,6 +230,7 @@ impl Gate<'_> {
                     matches!(self.path, Path::FirstClaim | Path::DueClaim) && self.attempt <= 2;
                 let is_old = |(_, at): (bool, Instant)| at.elapsed() > MAX_SNAPSHOT_AGE;
                 self.channel.resends.latest_only
+                    && !self.channel.latest_only
                     && !is_first
                     && self.snapshot.overtaken.is_none_or(is_old)
             }
@@ -261,9 +286,7 @@ impl Gate<'_> {
             return Ok(());
         }
         if step == Step::ReserveText {
-            // The request may wait for the limiter for as long as the lease lasts.
-            let duration = channel.same_text_within.unwrap_or_default() + channel.lease;
-            self.snapshot.same_text = ledger.reserve_text(notification, duration).await?;
+            self.snapshot.same_text = ledger.reserve_text(notification, channel).await?;
             return Ok(());
         }
         let dedupe = self.provider.map(|it| it.adapter.capability().dedupe);
@@ -274,6 +297,7 @@ impl Gate<'_> {
             suppression: channel.suppression(),
             category: channel.suppression_category().map(str::to_owned),
             latest_only: channel.latest_only,
+            doubt_stops_repeats: channel.doubt_stops_repeats(),
             per_recipient: channel.limits.per_recipient,
             budget: channel.limits.budget,
             keep_charge: channel.lease.saturating_add(window.unwrap_or_default()),

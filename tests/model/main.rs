@@ -25,6 +25,7 @@ mod assumptions;
 mod delivery_resend;
 mod exhaustive;
 mod mutations;
+mod repeats;
 
 use std::ops::Deref;
 

@@ -185,7 +185,7 @@ pub struct Scenario {
     pub may_recover: bool,
     /// With `resend.latest_only`, a provider may accept a newer message to the recipient.
     pub may_be_overtaken: bool,
-    /// With `latest_only`, a newer message may arrive, and later fail or be lost in a restore. With two providers, the
+    /// With `latest_only`, a newer message may arrive, and be suppressed as a repeat or lost. With two providers, the
     /// first may have failed the recipient's previous message.
     pub latest_only: bool,
     /// Any claim or takeover may be by a process of 0.3.0, which knows no deadline and moves no resend.

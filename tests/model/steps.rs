@@ -172,7 +172,7 @@ impl<'a> Steps<'a> {
         if scenario.latest_only && self.state.overtaken && !self.state.is_terminal() {
             let mut next = self.now();
             next.overtaken = false;
-            self.add("world", "the newer message fails or is lost", 1, next);
+            self.add("world", "the newer message is a repeat or is lost", 1, next);
         }
         if scenario.may_recover && !self.state.recovered {
             self.recover();

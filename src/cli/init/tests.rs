@@ -186,7 +186,6 @@ fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel(
             assert_eq!(channel.resends.within.map(|it| it.as_secs()), deadline);
             let is_for_codes = channel.name.ends_with("codes");
             assert_eq!(channel.latest_only, is_for_codes);
-            assert_eq!(channel.resends.latest_only, is_for_codes);
             assert_eq!(channel.resends.undelivered, deadline.is_some());
             let timer = channel.resends.undelivered_after.map(|it| it.as_secs());
             assert_eq!(timer, is_for_codes.then_some(45));

@@ -254,14 +254,14 @@ fn resend_keys_that_could_have_no_effect_or_lose_messages_are_errors() {
 }
 
 #[test]
-fn latest_only_needs_an_expiry_and_includes_the_resend_key() {
+fn latest_only_needs_an_expiry_and_does_not_set_the_resend_key() {
     let with = |keys: &str| MINIMAL.replacen("policy =", &format!("{keys}\npolicy ="), 1);
     for (key, expected) in [("latest_only", true), ("resend.latest_only", false)] {
         let config = parse_valid(&with(&format!("{key} = true\nexpires_after = \"10m\"")));
         let channel = &config.channels[0];
         assert_eq!(
             (channel.latest_only, channel.resends.latest_only),
-            (expected, true)
+            (expected, !expected)
         );
     }
     let errors = errors_of(&with("latest_only = true"));

@@ -7,6 +7,7 @@ pub mod consent;
 mod keyword;
 pub mod only_to;
 pub mod quota;
+pub mod same_text;
 pub mod send_window;
 pub mod wall_clock;
 
@@ -165,7 +166,7 @@ pub const GUARDS: &[Guard] = &[
         blocks: |facts| {
             when(
                 facts.same_text_pending,
-                "the same text is being sent to the recipient under another key",
+                "the same text is being sent to the recipient under another key, or is in doubt",
             )
         },
     },
@@ -219,7 +220,7 @@ pub struct Facts<'a> {
     pub same_text_sent: Option<&'a str>,
     /// That notification is in doubt.
     pub same_text_in_doubt: bool,
-    /// Another notification is about to send the same text.
+    /// Another notification may still send the same text.
     pub same_text_pending: bool,
     /// The process is shutting down.
     pub stopping: bool,

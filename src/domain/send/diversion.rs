@@ -38,14 +38,27 @@ pub struct FailedRequest {
     pub provider: String,
     /// What became of it, for the history.
     pub result: &'static str,
+    /// A delivery by the spare counts towards avoiding its route.
+    pub counts_as_rescue: bool,
+}
+
+/// What the lack of a final receipt says about a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissingReceipt {
+    /// Nothing, since nuncio may have missed the receipt.
+    Meaningless,
+    /// Enough to divert a person who asks again, but its route may never confirm deliveries.
+    Suspicious,
+    /// It also counts against the route.
+    BlamesRoute,
 }
 
 impl RecipientHistory {
     /// The previous request, if it has not arrived and another provider may try. One that is too young to tell is
-    /// skipped. `expects_receipt`: `resend.undelivered_after` applies to that request.
+    /// skipped.
     pub fn failed_request(
         &self,
-        expects_receipt: impl Fn(&ProviderRequest) -> bool,
+        missing_receipt: impl Fn(&ProviderRequest) -> MissingReceipt,
     ) -> Option<FailedRequest> {
         if self.has_gap || self.messages.iter().any(EarlierMessage::forbids_diversion) {
             return None;
@@ -56,12 +69,16 @@ impl RecipientHistory {
             .flat_map(|message| message.requests.iter().map(|it| (message.id, it)))
             .filter(|(_, request)| self.has_result(request))
             .min_by_key(|(_, request)| Reverse(request.requested_at))?;
-        let result = if previous.outcome == RequestOutcome::Unknown {
-            "is in doubt"
+        let missing = missing_receipt(previous);
+        let (result, counts_as_rescue) = if previous.outcome == RequestOutcome::Unknown {
+            ("is in doubt", true)
         } else if previous.delivery == Some(Delivery::Undelivered) {
-            "was not delivered"
-        } else if !previous.has_final_receipt() && expects_receipt(previous) {
-            "has no final receipt"
+            ("was not delivered", true)
+        } else if !previous.has_final_receipt() && missing != MissingReceipt::Meaningless {
+            (
+                "has no final receipt",
+                missing == MissingReceipt::BlamesRoute,
+            )
         } else {
             return None;
         };
@@ -69,6 +86,7 @@ impl RecipientHistory {
             notification,
             provider: previous.provider.clone()?,
             result,
+            counts_as_rescue,
         })
     }
 
@@ -137,9 +155,12 @@ mod tests {
         }
     }
 
-    /// The timer applies to the provider `a`.
+    /// Receipts work at the provider `a`.
     fn left(history: &RecipientHistory) -> Option<String> {
-        let failed = history.failed_request(|it| it.provider.as_deref() == Some("a"));
+        let failed = history.failed_request(|it| match it.provider.as_deref() {
+            Some("a") => MissingReceipt::Suspicious,
+            _ => MissingReceipt::Meaningless,
+        });
         failed.map(|it| it.provider)
     }
 

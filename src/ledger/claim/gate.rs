@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::content::hash;
 use super::quota::{BudgetCharge, RecipientQuota};
-use crate::domain::message::notification::Notification;
+use super::same_text::SameText;
 use crate::domain::stored_text::CONTENT_SHOWN;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
@@ -97,21 +96,6 @@ impl Snapshot {
     }
 }
 
-/// Which notification may send a text to a recipient.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SameText {
-    /// Not decided yet.
-    Unreserved,
-    Reserved,
-    /// The one with this key, which has sent it or may have.
-    Sent {
-        key: String,
-        in_doubt: bool,
-    },
-    /// Another one, which has not sent it yet and may still fail.
-    Pending,
-}
-
 impl Ledger {
     /// Whether this notification's next request would be a replay or an automatic resend, although a provider has
     /// accepted a newer one of its channel to its recipient. Only those count that arrived `within` this time after
@@ -159,87 +143,5 @@ impl Ledger {
             MAX_NEARBY_ROWS,
         );
         Ok(self.fetch_optional(query).await?.unwrap_or_default())
-    }
-
-    /// The [`SameText::Sent`] that [`Ledger::reserve_text`] would return, if any. Writes nothing.
-    pub async fn find_same_text(
-        &self,
-        notification: &Notification,
-    ) -> Result<Option<SameText>, LedgerError> {
-        let (hash, keyed) = self.same_text_hashes(notification).await?;
-        let query = sqlx::query!(
-            r#"select n.key as "key!", n.phase <> 'sent' as "in_doubt!"
-             from recent_text r join notification n on n.id = r.notification_id
-             where r.channel = $1 and r.hash in ($2, $4) and r.until > now() and n.id <> $3
-                and (n.phase = 'sent' or n.doubt_since is not null)
-             limit 1"#,
-            &*notification.channel,
-            &hash[..],
-            notification.id,
-            &keyed,
-        );
-        let found = self.fetch_optional(query).await?;
-        Ok(found.map(|row| SameText::Sent {
-            key: row.key,
-            in_doubt: row.in_doubt,
-        }))
-    }
-
-    /// Reserves a text for this notification, unless another one of the channel holds it for the same recipient. A holder
-    /// that has ended unsent does not count, and no notification counts against itself.
-    pub async fn reserve_text(
-        &self,
-        notification: &Notification,
-        within: Duration,
-    ) -> Result<SameText, LedgerError> {
-        let (hash, keyed) = self.same_text_hashes(notification).await?;
-        let query = sqlx::query!(
-            r#"
-            with holder as (
-                -- An erasure moves a reservation to the keyed hash, with which the insert does not conflict.
-                select n.key, n.phase, n.phase = 'sent' or n.doubt_since is not null as has_sent
-                from recent_text r left join lateral (
-                    select * from notification where id = r.notification_id offset 0) n on true
-                where r.channel = $1 and r.hash in ($2, $5) and r.until > now() and r.notification_id <> $3
-                    and (n.phase in ('failed', 'expired', 'superseded', 'suppressed', 'cancelled')) is not true
-            ), reserved as (
-                insert into recent_text as r (channel, hash, notification_id, until)
-                select $1, $2, $3, now() + make_interval(secs => $4) where not exists (select from holder)
-                on conflict (channel, hash) do update set
-                    notification_id = excluded.notification_id, until = excluded.until
-                where r.notification_id = excluded.notification_id or r.until <= now()
-                    or exists (
-                        select from entry e where e.id = r.notification_id and e.phase in
-                            ('failed', 'expired', 'superseded', 'suppressed', 'cancelled'))
-                returning notification_id
-            )
-            select exists (select from reserved) as "is_first!",
-                (select key from holder where has_sent limit 1) as sent,
-                exists (select from holder where phase <> 'sent') as "in_doubt!""#,
-            &*notification.channel,
-            &hash[..],
-            notification.id,
-            seconds(within),
-            &keyed,
-        );
-        let found = self.fetch_one(query).await?;
-        Ok(match found.sent {
-            _ if found.is_first => SameText::Reserved,
-            Some(key) => SameText::Sent {
-                key,
-                in_doubt: found.in_doubt,
-            },
-            None => SameText::Pending,
-        })
-    }
-
-    /// A text's hash in `recent_text`, and the keyed one with which `scrub_erased` replaces it.
-    async fn same_text_hashes(
-        &self,
-        notification: &Notification,
-    ) -> Result<([u8; 32], Vec<u8>), LedgerError> {
-        let hash = hash(&notification.to, &notification.content);
-        let keyed = self.list_key().await?.hash_bytes(&hash);
-        Ok((hash, [b"k", &keyed[..]].concat()))
     }
 }

@@ -36,6 +36,8 @@ pub struct GateTerms {
     pub category: Option<String>,
     /// Search for a newer message, and count failed ones only towards twice `per_recipient`.
     pub latest_only: bool,
+    /// A repeat does not overtake a message in doubt.
+    pub doubt_stops_repeats: bool,
     pub per_recipient: Option<Quota>,
     pub budget: Option<Quota>,
     /// How long a charge is remembered.
@@ -193,7 +195,7 @@ impl Ledger {
                     r.stream is not null and exists (select from stream where channel = $1 and name = r.stream
                         and is_behind_stream(r.seq, r.id, seq, taken_by)) as superseded,
                     (select true from history where notification_id = r.id and event = 'cancel' limit 1) is true as cancelled,
-                    (select $19::bool) and has_newer_message($1, r.hash, r.id) as has_newer,
+                    (select $19::bool) and is_overtaken($1, r.hash, r.id, $20) as has_newer,
                     exists (select from paused where part = 'channel' and name = $1) as channel_paused,
                     exists (select from paused where part = 'provider' and name = $2) as provider_paused,
                     exists (select from paused where part = 'prefix' and starts_with(r.number, name)) as range_blocked
@@ -239,6 +241,7 @@ impl Ledger {
             terms.budget.map(period_seconds),               // $17
             seconds(terms.keep_charge),                     // $18
             terms.latest_only,                              // $19
+            terms.doubt_stops_repeats,                      // $20
         );
         let read = self.run(async |connection| {
             let read_at = Instant::now();

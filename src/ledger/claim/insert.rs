@@ -29,7 +29,9 @@ pub struct ClaimTerms {
     /// Queue the rows as due now instead of claiming them.
     pub queued: bool,
     /// Record when each row was asked for: see [`super::latest_only`].
-    pub latest_only: bool,
+    pub records_recipients: bool,
+    /// The messages come straight from their producer, so their arrival is as good as a timestamp.
+    pub is_from_caller: bool,
     /// Queue a row whose recipient has had an undelivered message within this time, so that it can be diverted.
     pub diversion_look_back: Option<Duration>,
 }

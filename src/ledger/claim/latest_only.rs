@@ -1,4 +1,5 @@
 //! The table `recipient_message`, for channels with `latest_only`: see `migrations/0087_latest_only.sql`.
+//! Channels with `same_text_within` use it only for the time at which each message was due.
 //!
 //! The statement that inserts a notification also inserts its record, and the gate's statement searches for a newer one.
 //! A message whose recipient is still waiting for the last one is inserted as queued, so that the due-row poller can
@@ -11,6 +12,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::insert::{ClaimColumns, ClaimTerms};
+use crate::config::ChannelSettings;
 use crate::domain::change::DoubtAfter;
 use crate::domain::gate::OVERTAKEN;
 use crate::domain::message::notification::Notification;
@@ -26,7 +28,7 @@ use crate::ledger::{Ledger, LedgerError, count, seconds};
 /// Parked notifications that one statement closes.
 const PAGE: i64 = 500;
 
-/// The arguments of `record_recipient_messages` and `waiting_recipients`. All are null without `latest_only`.
+/// The arguments of `record_recipient_messages` and `waiting_recipients`. All are null on other channels.
 #[derive(Default)]
 pub(super) struct RecipientColumns {
     pub hashes: Option<Vec<Vec<u8>>>,
@@ -37,12 +39,20 @@ pub(super) struct RecipientColumns {
 
 impl RecipientColumns {
     pub fn of(terms: &ClaimTerms, new: &ClaimColumns<'_>, key: &ListKey) -> Self {
-        if !terms.latest_only {
+        if !terms.records_recipients {
             return Self::default();
+        }
+        let mut timestamps = new.occurrence_times.clone();
+        if terms.is_from_caller {
+            // The ledger caps each at the arrival.
+            timestamps.resize(new.ids.len(), None);
+            for time in &mut timestamps {
+                time.get_or_insert(DateTime::<Utc>::MAX_UTC);
+            }
         }
         Self {
             hashes: Some(new.recipients.iter().map(|to| key.hash(to)).collect()),
-            timestamps: Some(new.occurrence_times.clone()),
+            timestamps: Some(timestamps),
             look_back: terms.diversion_look_back.map(seconds),
         }
     }
@@ -54,16 +64,23 @@ pub struct Diversion {
     pub recipient: String,
     /// The notification whose request has not arrived.
     pub after: Uuid,
+    /// Its delivery counts towards avoiding that request's route.
+    pub counts_as_rescue: bool,
 }
 
 impl Ledger {
     /// Whether `latest_only` stops any further request for a notification.
-    pub async fn has_newer_message(&self, of: &Notification) -> Result<bool, LedgerError> {
+    pub async fn has_newer_message(
+        &self,
+        of: &Notification,
+        doubt_stops_repeats: bool,
+    ) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
-            r#"select has_newer_message($1, $2, $3) as "found!""#,
+            r#"select is_overtaken($1, $2, $3, $4) as "found!""#,
             &*of.channel,
             self.list_key().await?.hash(&of.to),
             of.id,
+            doubt_stops_repeats,
         );
         self.fetch_one(query).await
     }
@@ -133,14 +150,15 @@ impl Ledger {
         }
         let key = self.list_key().await?;
         let query = sqlx::query!(
-            "update recipient_message set diverted_to = u.provider, diverted_after = u.after
-             from unnest((select $1::uuid[]), (select $2::text[]), (select $3::bytea[]), (select $4::uuid[]))
-                u(id, provider, hash, after)
+            "update recipient_message set diverted_to = u.provider, diverted_after = u.after, counts_as_rescue = u.counts
+             from unnest((select $1::uuid[]), (select $2::text[]), (select $3::bytea[]), (select $4::uuid[]),
+                (select $5::bool[])) u(id, provider, hash, after, counts)
              where recipient = u.hash and notification_id = u.id",
             &Vec::from_iter(each().map(|(request, _)| request.id)),
             &Vec::from_iter(each().map(|(request, _)| &*request.provider)) as &[&str],
             &Vec::from_iter(each().map(|(_, it)| key.hash(&it.recipient))),
             &Vec::from_iter(each().map(|(_, it)| it.after)),
+            &Vec::from_iter(each().map(|(_, it)| it.counts_as_rescue)),
         );
         self.execute(query).await?;
         Ok(())
@@ -148,7 +166,10 @@ impl Ledger {
 
     /// Closes a page of these channels' parked notifications that are overtaken: no operator could resend them. Returns
     /// whether there may be more.
-    pub async fn close_overtaken_parked(&self, channels: &[String]) -> Result<bool, LedgerError> {
+    pub async fn close_overtaken_parked(
+        &self,
+        channels: &[ChannelSettings],
+    ) -> Result<bool, LedgerError> {
         let key = self.list_key().await?;
         let query = sqlx::query!(
             r#"select id as "id!", attempt as "attempt!" from (
@@ -156,11 +177,13 @@ impl Ledger {
                 -- One with a receipt is about to be marked as sent.
                 where parked_at is not null and channel = any($1) and delivery is null
                 order by parked_at offset 0) parked
-             where has_newer_message(channel, suppression_hash(recipient, $2, $3), id) limit $4"#,
-            channels,
+             where is_overtaken(channel, suppression_hash(recipient, $2, $3), id, ($5::bool[])[array_position($1, channel)])
+             limit $4"#,
+            &Vec::from_iter(channels.iter().map(|it| &*it.name)) as &[&str],
             key.inner(),
             key.outer(),
             PAGE,
+            &Vec::from_iter(channels.iter().map(ChannelSettings::doubt_stops_repeats)),
         );
         let rows = self.fetch_all(query).await?.into_iter();
         let moves: Vec<Move> = rows

@@ -15,6 +15,7 @@ pub(crate) mod insert;
 pub mod latest_only;
 pub mod quota;
 pub mod reschedule;
+pub mod same_text;
 pub mod submission;
 
 use std::collections::HashMap;

@@ -116,6 +116,7 @@ impl Ledger {
                     select d.provider, d.requested_at, d.delivery_at from recipient_message m, lateral (
                         select * from notification_requests(m.notification_id) offset 0) d
                     where diverted_after = u.id and diverted_to <> $1 and d.provider = diverted_to and d.delivery = 'delivered'
+                        and counts_as_rescue is not false
                     limit 1) s on true"#,
                 provider,
                 ids,

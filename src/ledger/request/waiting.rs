@@ -120,8 +120,12 @@ impl Ledger {
     }
 
     /// Lets the newest resend that waits for this provider's account test it. Returns whether there is one. An overtaken
-    /// code is skipped, since it would make no request.
-    pub async fn release_probe_resend(&self, provider: &str) -> Result<bool, LedgerError> {
+    /// code of the channels with `latest_only` is skipped, since it would make no request.
+    pub async fn release_probe_resend(
+        &self,
+        provider: &str,
+        latest_only: &[&str],
+    ) -> Result<bool, LedgerError> {
         let key = self.list_key().await?;
         let query = sqlx::query_scalar!(
             r#"with newest as (
@@ -129,7 +133,8 @@ impl Ledger {
                     select notification_id as id from provider_request
                     where due_at is not null and outcome = 'pending' and wait = 'credit'
                     order by recorded_at desc offset 0) waiting
-                where (select provider = $1 and not has_newer_message(channel, suppression_hash(recipient, $2, $3), id)
+                where (select provider = $1
+                        and not (channel = any($4) and is_overtaken(channel, suppression_hash(recipient, $2, $3), id, false))
                     from entry where id = waiting.id)
                 limit 1
              ), released as (
@@ -139,6 +144,7 @@ impl Ledger {
             provider,
             key.inner(),
             key.outer(),
+            latest_only as &[&str],
         );
         let released = self.fetch_all(query).await?;
         if !released.is_empty() {

@@ -46,7 +46,7 @@ moved as (
         empty_reads = case when u.becomes = 'queued' then 0
             else n.empty_reads + (u.empty_read is true)::int end,
         possible_duplicates = case when u.becomes = 'unconfirmed'
-            then requested_duplicates(n.possible_duplicates, n.sends, n.doubt_generation)
+            then requested_duplicates(n.possible_duplicates, n.sends + replaced_texts(n.id), n.doubt_generation)
             else n.possible_duplicates + (u.possible_duplicate is true)::int end,
         -- A failed delivery keeps its receipt's text, and an erased row gets none.
         last_text = case when n.delivery in ('undelivered', 'bounced', 'complained') then n.last_text

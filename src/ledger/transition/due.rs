@@ -80,6 +80,8 @@ pub struct DueQuery<'a> {
     pub in_order: bool,
     /// Finalize overtaken rows in the same way: see [`crate::ledger::claim::latest_only`].
     pub latest_only: bool,
+    /// A repeat does not overtake a message in doubt.
+    pub doubt_stops_repeats: bool,
     /// Claim only among these rows, in this order: see [`Ledger::pick_probe`] and [`Ledger::due_sizes`].
     pub only: Option<&'a [Uuid]>,
     /// Skip rows that a `reschedule` could still move: see [`Ledger::has_reschedulable_due`].
@@ -225,7 +227,7 @@ impl Ledger {
                         coalesce(expires_at <= now(), false) as expired,
                         (select true from history where notification_id = locked.id and event = 'cancel' limit 1) is true
                             as cancelled,
-                        $18 and has_newer_message($1, suppression_hash(recipient, $7, $8), id) as overtaken
+                        $18 and is_overtaken($1, suppression_hash(recipient, $7, $8), id, $22) as overtaken
                     from (
                         select * from (
                             select id, stream, seq, recipient, doubt_since, expires_at from entry
@@ -280,7 +282,7 @@ impl Ledger {
                         attempt = n.attempt + 1,
                         sends = n.sends + (decided.becomes = 'sending')::int,
                         possible_duplicates = case when decided.becomes = 'unconfirmed'
-                            then requested_duplicates(n.possible_duplicates, n.sends, n.doubt_generation)
+                            then requested_duplicates(n.possible_duplicates, n.sends + replaced_texts(n.id), n.doubt_generation)
                             else n.possible_duplicates end,
                         owner = $3,
                         -- A row without a hash is given one before its request.
@@ -340,6 +342,7 @@ impl Ledger {
                 OVERTAKEN, // $19
                 transition!(Queued => Cancelled) as Phase, // $20
                 CANCELLED, // $21
+                of.doubt_stops_repeats, // $22
             )
             .fetch_all(connection)
             .await?;

@@ -301,11 +301,13 @@ async fn take(
         returning
             n.id, n.channel, n.key, n.recipient, n.content, n.stream, n.seq, n.send_at,
             n.expires_at, n.attempt, n.sends, n.generation, n.provider, n.checks,
-            n.possible_duplicates,
             -- Queueing a resend records the request before it.
             (select extract(epoch from min(recorded_at - n.doubt_since))::float8 from provider_request
                 where n.possible_duplicates > 0 and notification_id = n.id and (recorded_at >= n.doubt_since) is true
             ) as first_resend_at,
+            -- A repeat that has replaced its original still has all of its own resends.
+            case when n.possible_duplicates > 0 then n.possible_duplicates - replaced_texts(n.id) else 0 end
+                as "possible_duplicates!",
             exists (select from unread_answer a where a.notification_id = n.id and a.repeated
                     and a.sends = n.sends)
                 as "replay_exhausted!",

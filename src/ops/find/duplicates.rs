@@ -6,7 +6,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::FoundNotification;
 use crate::domain::phase::Phase;
-use crate::domain::stored_text::is_resent_on_absence;
+use crate::domain::stored_text::{REPLACE_EVENT, is_resent_on_absence};
 use crate::output::rich_text::{RichText, text};
 use crate::output::{format, plural};
 
@@ -89,6 +89,10 @@ fn count_sent(found: &[&FoundNotification]) -> usize {
 
 fn describe_resend(one: &FoundNotification) -> Option<RichText> {
     let row = &one.row;
+    // That duplicate is the producer's repeat.
+    if row.possible_duplicates == 1 && one.history.iter().any(|it| it.event == REPLACE_EVENT) {
+        return None;
+    }
     let was_absent = one
         .history
         .iter()

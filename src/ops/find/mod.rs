@@ -171,7 +171,9 @@ pub(crate) async fn find(
     let (mut notifications, mut labels) = (Vec::new(), HashMap::new());
     for row in ledger.rows(&filter, limit).await?.into_iter().rev() {
         // The row is the whole history of a notification that was accepted at the first request.
-        let is_plain = matches!(row.attempt, 0 | 1) && row.settled_by.as_deref() == Some("answer");
+        let is_plain = matches!(row.attempt, 0 | 1)
+            && row.settled_by.as_deref() == Some("answer")
+            && row.possible_duplicates == 0;
         let history = match is_plain && !request.all_histories {
             true => Vec::new(),
             false => ledger.history(row.id).await?,

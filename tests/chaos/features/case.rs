@@ -245,7 +245,7 @@ pub const RESEND_WAITS: [&[&str]; 9] = [
 pub const CODES_WITH_SPARE: [&str; 2] = ["login-codes", "two-providers"];
 
 /// The levels with which it is combined.
-pub const LOGIN_CODES: [&[&str]; 7] = [
+pub const LOGIN_CODES: [&[&str]; 10] = [
     &[
         "at-least-once",
         "receipts",
@@ -284,6 +284,15 @@ pub const LOGIN_CODES: [&[&str]; 7] = [
     ],
     &["at-most-once", "http", "bulk-resend", "limited-spare"],
     &["at-most-once", "log", "smtp", "keep-content"],
+    &[
+        "at-least-once",
+        "same-text",
+        "receipts",
+        "undelivered",
+        "http",
+    ],
+    &["at-least-once", "same-text", "deadline", "provider-outage"],
+    &["at-most-once", "same-text", "replay+log"],
 ];
 
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
@@ -376,11 +385,6 @@ impl Case {
 
     pub fn has_waiting_resends(&self) -> bool {
         self.has("dead-spare") || self.has("blamed-account")
-    }
-
-    /// `latest_only` includes `resend.latest_only`.
-    pub fn resends_latest_only(&self) -> bool {
-        self.has("latest-only") || self.has("login-codes")
     }
 
     pub fn has_deadline(&self) -> bool {
@@ -519,7 +523,7 @@ impl Case {
         }
         if self.has("login-codes") {
             channel = channel.setting("latest_only = true\nexpires_after = \"2d\"");
-        } else if self.resends_latest_only() {
+        } else if self.has("latest-only") {
             channel = channel.setting("resend.latest_only = true\nexpires_after = \"2d\"");
         }
         if self.has("attachments") {

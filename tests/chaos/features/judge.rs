@@ -328,7 +328,10 @@ impl<'a> Judge<'a> {
         self.twin().is_some_and(|twin| {
             let twin = Self { own: twin, ..self };
             let [own, other] = [self, twin].map(Self::known_copies);
-            let allowed = 1 + self.allowed_duplicates() + twin.allowed_duplicates();
+            // A repeat may follow a failed delivery.
+            let has_failed = twin.own.timeline.first(&Fact::Undelivered).is_some();
+            let allowed =
+                1 + self.allowed_duplicates() + twin.allowed_duplicates() + usize::from(has_failed);
             !other.is_empty() && own.last() >= other.last() && own.len() + other.len() > allowed
         })
     }
@@ -351,27 +354,25 @@ impl<'a> Judge<'a> {
     fn has_valid_end(self) -> bool {
         // Two messages with the same text must not stop each other.
         let twin_counts = self.twin().is_some_and(|twin| {
-            let is_stopped = twin.row.phase == Some(Phase::Unconfirmed)
+            let is_closed = twin.row.phase == Some(Phase::Unconfirmed)
                 && Self { own: twin, ..self }.may_end_as(Phase::Unconfirmed);
-            // It may have been sent when it stopped this one.
-            let is_refused_later = twin.row.was_in_doubt && twin.row.phase == Some(Phase::Failed);
-            // Likewise, if a message that is newer than both has arrived instead.
-            let is_overtaken_later = twin.row.phase == Some(Phase::Superseded)
-                && Self { own: twin, ..self }.may_be_overtaken()
-                && self.stream().any(|other| {
-                    other.message.seq > self.own.message.seq.max(twin.message.seq)
-                        && !other.timeline.copies().is_empty()
-                });
+            let stays_in_doubt = twin.row.is_on_stuck_list || is_closed;
             !twin.timeline.copies().is_empty()
-                || twin.row.is_on_stuck_list
-                || is_stopped
-                || is_refused_later
-                || is_overtaken_later
+                || stays_in_doubt && self.case.has("at-most-once")
+                // 0.6.0 does not wait for the end of the doubt.
+                || twin.row.was_in_doubt && self.has_previous_release()
         });
         self.own.row.phase.is_some_and(|phase| {
             self.may_end_as(phase)
                 || twin_counts && matches!(phase, Phase::Suppressed | Phase::Unconfirmed)
         })
+    }
+
+    fn has_previous_release(self) -> bool {
+        self.own
+            .timeline
+            .first(&Fact::PreviousReleaseStarted)
+            .is_some()
     }
 
     fn may_end_as(self, phase: Phase) -> bool {

@@ -239,28 +239,22 @@ fn a_final_phase_must_be_true_and_have_a_reason() {
 }
 
 #[test]
-fn a_refused_message_excuses_the_suppression_of_its_text_only_after_doubt() {
-    for (was_in_doubt, expected) in [(true, ""), (false, "dropped without a rule")] {
-        let mut refused = outcome(Failed, &[(0, NO_COPY), (1, Fact::MayEnd(Failed))]);
-        refused.row.was_in_doubt = was_in_doubt;
-        let stream = vec![refused, outcome(Suppressed, &[])];
-        assert_eq!(judge_outcomes(&["same-text"], stream), expected);
-    }
-}
-
-#[test]
-fn an_overtaken_message_excuses_the_suppression_of_its_text_only_before_the_newer_one() {
-    for (position, expected) in [(2, ""), (1, "dropped without a rule")] {
-        let mut overtaken = outcome(Superseded, &[(0, NO_COPY)]);
-        overtaken.row.was_in_doubt = true;
+fn only_lasting_doubt_under_at_most_once_excuses_a_repeat_of_an_unsent_text() {
+    let dropped = "dropped without a rule";
+    for (policy, end, expected) in [
+        ("at-most-once", Unconfirmed, ""),
+        ("at-most-once", Failed, dropped),
+        ("at-most-once", Superseded, dropped),
+        ("at-least-once", Unconfirmed, dropped),
+        ("at-least-once", Superseded, dropped),
+    ] {
+        let mut original = outcome(end, &[(0, NO_COPY), (1, Fact::MayEnd(end))]);
+        original.row.was_in_doubt = true;
         let mut newer = outcome(Sent, &[(1, COPY)]);
         newer.message.text = "Another text".into();
-        let mut stream = vec![overtaken, outcome(Suppressed, &[])];
-        stream.insert(position, newer);
-        assert_eq!(
-            judge_outcomes(&["same-text", "latest-only"], stream),
-            expected
-        );
+        let stream = vec![original, outcome(Suppressed, &[]), newer];
+        let found = judge_outcomes(&[policy, "same-text", "latest-only"], stream);
+        assert_eq!(found, expected, "{policy} {end}");
     }
 }
 
@@ -546,13 +540,14 @@ fn a_limited_spare_may_not_end_a_message_and_a_newer_message_must_stop_its_resen
 }
 
 #[test]
-fn only_a_newer_code_that_stands_stops_an_older_one() {
+fn a_newer_code_stops_an_older_one_even_if_it_ends_unsent() {
     let (late, early) = (&[(5000, COPY)][..], &[(2000, COPY)][..]);
     for (old, asked_at, newer, expected) in [
         ((Sent, late), 3000, Sent, "latest_only ignored"),
         ((Sent, early), 3000, Sent, ""),
         ((Sent, late), 2999, Sent, ""),
-        ((Sent, late), 3000, Cancelled, ""),
+        ((Sent, late), 3000, Cancelled, "latest_only ignored"),
+        ((Sent, late), 3000, Failed, "latest_only ignored"),
         ((Superseded, &[]), 3000, Sent, ""),
         ((Superseded, &[]), 2999, Sent, "dropped without a rule"),
     ] {

@@ -258,7 +258,9 @@ fn draw_stream(
             (seq, rng.i64(0..600))
         };
         at += delay;
-        if asks_again && seq % 2 == 0 {
+        // Or the repeat overtakes its original, and is one of the last two codes.
+        let repeats_later = case.has("same-text") && group.is_multiple_of(2);
+        if asks_again && (seq == 2 || seq == if repeats_later { 3 } else { 4 }) {
             at += OVERTAKE_MARGIN;
         }
         let submit_at = if seq == 1 && recipient < LATE_STREAMS {

@@ -20,15 +20,15 @@ use crate::ops::harness::due;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn codes() -> ClaimTerms {
+pub(super) fn codes() -> ClaimTerms {
     ClaimTerms {
-        latest_only: true,
+        records_recipients: true,
         ..terms()
     }
 }
 
 /// A message to the recipient with this number, asked for `age` seconds ago.
-fn code(key: &str, recipient: usize, age: Option<i64>) -> NewClaim {
+pub(super) fn code(key: &str, recipient: usize, age: Option<i64>) -> NewClaim {
     let mut new = claim(key);
     let notification = Arc::make_mut(&mut new.notification);
     notification.to = format!("+1415555{}", 2000 + recipient);
@@ -36,13 +36,16 @@ fn code(key: &str, recipient: usize, age: Option<i64>) -> NewClaim {
     new
 }
 
-async fn insert(ledger: &Ledger, terms: &ClaimTerms, new: &NewClaim) -> Claim {
+pub(super) async fn insert(ledger: &Ledger, terms: &ClaimTerms, new: &NewClaim) -> Claim {
     let claims = ledger.claim(terms, std::slice::from_ref(new), Uuid::new_v4());
     claims.await.unwrap().remove(0)
 }
 
 async fn is_overtaken(ledger: &Ledger, new: &NewClaim) -> bool {
-    ledger.has_newer_message(&new.notification).await.unwrap()
+    ledger
+        .has_newer_message(&new.notification, false)
+        .await
+        .unwrap()
 }
 
 async fn records(world: &World) -> i64 {
@@ -75,17 +78,17 @@ async fn newer_is_three_seconds_later_by_the_timestamp_and_at_most_the_arrival()
 }
 
 #[tokio::test]
-async fn a_newer_message_overtakes_unless_it_is_scheduled_or_has_ended_unsent() {
+async fn a_newer_message_overtakes_for_good_once_it_is_due() {
     let world = World::new().await;
     let ledger = open(&world, 1);
-    let cases = [
-        (Phase::Queued, true),
-        (Phase::Expired, true),
-        (Phase::Failed, false),
-        (Phase::Suppressed, false),
-        (Phase::Cancelled, false),
+    let phases = [
+        Phase::Queued,
+        Phase::Expired,
+        Phase::Failed,
+        Phase::Suppressed,
+        Phase::Cancelled,
     ];
-    for (recipient, (phase, expected)) in cases.into_iter().enumerate() {
+    for (recipient, phase) in phases.into_iter().enumerate() {
         let [old, new] = [60, 30].map(|age| code(&format!("{phase}/{age}"), recipient, Some(age)));
         for one in [&old, &new] {
             insert(&ledger, &codes(), one).await;
@@ -99,8 +102,14 @@ async fn a_newer_message_overtakes_unless_it_is_scheduled_or_has_ended_unsent() 
             let end = sqlx::query(end).bind(id).bind(phase);
             end.execute(&world.database.pool).await.unwrap();
         }
-        assert_eq!(is_overtaken(&ledger, &old).await, expected, "{phase}");
+        assert!(is_overtaken(&ledger, &old).await, "{phase}");
     }
+    execute(
+        &world,
+        "update entry set send_at = now() where key = 'cancelled/30'",
+    )
+    .await;
+    assert!(!is_overtaken(&ledger, &code("cancelled/60", 4, None)).await);
     let old = code("queued/60", 0, None);
     for (statement, expected) in [
         (

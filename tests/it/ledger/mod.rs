@@ -22,6 +22,7 @@ mod races;
 mod rate_schedule;
 mod reschedule;
 mod retention;
+mod same_text;
 mod search_path;
 mod sequences;
 mod tls;
@@ -84,7 +85,8 @@ fn terms() -> ClaimTerms {
         suppression: None,
         retention: Duration::from_secs(90 * 86_400),
         queued: false,
-        latest_only: false,
+        records_recipients: false,
+        is_from_caller: false,
         diversion_look_back: None,
     }
 }

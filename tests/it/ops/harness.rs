@@ -103,7 +103,8 @@ pub fn terms(channel: Arc<str>) -> ClaimTerms {
         suppression: Some(Kind::Sms),
         retention: Duration::from_secs(90 * 86_400),
         queued: false,
-        latest_only: false,
+        records_recipients: false,
+        is_from_caller: false,
         diversion_look_back: None,
     }
 }
@@ -115,7 +116,8 @@ pub fn due(terms: &ClaimTerms) -> DueQuery<'_> {
         unavailable: &[],
         suppression: terms.suppression,
         in_order: false,
-        latest_only: terms.latest_only,
+        latest_only: terms.records_recipients,
+        doubt_stops_repeats: false,
         lease: terms.lease,
         only: None,
         skips_reschedulable: false,

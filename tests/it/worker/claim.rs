@@ -339,7 +339,8 @@ async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
         suppression: None,
         retention: Duration::from_secs(90 * 86_400),
         queued: false,
-        latest_only: false,
+        records_recipients: false,
+        is_from_caller: false,
         diversion_look_back: None,
     };
     let claim = async |texts: &[&str]| {

@@ -46,6 +46,15 @@ pub struct DeliveryRoute {
     pub destination: String,
 }
 
+impl DeliveryRoute {
+    fn to(provider: &str, recipient: &str) -> Self {
+        Self {
+            provider: provider.to_owned(),
+            destination: destination::of_route(recipient).to_owned(),
+        }
+    }
+}
+
 /// The profiles of all routes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RouteProfiles(pub BTreeMap<DeliveryRoute, RouteProfile>);
@@ -97,13 +106,17 @@ impl RouteProfiles {
     /// Whether the recipient's route confirms deliveries, and usually has a final receipt within `wait`.
     #[must_use]
     pub fn usually_reports_within(&self, provider: &str, recipient: &str, wait: Duration) -> bool {
-        let usual = self.usual_lateness(&DeliveryRoute {
-            provider: provider.to_owned(),
-            destination: destination::of_route(recipient).to_owned(),
-        });
+        let usual = self.usual_lateness(&DeliveryRoute::to(provider, recipient));
         // One more, so that a single phone that was off does not decide in a short history.
         confirms(&usual)
             && usual.slower_than(wait) <= usual.total * MAX_UNREPORTED_PERCENT / 100 + 1
+    }
+
+    /// Whether the recipient's route has had too few messages to show how it usually reports.
+    #[must_use]
+    pub fn lacks_history(&self, provider: &str, recipient: &str) -> bool {
+        let profile = self.0.get(&DeliveryRoute::to(provider, recipient));
+        profile.is_none_or(|it| it.lateness.usual.total < MIN_HISTORY)
     }
 
     /// Adds a worker's observations of a route. Returns a detour if they complete a run of rescues.

@@ -19,13 +19,12 @@ impl<'a> Judge<'a> {
     pub(super) fn is_stale_code(self) -> bool {
         let timeline = &self.own.timeline;
         // A restore may undo a suppression that was not reported yet.
-        let hides_ends = !timeline.restores().is_empty()
-            && (self.case.has("per-recipient") || self.case.has("same-text"));
+        let hides_ends = !timeline.restores().is_empty() && self.case.has("same-text");
         if !self.case.has("login-codes") || !self.has_fixed_timestamps() || hides_ends {
             return false;
         }
         self.other_codes()
-            .filter(|other| self.is_newer_code(other) && always_overtakes(other))
+            .filter(|other| self.is_newer_code(other) && self.is_always_overtaken_by(other))
             .filter_map(|newer| Some((newer.timeline.first(&Fact::Stored)?, newer.message.send_at)))
             .any(|(stored, send_at)| {
                 let since = stored.max(send_at.unwrap_or(stored));
@@ -63,16 +62,29 @@ impl<'a> Judge<'a> {
             .filter(move |other| other.message.seq != self.own.message.seq)
     }
 
+    /// Whether the newer one was never forgotten, suppressed as a repeat, or cancelled while it was scheduled.
+    fn is_always_overtaken_by(self, newer: &'a Outcome) -> bool {
+        let is_repeat = Self { own: newer, ..self }.twin().is_some();
+        let is_void = |phase| {
+            phase == Phase::Suppressed && is_repeat
+                // A key that is cancelled ahead has no recipient.
+                || phase == Phase::Cancelled && (newer.message.send_at.is_some() || newer.row.is_cancelled_ahead)
+// 0.6.0 ignores a newer message that has ended like this.
+|| self.has_previous_release() && matches!(phase, Phase::Failed | Phase::Suppressed | Phase::Cancelled)
+        };
+        let ends = newer.timeline.times(
+            |fact| matches!(fact, Fact::Reported(phase) | Fact::MayEnd(phase) if is_void(*phase)),
+        );
+        let waits_for_own = is_repeat
+            && newer.message.text == self.own.message.text
+            && self.case.has("at-most-once");
+        newer.row.requests.is_some()
+            && ends.is_empty()
+            && !newer.row.phase.is_some_and(is_void)
+            && !waits_for_own
+    }
+
     fn is_newer_code(self, other: &Outcome) -> bool {
         other.message.occurred_at >= self.own.message.occurred_at + OVERTAKE_MARGIN
     }
-}
-
-/// Whether it was never forgotten, and never had a phase in which it overtakes nothing.
-fn always_overtakes(newer: &Outcome) -> bool {
-    let is_unsent = |phase| matches!(phase, Phase::Failed | Phase::Suppressed | Phase::Cancelled);
-    let ends = newer.timeline.times(
-        |fact| matches!(fact, Fact::Reported(phase) | Fact::MayEnd(phase) if is_unsent(*phase)),
-    );
-    newer.row.requests.is_some() && ends.is_empty() && !newer.row.phase.is_some_and(is_unsent)
 }

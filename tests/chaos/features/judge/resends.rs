@@ -52,7 +52,9 @@ impl Judge<'_> {
 
     /// Any other message to its recipient may be newer, because a skip of time ages only the rows in doubt.
     pub(super) fn may_be_overtaken(self) -> bool {
-        self.case.resends_latest_only()
+        // In 0.6.0, `latest_only` includes `resend.latest_only`.
+        (self.case.has("latest-only")
+            || self.case.has("login-codes") && self.has_previous_release())
             && self.own.row.was_in_doubt
             && self.stream().any(|other| {
                 other.message.seq != self.own.message.seq && !other.timeline.copies().is_empty()
@@ -68,7 +70,7 @@ impl Judge<'_> {
                 Fact::Restored { .. } | Fact::Resending | Fact::Reopening
             )
         });
-        if !self.case.resends_latest_only()
+        if !self.case.has("latest-only")
             || self.case.has("forget")
             || self.own.message.send_at.is_some()
             || !exceptions.is_empty()

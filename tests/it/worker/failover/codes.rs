@@ -16,7 +16,7 @@ use super::requests::requests;
 use super::resends::{operate, with_spare};
 use super::routes::{american, execute, ledger, message, send};
 use super::routing::sent;
-use crate::harness::{Channel, Publisher, Supports, World, wait_until};
+use crate::harness::{Channel, Config, Publisher, Supports, Worker, World, wait_until};
 use crate::receipts::phases::receipt;
 
 fn codes(policy: Policy, supports: Supports) -> Channel {
@@ -284,32 +284,108 @@ async fn no_code_is_diverted_after_a_refusal_with_a_category_or_across_a_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_receipt_diverts_only_where_the_timer_applies() {
-    let channel =
-        codes(AtLeastOnce, Supports::Lookup).setting("resend.undelivered_after = \"30m\"");
-    let (world, _spare, config) = with_spare(channel).await;
-    let config = config.receipts();
-    let _worker = world.start_with_roles(&config, "worker,receipts").await;
-    let publisher = world.publisher(&config).await;
-    wait_until("receipts can be taken", async || {
-        let uptimes = ledger(&world).receipt_uptimes().await.unwrap();
-        uptimes.contains_key("sms").then_some(())
-    })
-    .await;
+async fn a_missing_receipt_diverts_without_history_but_is_then_a_rescue_only_within_regions() {
     let confirms = r#"insert into route_profile (provider, destination, record)
-        values ('sms', 'US', '{"lateness": {"usual": {"total": 100}}}')"#;
+        values ('sms', 'US', '{"lateness": {"usual": {"total": 100}}}')
+        on conflict (provider, destination) do update set record = excluded.record"#;
     let was_listening = "update receipt_uptime set since = now() - interval '1 hour'";
-    for (recipient, (statement, expected)) in (0..).zip([
-        (was_listening, "sms"),
-        (confirms, "spare"),
-        ("update receipt_uptime set since = now()", "sms"),
-    ]) {
-        let [first, second] = [1, 2].map(|number| format!("{recipient}/{number}"));
-        ask(&world, &publisher, &first, recipient, 60).await;
-        let age = "update entry set first_request_at = now() - interval '20 s', last_request_at = now() - interval '20 s'";
-        execute(&world, age).await;
-        execute(&world, statement).await;
-        let provider = ask(&world, &publisher, &second, recipient, 0).await;
-        assert_eq!(provider, expected, "{statement}");
+    let restarted = "update receipt_uptime set since = now()";
+    let anywhere = [
+        (was_listening, "spare", false),
+        (confirms, "spare", true),
+        (restarted, "sms", false),
+    ];
+    for (regions, steps) in [
+        ("", &anywhere[..]),
+        ("regions = [\"US\"]", &[(was_listening, "spare", true)]),
+    ] {
+        let settings = format!("resend.undelivered_after = \"30m\"\n{regions}");
+        let (world, _spare, config) =
+            with_spare(codes(AtLeastOnce, Supports::Lookup).setting(&settings)).await;
+        let config = config.receipts();
+        let _worker = world.start_with_roles(&config, "worker,receipts").await;
+        let (publisher, ledger) = (world.publisher(&config).await, ledger(&world));
+        wait_until("receipts can be taken", async || {
+            let uptimes = ledger.receipt_uptimes().await.unwrap();
+            uptimes.contains_key("sms").then_some(())
+        })
+        .await;
+        for (recipient, &(statement, expected, is_rescue)) in (0..).zip(steps) {
+            let [first, second] = [1, 2].map(|number| format!("{recipient}/{number}"));
+            ask(&world, &publisher, &first, recipient, 60).await;
+            let age = "update entry set first_request_at = now() - interval '20 s', last_request_at = now() - interval '20 s'";
+            execute(&world, age).await;
+            execute(&world, statement).await;
+            let provider = ask(&world, &publisher, &second, recipient, 0).await;
+            report(&world, &second, Delivered, None).await;
+            let id = World::reference("sms", &first);
+            let progress = ledger.request_progress("sms", &[id]).await.unwrap();
+            assert_eq!(
+                (&*provider, progress[&id].resent_by.is_some()),
+                (expected, is_rescue),
+                "{regions} {statement}"
+            );
+        }
     }
+}
+
+/// Starts a worker without a resolver, at which the first request for `first` sends nothing and ends in doubt.
+async fn start_with_doubt(world: &World, config: &Config, first: &Value) -> (Worker, Publisher) {
+    let key = first["key"].as_str().unwrap();
+    world
+        .sandbox
+        .script([(World::reference("sms", key), vec![Fault::Fail500])])
+        .await;
+    let worker = world.start_with_roles(config, "worker").await;
+    let publisher = world.publisher(config).await;
+    publisher.json("sms", first).await;
+    world
+        .wait_for_row("is in doubt", "sms", key, |row| row.doubt_since.is_some())
+        .await;
+    (worker, publisher)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_messages_that_were_posted_together_the_first_is_still_resent() {
+    let world = World::new().await;
+    let settings = "resend.first = \"200ms\"\nresend.latest_only = true";
+    let config = world
+        .config()
+        .channel(codes(AtLeastOnce, Supports::Nothing).setting(settings));
+    let (first, mut second) = (code("first", 0, 0), code("second", 0, 0));
+    second["occurred_at"] = first["occurred_at"].clone();
+    let (_worker, publisher) = start_with_doubt(&world, &config, &first).await;
+    send(&world, &publisher, "sms", second).await;
+    let _resolver = world.start_with_roles(&config, "resolver").await;
+    let rows = world.wait_until_terminal(2).await;
+    assert!(rows.iter().all(|row| row.phase == Sent), "{rows:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_code_replaces_one_in_doubt_follows_a_failed_one_and_overtakes_nothing_if_suppressed()
+ {
+    let world = World::new().await;
+    let channel = codes(AtLeastOnce, Supports::Lookup).setting("same_text_within = \"1h\"");
+    let config = world.config().channel(channel).pool(1);
+    let repeat = |key, age| {
+        let mut repeat = code(key, 0, age);
+        repeat["text"] = "Code 481516".into();
+        repeat
+    };
+    let (first, between) = (repeat("first", 900), code("another text", 0, 100));
+    let (_worker, publisher) = start_with_doubt(&world, &config, &first).await;
+    for (key, age, delivery) in [("second", 600, Undelivered), ("third", 300, Delivered)] {
+        let row = send(&world, &publisher, "sms", repeat(key, age)).await;
+        assert_eq!((row.phase, row.possible_duplicates), (Sent, 1), "{key}");
+        report(
+            &world,
+            key,
+            delivery,
+            (delivery == Undelivered).then_some(Route),
+        )
+        .await;
+    }
+    let last = send(&world, &publisher, "sms", repeat("last", 0)).await;
+    assert_eq!(last.phase, Phase::Suppressed);
+    assert_eq!(send(&world, &publisher, "sms", between).await.phase, Sent);
 }

@@ -187,7 +187,7 @@ async fn an_overtaken_code_is_not_released_to_test_an_account() {
     execute(&shop.world, overtake).await;
     assert!(
         ledger(&shop.world)
-            .release_probe_resend("sms")
+            .release_probe_resend("sms", &["sms"])
             .await
             .unwrap()
     );

@@ -150,13 +150,16 @@ async fn identical_texts_under_different_keys_are_sent_once_across_workers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_text_says_whether_its_original_is_in_doubt() {
     let world = World::new().await;
-    let config = config_with(&world, "same_text_within = \"10m\"");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    let config = world
+        .config()
+        .channel(channel.setting("same_text_within = \"10m\""));
     let publisher = world.publisher(&config).await;
     world
         .sandbox
         .script([(ANN, vec![Fault::CutAfterAccept])])
         .await;
-    let _worker = world.start_with_roles(&config, "worker").await;
+    let _worker = world.start(&config).await;
     for (to, key, expected) in [
         (ANN, "lost", "may have been sent"),
         (BOB, "accepted", "was sent"),

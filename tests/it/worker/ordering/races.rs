@@ -44,7 +44,8 @@ fn terms() -> ClaimTerms {
         lease: Duration::from_secs(60),
         retention: Duration::from_secs(90 * 86_400),
         queued: false,
-        latest_only: false,
+        records_recipients: false,
+        is_from_caller: false,
         diversion_look_back: None,
         suppression: None,
     }
