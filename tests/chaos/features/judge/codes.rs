@@ -65,12 +65,16 @@ impl<'a> Judge<'a> {
     /// Whether the newer one was never forgotten, suppressed as a repeat, or cancelled while it was scheduled.
     fn is_always_overtaken_by(self, newer: &'a Outcome) -> bool {
         let is_repeat = Self { own: newer, ..self }.twin().is_some();
+        // A key that is cancelled ahead has no recipient, and a restore may have lost its marker.
+        let may_be_cancelled_early = newer.message.send_at.is_some()
+            || newer.row.is_cancelled_ahead
+            || !newer.timeline.restores().is_empty();
+        // 0.6.0 ignores a newer message in any of these phases.
+        let is_mixed = self.has_previous_release();
         let is_void = |phase| {
-            phase == Phase::Suppressed && is_repeat
-                // A key that is cancelled ahead has no recipient.
-                || phase == Phase::Cancelled && (newer.message.send_at.is_some() || newer.row.is_cancelled_ahead)
-// 0.6.0 ignores a newer message that has ended like this.
-|| self.has_previous_release() && matches!(phase, Phase::Failed | Phase::Suppressed | Phase::Cancelled)
+            phase == Phase::Suppressed && (is_mixed || is_repeat)
+                || phase == Phase::Cancelled && (is_mixed || may_be_cancelled_early)
+                || phase == Phase::Failed && is_mixed
         };
         let ends = newer.timeline.times(
             |fact| matches!(fact, Fact::Reported(phase) | Fact::MayEnd(phase) if is_void(*phase)),
