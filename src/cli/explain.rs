@@ -6,6 +6,7 @@ use clap::Args;
 use comfy_table::{Table, presets};
 use serde::Serialize;
 
+use crate::cli::ViewerArg;
 use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
@@ -24,7 +25,7 @@ use crate::ops::explain::{self, Explanation, ExplanationJson, describe_rule};
 use crate::ops::list::row_table;
 use crate::ops::status::outages::{Outages, describe_pause_with_command};
 use crate::ops::status::queues::BrokerConfigLoader;
-use crate::ops::{OpsError, names, operator};
+use crate::ops::{OpsError, names};
 use crate::output::rich_text::RichText;
 use crate::output::table::indented;
 use crate::output::{format, json};
@@ -46,10 +47,8 @@ pub struct ExplainArgs {
     /// Also show the content and the recipient. The history records that you saw them.
     #[arg(long)]
     pub content: bool,
-    /// Your name, for --content. [default: your login name]
-    #[arg(long, value_name = "NAME", env = "USER", hide_env = true)]
-    #[arg(default_value = operator::login(), hide_default_value = true)]
-    pub by: Option<String>,
+    #[command(flatten)]
+    viewer: ViewerArg,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
@@ -93,7 +92,7 @@ pub async fn run(
     for row in rows {
         let content = match args.content {
             true => {
-                let by = operator::viewer(args.by.as_deref(), "--content")?;
+                let by = args.viewer.name("--content")?;
                 ledger.reveal(row.id, &by).await?
             }
             false => None,

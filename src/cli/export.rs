@@ -7,19 +7,21 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 
+use crate::cli::ViewerArg;
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
 use crate::ledger::query::filter::Filter;
 use crate::ops::export::{Export, ExportFormat, ExportRequest};
-use crate::ops::{OpsError, names, operator};
+use crate::ops::{OpsError, names};
 use crate::output::progress::Progress;
 use crate::output::terminal::{ignore_broken_pipe, print_stderr};
 use crate::output::{format, plural};
 
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("export").args(["csv", "xlsx"]).conflicts_with_all(["limit", "json"])))]
+#[command(mut_arg("by", |by| by.help_heading("Export")))]
 pub(super) struct ExportArgs {
     /// Write all matches, of any age unless you give --since, as CSV to a new file or to standard output.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "-", help_heading = "Export")]
@@ -30,16 +32,8 @@ pub(super) struct ExportArgs {
     /// Export full recipients instead of masked ones. The audit log records it.
     #[arg(long, requires = "export", help_heading = "Export")]
     recipients: bool,
-    /// Your name, for --recipients. [default: your login name]
-    #[arg(
-        long,
-        value_name = "NAME",
-        env = "USER",
-        hide_env = true,
-        help_heading = "Export"
-    )]
-    #[arg(default_value = operator::login(), hide_default_value = true)]
-    by: Option<String>,
+    #[command(flatten)]
+    viewer: ViewerArg,
 }
 
 impl ExportArgs {
@@ -60,7 +54,7 @@ pub(super) async fn run(
 ) -> Result<u8, OpsError> {
     let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
     names::require_exist(ledger, names, channel, provider).await?;
-    let viewer = (args.recipients).then(|| operator::viewer(args.by.as_deref(), "--recipients"));
+    let viewer = (args.recipients).then(|| args.viewer.name("--recipients"));
     let viewer = viewer.transpose()?;
     let request = ExportRequest {
         filter,

@@ -11,6 +11,7 @@ use clap::Args;
 use comfy_table::Table;
 use rlibphonenumber::Region;
 
+use crate::cli::ViewerArg;
 use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::suppress::show::format_entry;
 use crate::cli::terminal::Terminal;
@@ -25,7 +26,7 @@ use crate::ops::find::{
 };
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::unsearched::Unsearched;
-use crate::ops::{OpsError, lookup, operator, time};
+use crate::ops::{OpsError, lookup, time};
 use crate::output::table::{indented, table};
 use crate::output::{format, plural, workbook};
 
@@ -53,10 +54,8 @@ pub struct FindArgs {
     /// Also show the subject of each email, or the text of each SMS. Each history records that you saw it.
     #[arg(long)]
     content: bool,
-    /// Your name, for --content. [default: your login name]
-    #[arg(long, value_name = "NAME", env = "USER", hide_env = true)]
-    #[arg(default_value = operator::login(), hide_default_value = true)]
-    by: Option<String>,
+    #[command(flatten)]
+    viewer: ViewerArg,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -88,7 +87,7 @@ pub async fn run(
     time::check_order(args.since, args.until)?;
     let mut report = find(ledger, names, request).await?;
     if args.content {
-        let by = operator::viewer(args.by.as_deref(), "--content")?;
+        let by = args.viewer.name("--content")?;
         report.reveal(ledger, &by).await?;
     }
     let mut text = format!(

@@ -18,6 +18,7 @@ mod help;
 mod init;
 pub mod list;
 mod migrate;
+mod operator_args;
 mod outbox;
 mod pause;
 mod preview;
@@ -40,12 +41,13 @@ use std::process::ExitCode;
 
 use self::exit::{SOFTWARE, USAGE};
 use self::help::CommandGroup;
+use self::operator_args::{OperatorArg, OptionalOperatorArg, ViewerArg};
 use crate::app::{self, Role};
 use crate::cli::terminal::Terminal;
-use crate::config::{self, Config, ConfigErrors, Outline};
+use crate::config::{self, Config, ConfigErrors, Loader, Needs, Outline};
 use crate::dev::DevArgs;
 use crate::ledger::Ledger;
-use crate::ops::{self, OpsError, operator};
+use crate::ops::{self, OpsError};
 use crate::output::terminal::{print_result, print_stderr, sanitize_lines};
 use crate::signals::stop_on_signal;
 use crate::simulation::demo::{self, DemoArgs};
@@ -169,16 +171,6 @@ enum Command {
     Ack(ack::AckArgs),
 }
 
-// `--by`, for commands that record who ran them. A doc comment here would become their help text.
-#[derive(clap::Args, Clone, Debug, Default)]
-#[group(skip)]
-struct OperatorArg {
-    /// Your name. [default: your login name]
-    #[arg(long, value_name = "NAME", env = "USER", hide_env = true, value_parser = operator::name)]
-    #[arg(default_value = operator::login(), hide_default_value = true, required = operator::login().is_none())]
-    by: String,
-}
-
 /// Commands that change something without asking. They accept `--yes` like the others.
 const WITHOUT_PROMPT: [&str; 11] = [
     "init",
@@ -228,17 +220,13 @@ pub fn main() -> ExitCode {
 
 async fn command(cli: Cli) -> ExitCode {
     let env = |name: &str| std::env::var(name).ok();
-    let config = || config::load(&cli.config, &env);
-    let for_providers = || config::load_for_providers(&cli.config, &env);
-    let for_preview = |used| config::load_for_preview(&cli.config, &env, used);
-    let for_depths = || config::load_for_queues(&cli.config, &env, config::UsedSettings::Ledger);
-    let for_queues = || config::load_for_queues(&cli.config, &env, config::UsedSettings::Messages);
-    let for_intake = || config::load_for_queues(&cli.config, &env, config::UsedSettings::Requests);
-    let outline = || config::load_outline(&cli.config, &env);
+    let file = Loader::new(&cli.config, &env);
+    // For commands that need more than the ledger only in some cases.
+    let lazy = |needs| move || file.load(needs);
     // Calls `run(ledger, names, arguments.., terminal)`, the signature of most operator commands.
     macro_rules! on_ledger {
         ($run:path, $($argument:expr),+) => {
-            with_ledger(outline(), async |ledger, outline, terminal| {
+            with_ledger(file.outline(), async |ledger, outline, terminal| {
                 $run(ledger, &outline.names, $($argument),+, terminal).await
             })
             .await
@@ -248,25 +236,35 @@ async fn command(cli: Cli) -> ExitCode {
         Command::Run { role } => {
             // Before anything that takes time, so that no signal is missed.
             let stop = stop_on_signal();
-            with_config(config(), async |config| run(config, &role, stop).await).await
+            with_config(file.load(Needs::ALL), async |config| {
+                run(config, &role, stop).await
+            })
+            .await
         }
         Command::Dev(args) => dev::run(&cli.config, args).await,
         Command::Init(args) => init::run(&cli.config, args),
         Command::Check(args) => {
-            let config = match args.without_secrets {
-                true => config::load_without_secrets(&cli.config, &env),
-                false => config(),
+            let needs = if args.without_secrets {
+                Needs::VALIDATION
+            } else {
+                Needs::ALL
             };
-            with_config(config, async |config| check::run(&config, &args).await).await
+            with_config(file.load(needs), async |config| {
+                check::run(&config, &args).await
+            })
+            .await
         }
         Command::Reconcile(args) => {
-            with_config(for_providers(), async |config| {
+            with_config(file.load(Needs::PROVIDERS), async |config| {
                 reconcile::run(&config, &args).await
             })
             .await
         }
         Command::Prune(args) => {
-            with_config(outline(), async |outline| prune::run(&outline, &args).await).await
+            with_config(file.outline(), async |outline| {
+                prune::run(&outline, &args).await
+            })
+            .await
         }
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -274,24 +272,25 @@ async fn command(cli: Cli) -> ExitCode {
             print(&String::from_utf8_lossy(&script))
         }
         Command::Preview(args) => {
-            with_config(for_preview(config::UsedSettings::Requests), async |shown| {
+            with_config(file.load(Needs::PREVIEW), async |shown| {
                 preview::run(&shown, &args).unwrap_or_else(|error| fail(&error, 1))
             })
             .await
         }
         Command::Publish(args) => {
-            with_config(for_intake(), async |config| {
-                match publish::run(&config, &args).await {
+            with_config(
+                file.load(Needs::INTAKE),
+                async |config| match publish::run(&config, &args).await {
                     Ok(output) => print(&output),
                     Err(error) => fail(&error, 1),
-                }
-            })
+                },
+            )
             .await
         }
         Command::List(args) => {
-            let code = with_ledger(outline(), async |ledger, outline, terminal| {
+            let code = with_ledger(file.outline(), async |ledger, outline, terminal| {
                 let queues = async |channels: &[&str]| {
-                    ops::status::queues::fetch(&for_depths, channels).await
+                    ops::status::queues::fetch(&lazy(Needs::QUEUE_DEPTHS), channels).await
                 };
                 list::run(ledger, &outline.names, queues, &args, terminal).await
             })
@@ -302,28 +301,28 @@ async fn command(cli: Cli) -> ExitCode {
             }
             code
         }
-        Command::Explain(args) => on_ledger!(explain::run, &for_queues, &args),
-        Command::Find(args) => on_ledger!(find::run, &for_queues, &args),
+        Command::Explain(args) => on_ledger!(explain::run, &lazy(Needs::QUEUES), &args),
+        Command::Find(args) => on_ledger!(find::run, &lazy(Needs::QUEUES), &args),
         Command::Stats(args) => on_ledger!(stats::run, &args),
         Command::Findings(args) => {
-            with_ledger(outline(), async |ledger, _, terminal| {
+            with_ledger(file.outline(), async |ledger, _, terminal| {
                 findings::run(ledger, &args, terminal).await
             })
             .await
         }
-        Command::Forget(args) => on_ledger!(forget::run, &for_queues, &args),
+        Command::Forget(args) => on_ledger!(forget::run, &lazy(Needs::QUEUES), &args),
         Command::Resolve(args) if args.calls_provider() => {
-            on_ledger!(resolve::run, &for_providers, &args)
+            on_ledger!(resolve::run, &lazy(Needs::PROVIDERS), &args)
         }
-        Command::Resolve(args) => on_ledger!(resolve::run, &for_queues, &args),
+        Command::Resolve(args) => on_ledger!(resolve::run, &lazy(Needs::QUEUES), &args),
         Command::Decisions(args) => on_ledger!(decisions::run, &args),
-        Command::Cancel(args) => on_ledger!(resolve::cancel, &for_queues, &args),
+        Command::Cancel(args) => on_ledger!(resolve::cancel, &lazy(Needs::QUEUES), &args),
         Command::Quarantine(args) => {
-            with_ledger(outline(), async |ledger, outline, terminal| {
+            with_ledger(file.outline(), async |ledger, outline, terminal| {
                 let context = quarantine::QuarantineContext {
                     ledger,
                     names: &outline.names,
-                    config: &for_intake,
+                    config: &lazy(Needs::INTAKE),
                     stop: &stop_on_signal,
                 };
                 quarantine::run(&context, &args, terminal).await
@@ -332,8 +331,8 @@ async fn command(cli: Cli) -> ExitCode {
         }
         Command::Suppress(args) => on_ledger!(suppress::run, &args),
         Command::Redrive(args) => {
-            with_terminal(outline(), async |ledger, _, terminal| {
-                let config = for_queues()?;
+            with_terminal(file.outline(), async |ledger, _, terminal| {
+                let config = file.load(Needs::QUEUES)?;
                 let stop = stop_on_signal();
                 redrive::run(ledger, &config, &args, terminal, &stop).await
             })
@@ -341,18 +340,18 @@ async fn command(cli: Cli) -> ExitCode {
         }
         Command::Events(args) => on_ledger!(events::run, &args),
         Command::Restored(args) => {
-            with_ledger(outline(), async |ledger, _, terminal| {
+            with_ledger(file.outline(), async |ledger, _, terminal| {
                 restored::run(ledger, &args, terminal).await
             })
             .await
         }
         Command::Migrate(args) => {
-            with_ledger(outline(), async |ledger, outline, terminal| {
+            with_ledger(file.outline(), async |ledger, outline, terminal| {
                 migrate::run(ledger, outline, &args, terminal).await
             })
             .await
         }
-        Command::Outbox(args) => match outbox::run(&args, for_providers).await {
+        Command::Outbox(args) => match outbox::run(&args, lazy(Needs::PROVIDERS)).await {
             Ok(output) => print(&output),
             Err(error) => fail(&error, 1),
         },
@@ -369,7 +368,7 @@ async fn command(cli: Cli) -> ExitCode {
             let Some(name) = args.channel.clone() else {
                 return print(&plan::run(&args));
             };
-            with_config(for_preview(config::UsedSettings::Ledger), async |all| {
+            with_config(file.load(Needs::SETTINGS), async |all| {
                 let Some(channel) = all.channels.iter().find(|it| *it.name == *name) else {
                     let known = all.names.channel_names().join(", ");
                     return fail(&format!("there is no channel {name:?}; one of: {known}"), 1);
@@ -380,23 +379,25 @@ async fn command(cli: Cli) -> ExitCode {
             .await
         }
         Command::Providers(args) => match args.command {
-            None => print(&provider_list::run(args.json, cli.config.exists().then(outline)).await),
+            None => print(
+                &provider_list::run(args.json, cli.config.exists().then(|| file.outline())).await,
+            ),
             Some(providers::ProvidersCommand::Try(args)) => on_ledger!(providers::try_now, &args),
         },
         Command::Workers(args) => {
-            with_ledger(outline(), async |ledger, _, terminal| {
+            with_ledger(file.outline(), async |ledger, _, terminal| {
                 workers::run(ledger, &args, terminal).await
             })
             .await
         }
         Command::Block(args) => {
-            with_ledger(outline(), async |ledger, _, terminal| {
+            with_ledger(file.outline(), async |ledger, _, terminal| {
                 block::run(ledger, &args, terminal).await
             })
             .await
         }
         Command::Ack(args) => on_ledger!(ack::run, &args),
-        Command::Pause(args) => on_ledger!(pause::pause, &for_queues, &args),
+        Command::Pause(args) => on_ledger!(pause::pause, &lazy(Needs::QUEUES), &args),
         Command::Resume(args) => on_ledger!(pause::resume, &args),
     }
 }

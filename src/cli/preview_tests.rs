@@ -6,10 +6,9 @@ use clap::Parser;
 use serde_json::Value;
 
 use super::*;
-use crate::config::{Channel, UsedSettings, parse_with};
+use crate::config::{Channel, Loader, Needs};
 use crate::domain::message::notification::Kind;
 use crate::provider::SERVICES;
-use crate::section::RequiredSecrets::Names;
 
 #[derive(Parser)]
 struct PreviewCli {
@@ -58,13 +57,8 @@ auth = { user = "ann", password = "env:MAIL_PASSWORD" }
 const SECRET: &str = "hush-QZXJK";
 
 fn try_shown(config: &str, line: &str) -> Result<(String, Value), String> {
-    let config = parse_with(
-        "nuncio.toml",
-        config,
-        &|_| Some(SECRET.to_owned()),
-        Names,
-        UsedSettings::Requests,
-    );
+    let config =
+        Loader::from_text("nuncio.toml", config, &|_| Some(SECRET.to_owned())).load(Needs::PREVIEW);
     let config = config.unwrap_or_else(|errors| panic!("{errors}"));
     let line = format!("preview {line}");
     let cli = PreviewCli::try_parse_from(line.split(' ')).map_err(|error| error.to_string())?;
@@ -227,14 +221,9 @@ fn a_message_that_would_be_skipped_has_a_note() {
 
 /// The rendered classification of a response.
 fn meaning(config: &str, channel: &str, text: &str, status: Option<u16>) -> String {
-    let config = parse_with(
-        "nuncio.toml",
-        config,
-        &|_| None,
-        Names,
-        UsedSettings::Requests,
-    )
-    .expect("it is right");
+    let config = Loader::from_text("nuncio.toml", config, &|_| None)
+        .load(Needs::PREVIEW)
+        .expect("it is right");
     let named = |one: &&std::sync::Arc<Channel>| *one.name == *channel;
     let channel = config.channels.iter().find(named).expect("it is there");
     let input = PreviewInput {

@@ -4,13 +4,14 @@ use clap::Args;
 use tokio_util::sync::CancellationToken;
 
 use super::filter::FilterArgs;
+use crate::cli::OptionalOperatorArg;
 use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
 use crate::config::Config;
 use crate::ledger::Ledger;
 use crate::ops::filter::QUEUE;
 use crate::ops::redrive::{self, RedriveReport, RedriveRequest};
-use crate::ops::{OpsError, names, operator, require_broker};
+use crate::ops::{OpsError, names, require_broker};
 use crate::output::progress::Progress;
 use crate::output::terminal::print_stderr;
 
@@ -28,9 +29,8 @@ pub struct RedriveArgs {
     /// Count the messages without moving them.
     #[arg(long)]
     dry_run: bool,
-    /// Your name, for the audit log. [default: your login name]
-    #[arg(long, value_name = "NAME", value_parser = operator::name)]
-    by: Option<String>,
+    #[command(flatten)]
+    operator: OptionalOperatorArg,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -65,7 +65,7 @@ pub(super) async fn run(
     progress.finish();
     let report = report?;
     terminal.report(args.json, &report, &render(&report))?;
-    let by = operator::name_or_unknown(args.by.as_deref());
+    let by = args.operator.name();
     if let Err(error) = redrive::audit(ledger, &report, &by).await {
         print_stderr(&format_args!(
             "nuncio: the redrive is not in the audit log: {error}"

@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 use clap::Args;
 use serde::Serialize;
 
+use crate::cli::OptionalOperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::domain::evidence::gap::GapSignal;
@@ -13,7 +14,7 @@ use crate::ledger::query::filter::Moment;
 use crate::ledger::restore::gaps::ByChannel;
 use crate::ledger::restore::report::RecordedGap;
 use crate::ops::restored::{GapPlan, plan_gap, plan_release};
-use crate::ops::{OpsError, operator, time};
+use crate::ops::{OpsError, time};
 use crate::output::progress::Progress;
 use crate::output::table::{indented, table};
 use crate::output::{format, plural};
@@ -44,9 +45,8 @@ pub struct RestoredArgs {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
-    /// Your name, for the audit log. [default: your login name]
-    #[arg(long, value_name = "NAME", value_parser = operator::name)]
-    by: Option<String>,
+    #[command(flatten)]
+    operator: OptionalOperatorArg,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -249,7 +249,7 @@ impl RestoredArgs {
         kind: BulkKind,
         counts: &ByChannel,
     ) -> Result<(), OpsError> {
-        let action = BulkAction::new(kind, &operator::name_or_unknown(self.by.as_deref()), "");
+        let action = BulkAction::new(kind, &self.operator.name(), "");
         let total: usize = counts.values().sum();
         Ok(ledger.record_bulk_action(&action, total as u64).await?)
     }

@@ -14,7 +14,7 @@ use crate::section::{KeyLocation, ParseContext, RequiredSecrets, Section, join};
 
 /// The settings that a command uses, and whose variables must therefore be set. Each level includes the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum UsedSettings {
+pub(super) enum UsedSettings {
     /// None that can come from a variable.
     Ledger,
     /// Senders, `only_to` and `vars`.

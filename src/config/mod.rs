@@ -1,6 +1,6 @@
 //! Loads and validates the configuration file, and reports every error at once.
 //!
-//! [`parse`] turns text into a [`Config`]; [`load`] reads the file first. Rules that span several keys are
+//! A [`Loader`] turns it into a [`Config`], with what a command [`Needs`]. Rules that span several keys are
 //! checked here, before any port is bound or queue declared. `docs/reference/configuration.md` lists every key.
 //!
 //! Commands that only use the ledger get an [`Outline`], which needs no secret but the database's URL. It has the
@@ -18,6 +18,7 @@ mod events;
 mod file;
 pub mod intake;
 pub mod limits;
+mod loader;
 mod names;
 pub mod outbox;
 mod outline;
@@ -40,8 +41,9 @@ use std::sync::Arc;
 
 pub use alerts::{AlertFormat, AlertsConfig};
 pub use copies::{describe_copies, max_copies};
-pub use environment::UsedSettings;
+use environment::UsedSettings;
 pub use events::{EventsConfig, WebhookConfig};
+pub use loader::{Loader, Needs};
 pub use names::ConfiguredNames;
 pub use outline::Outline;
 pub use retention::MAX_PRODUCER_CLOCK_SKEW;
@@ -56,7 +58,7 @@ pub(crate) use url::connect_options;
 pub use url_file::UrlFile;
 
 use crate::provider::settings::{self, ProviderEntries};
-use crate::section::{self, ParseContext, RequiredSecrets, Section};
+use crate::section::{self, RequiredSecrets, Section};
 pub use crate::section::{ConfigError, ConfigErrors, Env};
 
 /// Reads and validates the file at `path`. `env` reads environment variables.
@@ -64,91 +66,7 @@ pub use crate::section::{ConfigError, ConfigErrors, Env};
 /// # Errors
 /// Every error in the file, or that it is unreadable.
 pub fn load(path: &Path, env: Env<'_>) -> Result<Config, ConfigErrors> {
-    parse(&path.display().to_string(), &file::text(path)?, env)
-}
-
-/// Like [`load`], for commands that call providers but serve nothing, and so need no variables for listeners.
-///
-/// # Errors
-/// See [`load`].
-pub fn load_for_providers(path: &Path, env: Env<'_>) -> Result<Config, ConfigErrors> {
-    load_with(path, env, RequiredSecrets::All, UsedSettings::Requests)
-}
-
-/// Like [`load`], for commands that only use the ledger. Provider and broker secrets are not required.
-///
-/// # Errors
-/// See [`load`].
-pub fn load_outline(path: &Path, env: Env<'_>) -> Result<Outline, ConfigErrors> {
-    outline::parse(&path.display().to_string(), &file::text(path)?, env)
-}
-
-/// Like [`load`], for previews. No secret is required. Those of providers are replaced by their names, so that requests
-/// are safe to print, and the URLs of the database and the broker are empty.
-///
-/// # Errors
-/// See [`load`].
-pub fn load_for_preview(
-    path: &Path,
-    env: Env<'_>,
-    used: UsedSettings,
-) -> Result<Config, ConfigErrors> {
-    load_with(path, env, RequiredSecrets::Names, used)
-}
-
-/// Like [`load`], for commands that use queues but call no provider. Only the URLs of the database and the broker are
-/// required. Provider secrets are replaced by their names.
-///
-/// # Errors
-/// See [`load`].
-pub fn load_for_queues(
-    path: &Path,
-    env: Env<'_>,
-    used: UsedSettings,
-) -> Result<Config, ConfigErrors> {
-    load_with(path, env, RequiredSecrets::Queues, used)
-}
-
-/// Like [`load`], for validation alone. Secrets that are unavailable are listed in [`Config::unchecked_secrets`].
-///
-/// # Errors
-/// See [`load`].
-pub fn load_without_secrets(path: &Path, env: Env<'_>) -> Result<Config, ConfigErrors> {
-    load_with(path, env, RequiredSecrets::Available, UsedSettings::All)
-}
-
-/// Like [`load_without_secrets`], with `text` in place of the file if it is given. `watch` gets each file and template
-/// prefix that the configuration names, before that is read.
-pub(crate) fn load_watched(
-    path: &Path,
-    text: Option<&str>,
-    env: Env<'_>,
-    watch: &dyn Fn(&Path),
-) -> Result<Config, ConfigErrors> {
-    let text = text.map_or_else(|| file::text(path), |text| Ok(text.to_owned()))?;
-    let context = ParseContext {
-        needs: RequiredSecrets::Available,
-        watch,
-        ..ParseContext::new(env)
-    };
-    section::parse(&path.display().to_string(), &text, context, |file| {
-        read(file, UsedSettings::All)
-    })
-}
-
-fn load_with(
-    path: &Path,
-    env: Env<'_>,
-    needs: RequiredSecrets,
-    used: UsedSettings,
-) -> Result<Config, ConfigErrors> {
-    parse_with(
-        &path.display().to_string(),
-        &file::text(path)?,
-        env,
-        needs,
-        used,
-    )
+    Loader::new(path, env).load(Needs::ALL)
 }
 
 /// Validates a configuration. `name` is the file name for errors.
@@ -156,21 +74,7 @@ fn load_with(
 /// # Errors
 /// Every error in the text.
 pub fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Config, ConfigErrors> {
-    parse_with(name, text, env, RequiredSecrets::All, UsedSettings::All)
-}
-
-pub(crate) fn parse_with(
-    name: &str,
-    text: &str,
-    env: Env<'_>,
-    needs: RequiredSecrets,
-    used: UsedSettings,
-) -> Result<Config, ConfigErrors> {
-    let context = ParseContext {
-        needs,
-        ..ParseContext::new(env)
-    };
-    section::parse(name, text, context, |file| read(file, used))
+    Loader::from_text(name, text, env).load(Needs::ALL)
 }
 
 /// Returns `None` only after recording an error.

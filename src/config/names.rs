@@ -78,7 +78,8 @@ impl ConfiguredNames {
         }
         let env = |name: &str| (name == "NUNCIO_DATABASE_URL").then(|| "postgres://db/n".into());
         let text = String::from_iter(tables);
-        super::outline::parse("nuncio.toml", &text, &env)
+        super::Loader::from_text("nuncio.toml", &text, &env)
+            .outline()
             .expect("valid")
             .names
     }

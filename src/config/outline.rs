@@ -4,7 +4,7 @@ use secrecy::SecretString;
 
 use super::ConfiguredNames;
 use super::types::{Database, LogConfig, Retention};
-use crate::section::{self, ConfigErrors, Env, ParseContext, RequiredSecrets};
+use crate::section::Section;
 
 /// The settings that are available without provider and broker secrets.
 pub struct Outline {
@@ -19,21 +19,15 @@ pub struct Outline {
     pub lacks_broker_url: bool,
 }
 
-pub(super) fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Outline, ConfigErrors> {
-    let context = ParseContext {
-        needs: RequiredSecrets::Database,
-        ..ParseContext::new(env)
-    };
-    section::parse(name, text, context, |file| {
-        let lacks_broker_url = !file.has("broker") && !super::broker::is_enabled(&file);
-        let config = super::read(file, super::UsedSettings::Ledger)?;
-        Some(Outline {
-            database: config.database,
-            suppression_key: config.suppression_key,
-            retention: config.retention,
-            log: config.log,
-            names: config.names,
-            lacks_broker_url,
-        })
+pub(super) fn read(file: Section<'_, '_>) -> Option<Outline> {
+    let lacks_broker_url = !file.has("broker") && !super::broker::is_enabled(&file);
+    let config = super::read(file, super::UsedSettings::Ledger)?;
+    Some(Outline {
+        database: config.database,
+        suppression_key: config.suppression_key,
+        retention: config.retention,
+        log: config.log,
+        names: config.names,
+        lacks_broker_url,
     })
 }

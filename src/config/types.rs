@@ -66,7 +66,7 @@ pub struct Config {
     pub names: ConfiguredNames,
     /// Logged at every start.
     pub warnings: Vec<String>,
-    /// The secrets that [`load_without_secrets`](super::load_without_secrets) did not find.
+    /// The secrets that [validation](super::Needs::VALIDATION) did not find.
     pub unchecked_secrets: Vec<String>,
     /// The same for the variables of other settings.
     pub unchecked_variables: Vec<String>,

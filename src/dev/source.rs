@@ -93,7 +93,12 @@ impl ConfigSource {
                 .ok()
                 .filter(|_| !IGNORED_VARIABLES.contains(&name))
         };
-        let config = config::load_watched(&self.path, self.fallback.as_deref(), &env, &watch);
+        let loader = config::Loader {
+            text: self.fallback.as_deref(),
+            watch: &watch,
+            ..config::Loader::new(&self.path, &env)
+        };
+        let config = loader.load(config::Needs::VALIDATION);
         self.read = read.into_inner();
         config.map_err(|errors| InvalidConfig(errors.to_string()))
     }

@@ -3,7 +3,6 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::LazyLock;
 
-use super::OpsError;
 use crate::domain::sanitize::sanitize;
 
 /// The limit of the history's `actor` column.
@@ -22,15 +21,6 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
         }
         _ => Ok(name),
     }
-}
-
-/// The name to record for a `flag` that shows personal data. Clap cannot validate it: `$USER` is irrelevant otherwise.
-pub(crate) fn viewer(by: Option<&str>, flag: &str) -> Result<String, OpsError> {
-    name(by.unwrap_or_default()).map_err(|error| {
-        OpsError::Usage(format!(
-            "{flag} needs --by NAME, since the history records who saw it: the name {error}"
-        ))
-    })
 }
 
 /// The login name from `/etc/passwd`, for containers and jobs without `$USER`.

@@ -7,12 +7,13 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde::Serialize;
 
+use crate::cli::ViewerArg;
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
 use crate::ledger::Ledger;
 use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
+use crate::ops::OpsError;
 use crate::ops::quarantine::{self, QuarantineSummary};
-use crate::ops::{OpsError, operator};
 use crate::output::format;
 use crate::rules::EventOrigin;
 
@@ -23,10 +24,8 @@ pub(super) struct QuarantineShowArgs {
     /// Also show the body, with content and recipient. The history records the access.
     #[arg(long)]
     body: bool,
-    /// Your name, for --body. [default: your login name]
-    #[arg(long, value_name = "NAME", env = "USER", hide_env = true)]
-    #[arg(default_value = operator::login(), hide_default_value = true)]
-    by: Option<String>,
+    #[command(flatten)]
+    viewer: ViewerArg,
     /// Print JSON. The body is text if it is UTF-8, else Base64.
     #[arg(long)]
     json: bool,
@@ -56,7 +55,7 @@ pub(super) async fn run(
     };
     let body = match args.body && row.kept {
         true => {
-            let by = operator::viewer(args.by.as_deref(), "--body")?;
+            let by = args.viewer.name("--body")?;
             ledger.reveal_quarantined(row.id, &by).await?
         }
         false => None,

@@ -3,7 +3,7 @@
 use secrecy::ExposeSecret;
 
 use super::{MINIMAL, env, errors_of, parse, parse_valid};
-use crate::config::{Config, outline};
+use crate::config::{Config, Loader};
 use crate::domain::event::Destination::{Exchange, Webhook};
 
 const WEBHOOK: &str = "[events.webhook]\nurl = 'https://a.example'\nsecret = 'whsec_MTIzNDU2Nzg5MDEyMzQ1Njc4OTAxMjM0'";
@@ -70,7 +70,9 @@ fn without_a_broker_a_webhook_is_the_only_destination_of_events() {
     let text = format!("{MINIMAL}{sections}");
     for (has_url, expected) in [(false, &[Webhook][..]), (true, &[Exchange, Webhook][..])] {
         let env = |name: &str| env(name).filter(|_| has_url || name != "NUNCIO_AMQP_URL");
-        let outline = outline::parse("nuncio.toml", &text, &env).expect("valid");
+        let outline = Loader::from_text("nuncio.toml", &text, &env)
+            .outline()
+            .expect("valid");
         assert_eq!(outline.names.events, expected);
         assert_eq!(outline.lacks_broker_url, !has_url);
     }

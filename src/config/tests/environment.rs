@@ -80,7 +80,8 @@ fn parse_changed(name: &str, value: Option<&str>, used: UsedSettings) -> Result<
             variable(asked)
         }
     };
-    parse_with("nuncio.toml", FILE, &changed, RequiredSecrets::All, used)
+    Loader::from_text("nuncio.toml", FILE, &changed)
+        .load(Needs(RequiredSecrets::All, used))
         .map_err(|it| it.to_string())
 }
 
@@ -177,13 +178,8 @@ fn errors_name_the_variable_and_never_its_value() {
 
 #[test]
 fn validation_lists_missing_variables_and_omits_no_channel() {
-    let config = parse_with(
-        "nuncio.toml",
-        FILE,
-        &|_| None,
-        RequiredSecrets::Available,
-        All,
-    );
+    let config = Loader::from_text("nuncio.toml", FILE, &|_| None)
+        .load(Needs(RequiredSecrets::Available, All));
     let config = config.unwrap_or_else(|errors| panic!("{errors}"));
     let mut expected = VARIABLES.map(|(name, ..)| name);
     expected.sort_unstable();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
+use crate::section::ParseContext;
 
 const EXAMPLE: &str = include_str!("../../../examples/nuncio.toml");
 const REFERENCE: &str = "docs/reference/configuration.md";

@@ -408,7 +408,7 @@ fn ledger_commands_need_no_other_secret_but_report_every_other_error() {
         means = "accepted"
     "#;
     let env = |name: &str| (name == "NUNCIO_DATABASE_URL").then(|| "postgres://db/nuncio".into());
-    let read = |text: &str| outline::parse("nuncio.toml", text, &env);
+    let read = |text: &str| Loader::from_text("nuncio.toml", text, &env).outline();
     let outline = read(text).unwrap_or_else(|errors| panic!("{errors}"));
     let names = &outline.names;
     let channels = names.channels.iter().map(|(name, channel)| {
@@ -428,7 +428,9 @@ fn ledger_commands_need_no_other_secret_but_report_every_other_error() {
         error.contains("unknown key, did you mean `queue`?\n1 error"),
         "{error}"
     );
-    let nowhere = outline::parse("nuncio.toml", text, &|_| None).err();
+    let nowhere = Loader::from_text("nuncio.toml", text, &|_| None)
+        .outline()
+        .err();
     let nowhere = nowhere.expect("no database").to_string();
     assert!(
         nowhere.contains("NUNCIO_DATABASE_URL is not set\n1 error"),

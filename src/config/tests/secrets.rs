@@ -25,14 +25,9 @@ receipts = { secret = "env:BIRD_WEBHOOK" }
 "#;
 
 fn without_secrets(text: &str, env: Env<'_>) -> Result<Config, String> {
-    parse_with(
-        "nuncio.toml",
-        text,
-        env,
-        RequiredSecrets::Available,
-        UsedSettings::All,
-    )
-    .map_err(|it| it.to_string())
+    Loader::from_text("nuncio.toml", text, env)
+        .load(Needs(RequiredSecrets::Available, UsedSettings::All))
+        .map_err(|it| it.to_string())
 }
 
 #[test]
@@ -122,7 +117,7 @@ fn ledger_commands_tolerate_mistakes_in_what_they_do_not_load() {
         format!("{FILE}[intake.tokens.shop]\n{token}\nchannels = ['mail']"),
         format!("{FILE}[intake.smtp]\nchannel = 'mail'"),
     ] {
-        let outline = outline::parse("nuncio.toml", &text, &env);
+        let outline = Loader::from_text("nuncio.toml", &text, &env).outline();
         let names = outline.unwrap_or_else(|errors| panic!("{errors}")).names;
         assert_eq!(names.channels["mail"].policy, Policy::AtMostOnce);
         assert_eq!(names.providers_of("mail"), ["grid"]);

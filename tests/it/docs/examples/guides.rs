@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use nuncio::config::{Loader, Needs};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::send::outcome::Doubt;
 use nuncio::simulation::sandbox::Settings;
@@ -31,7 +32,8 @@ fn every_complete_configuration_in_the_guides_loads() {
             let needs_files = block.contains(".pem") || block.contains("\ntemplate = ");
             if block.contains("[channels.") && block.contains("[providers.") && !needs_files {
                 std::fs::write(&file, block).expect("the file is written");
-                nuncio::config::load_without_secrets(&file, &env)
+                Loader::new(&file, &env)
+                    .load(Needs::VALIDATION)
                     .unwrap_or_else(|errors| panic!("{path}: {errors}"));
                 loaded += 1;
             }
