@@ -397,8 +397,25 @@ async fn command(cli: Cli) -> ExitCode {
             .await
         }
         Command::Ack(args) => on_ledger!(ack::run, &args),
-        Command::Pause(args) => on_ledger!(pause::pause, &lazy(Needs::QUEUES), &args),
-        Command::Resume(args) => on_ledger!(pause::resume, &args),
+        Command::Pause(args) => {
+            with_ledger(
+                file.tolerant(&pause::warn).outline(),
+                async |ledger, outline, terminal| {
+                    let queues = || file.tolerant(&|_| {}).load(Needs::QUEUES);
+                    pause::pause(ledger, &outline.names, &queues, &args, terminal).await
+                },
+            )
+            .await
+        }
+        Command::Resume(args) => {
+            with_ledger(
+                file.tolerant(&pause::warn).outline(),
+                async |ledger, outline, terminal| {
+                    pause::resume(ledger, &outline.names, &args, terminal).await
+                },
+            )
+            .await
+        }
     }
 }
 

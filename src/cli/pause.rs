@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::ConfiguredNames;
+use crate::config::{ConfigErrors, ConfiguredNames};
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
 use crate::ledger::status::waiting::{WaitingCounts, capped};
@@ -20,6 +20,7 @@ use crate::ops::status::queues::{self, BrokerConfigLoader, ChannelQueues, QueueD
 use crate::ops::time::TimeSpec;
 use crate::ops::{OpsError, operator, time};
 use crate::output::format;
+use crate::output::terminal::print_stderr;
 
 /// Pause a channel or a provider for all workers.
 ///
@@ -111,6 +112,13 @@ struct AffectedChannel<'a> {
     scheduled: usize,
     expire: usize,
     messages: Option<u32>,
+}
+
+/// Reports mistakes in the file that do not stop these commands.
+pub(super) fn warn(errors: &ConfigErrors) {
+    print_stderr(&format_args!(
+        "nuncio: warning: {errors}. This command continues, but no worker can start with this file"
+    ));
 }
 
 /// Shows the effect, asks for confirmation, and pauses. Exits with [`NOT_CHANGED`] if the operator declines.

@@ -99,16 +99,16 @@ pub(super) fn read_all(
         if let Some(other) = queues.insert(queue.clone(), name.clone()) {
             section.error("queue", format!("channel {other} already reads {queue:?}"));
         }
-        if let Some((own, channel)) = read(
+        let (own, channel) = read(
             &name, queue, section, effective, providers, receipts, id_last,
-        ) {
-            settings.insert(name, own);
-            channels.extend(channel.map(Arc::new));
-        }
+        );
+        settings.insert(name, own);
+        channels.extend(channel.map(Arc::new));
     }
     (settings, channels)
 }
 
+/// Even an invalid channel has settings, so that it can be paused. Stand-ins replace what could not be read.
 fn read(
     name: &str,
     queue: String,
@@ -117,7 +117,7 @@ fn read(
     providers: &ProviderEntries,
     receipts: Option<&ReceiptsConfig>,
     amqp_message_id_last: bool,
-) -> Option<(ChannelSettings, Option<Channel>)> {
+) -> (ChannelSettings, Option<Channel>) {
     let kind = section.required("kind", choice(KINDS));
     let listed = channel_providers(&mut section, providers);
     let purpose = purpose::apply(&mut section, &mut effective, &listed, receipts);
@@ -224,7 +224,7 @@ fn read(
     section.finish();
     let mut settings = ChannelSettings {
         name: name.into(),
-        kind: kind?,
+        kind: kind.unwrap_or(Kind::Email),
         purpose,
         effective: Arc::default(),
         queue,
@@ -233,7 +233,7 @@ fn read(
         amqp_message_id_last,
         quorum: quorum.unwrap_or(true),
         delivery_limit,
-        policy: policy?,
+        policy: policy.unwrap_or(Policy::AtMostOnce),
         provider_names,
         concurrency: concurrency.unwrap_or(CONCURRENCY),
         priority: priority.unwrap_or_default(),
@@ -260,14 +260,15 @@ fn read(
     };
     effective.add_defaults(&settings);
     settings.effective = Arc::new(effective);
-    let providers = providers.filter(|providers| !providers.is_empty());
+    let providers =
+        providers.filter(|providers| !providers.is_empty() && kind.is_some() && policy.is_some());
     let channel = providers.map(|providers| Channel {
         settings: settings.clone(),
         providers,
         rules: rules.map(Arc::new),
         samples,
     });
-    Some((settings, channel))
+    (settings, channel)
 }
 
 /// The channel's providers, in order. Unknown ones are reported and omitted.

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::environment::UsedSettings;
+use super::tolerance::may_select_another_database;
 use super::{Config, Outline, file, outline, read};
 use crate::section::{self, ConfigErrors, Env, ParseContext, RequiredSecrets, Section};
 
@@ -38,6 +39,8 @@ pub struct Loader<'a> {
     pub(crate) text: Option<&'a str>,
     /// Gets each file and template prefix that the configuration names, before that is read.
     pub(crate) watch: &'a dyn Fn(&Path),
+    /// See [`Self::tolerant`].
+    pub(crate) warn: Option<&'a dyn Fn(&ConfigErrors)>,
 }
 
 impl<'a> Loader<'a> {
@@ -46,6 +49,7 @@ impl<'a> Loader<'a> {
             path,
             env,
             text: None,
+            warn: None,
             watch: &|_| {},
         }
     }
@@ -55,6 +59,15 @@ impl<'a> Loader<'a> {
         Self {
             text: Some(text),
             ..Self::new(Path::new(name), env)
+        }
+    }
+
+    /// Passes errors to `warn` instead of failing, unless they could select another database. The result then has the
+    /// right database and names, but must not be used to send.
+    pub(crate) fn tolerant(self, warn: &'a dyn Fn(&ConfigErrors)) -> Self {
+        Self {
+            warn: Some(warn),
+            ..self
         }
     }
 
@@ -82,6 +95,15 @@ impl<'a> Loader<'a> {
             watch: self.watch,
             ..ParseContext::new(self.env)
         };
-        section::parse(&self.path.display().to_string(), &text, context, read)
+        match section::parse_partial(&self.path.display().to_string(), &text, context, read) {
+            (Some(value), errors) if errors.errors.is_empty() => Ok(value),
+            (value, errors) => match value.zip(self.warn) {
+                Some((value, warn)) if !may_select_another_database(&text, &errors) => {
+                    warn(&errors);
+                    Ok(value)
+                }
+                _ => Err(errors),
+            },
+        }
     }
 }

@@ -32,6 +32,7 @@ pub mod smtp;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timeout;
+mod tolerance;
 mod types;
 mod url;
 mod url_file;
@@ -54,7 +55,7 @@ pub use types::{
     Binding, Broker, Channel, ChannelSettings, Config, Database, HttpConfig, LEASE_MARGIN,
     LogConfig, LogFormat, ReceiptsConfig, ResolverConfig, Retention,
 };
-pub(crate) use url::connect_options;
+pub(crate) use url::{connect_options, parse_url};
 pub use url_file::UrlFile;
 
 use crate::provider::settings::{self, ProviderEntries};

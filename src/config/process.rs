@@ -10,7 +10,7 @@ use url::Url;
 
 use super::UrlFile;
 use super::types::{Database, HttpConfig, LogConfig, LogFormat, ReceiptsConfig, ResolverConfig};
-use super::url::{insecure_transport, password_terminator, split_hosts};
+use super::url::{insecure_transport, parse_url, password_terminator, split_hosts};
 use crate::provider::settings::ProviderEntries;
 use crate::section::secret::{is_stand_in, placeholder};
 use crate::section::values::{boolean, choice, duration, format_duration, integer, line, string};
@@ -160,7 +160,7 @@ pub(super) fn check_url(
         section.malformed_secret(key, message);
         return None;
     }
-    match Url::parse(url.expose_secret()) {
+    match parse_url(url.expose_secret()) {
         Ok(parsed) if schemes.contains(&parsed.scheme()) && !parsed.cannot_be_a_base() => Some(url),
         _ => {
             // Do not echo the URL: it may contain a password.

@@ -2,15 +2,16 @@
 
 use std::net::IpAddr;
 
+use percent_encoding::percent_decode_str;
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
-use url::Url;
+use url::{ParseError, Url};
 
 /// Parses a Postgres URL. As in libpq, `sslrootcert=system` trusts the system's CAs and makes `verify-full` the default.
 /// libpq rejects an explicit weaker mode; earlier releases connected with it, so it [only warns](insecure_transport).
 pub(crate) fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
-    let options: PgConnectOptions = url.parse()?;
-    let url = Url::parse(url).map_err(sqlx::Error::config)?;
+    let url = parse_url(url).map_err(sqlx::Error::config)?;
+    let options: PgConnectOptions = url.as_str().parse()?;
     let parameter = |names: &[&str], variable: &str| {
         let pairs = url
             .query_pairs()
@@ -28,6 +29,40 @@ pub(crate) fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
         Some(_) => options,
         None => options.ssl_mode(PgSslMode::VerifyFull),
     })
+}
+
+/// Parses a server's URL. libpq also allows credentials and a port without a host, as in Cloud SQL's
+/// `postgresql://user:password@/db?host=/cloudsql/…`. The URL standard does not, so they become parameters.
+pub(crate) fn parse_url(text: &str) -> Result<Url, ParseError> {
+    let parsed = Url::parse(text);
+    let (Err(ParseError::EmptyHost), Some((scheme @ ("postgres" | "postgresql"), rest))) =
+        (&parsed, text.split_once("://"))
+    else {
+        return parsed;
+    };
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    // An @ that is not in a parameter's value ends a password that is not encoded.
+    if path.split('=').next().is_some_and(|it| it.contains('@')) {
+        return parsed;
+    }
+    let (credentials, port) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+    let mut url = Url::parse(&format!("{scheme}://{path}"))?;
+    let explicit = Vec::from_iter(url.query_pairs().into_owned());
+    let moved = [
+        ("user", user),
+        ("password", password),
+        ("port", port.trim_start_matches(':')),
+    ]
+    .into_iter()
+    .filter(|(_, value)| !value.is_empty())
+    .map(|(name, value)| (name, percent_decode_str(value).decode_utf8_lossy()));
+    // The last of two parameters wins.
+    url.query_pairs_mut()
+        .clear()
+        .extend_pairs(moved)
+        .extend_pairs(explicit);
+    Ok(url)
 }
 
 /// Splits `scheme://user@a,b/path` into one URL for each host. The rest is not validated.
@@ -98,6 +133,32 @@ pub(super) fn insecure_transport(url: &SecretString) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_url_without_a_host_means_the_same_as_one_whose_host_is_overridden() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for _ in 0..300 {
+            let mut pick = |options: &[&'static str]| options[rng.usize(..options.len())];
+            let user = pick(&["ann@", "ann:pw@", "ann%40p.iam:a+b&c=d@", "ann:%2F%25:@x@"]);
+            let port = pick(&["", ":5433"]);
+            let path = pick(&["", "/", "/shop"]);
+            let more = pick(&[
+                "",
+                "&user=bob@p.iam",
+                "&password=x&port=1",
+                "&options=-c%20a%3Db",
+            ]);
+            let [without, with] = ["", "unused"].map(|host| {
+                let url =
+                    format!("postgresql://{user}{host}{port}{path}?host=/cloudsql/p:r:i{more}");
+                format!("{:?}", connect_options(&url).expect(&url).host("unused"))
+            });
+            assert_eq!(without, with);
+        }
+        for url in ["postgres://ann:p@/ss@db/shop", "amqp://ann:pw@/shop"] {
+            assert!(parse_url(url).is_err(), "{url}");
+        }
+    }
 
     #[test]
     fn each_host_gets_the_same_credentials_path_and_parameters() {

@@ -75,7 +75,7 @@ fn rotated_password(old: &str, new: &str) -> Option<String> {
 
 /// As in sqlx, the parameter `password` overrides the one before the host.
 fn split_password(url: &str) -> Option<(Url, Option<String>)> {
-    let mut url = Url::parse(url).ok()?;
+    let mut url = super::parse_url(url).ok()?;
     let pairs = url.query_pairs().into_owned();
     let (mut passwords, others): (Vec<_>, Vec<_>) = pairs.partition(|(name, _)| name == "password");
     let inline = url
@@ -90,6 +90,13 @@ fn split_password(url: &str) -> Option<(Url, Option<String>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_is_rotated_in_a_url_without_a_host() {
+        let url = |login| format!("postgresql://{login}@/shop?host=/cloudsql/p:r:i");
+        let rotated = ["ann:new", "bob:new"].map(|it| rotated_password(&url("ann:old"), &url(it)));
+        assert_eq!(rotated, [Some("new".to_owned()), None]);
+    }
 
     #[test]
     fn a_password_is_taken_only_if_nothing_else_has_changed() {

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _};
 use url::Url;
 
 use super::postgres::PrivateServer;
-use crate::config::connect_options;
+use crate::config::{connect_options, parse_url};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -32,7 +32,7 @@ impl TemporaryDatabase {
             });
         };
         // The error does not quote it, because it may have a password.
-        let server = Url::parse(server)
+        let server = parse_url(server)
             .ok()
             .filter(|url| {
                 matches!(url.scheme(), "postgres" | "postgresql") && !url.cannot_be_a_base()

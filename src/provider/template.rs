@@ -162,7 +162,7 @@ impl RequestTemplate {
         let section = Section::open(&reading, String::new(), as_toml(Value::Object(table)))?;
         let provider = read(String::new(), location, section, self.receipts.clone()).provider;
         let errors = reading.errors.into_errors("", "");
-        let error = errors.and_then(|errors| errors.errors.into_iter().next());
+        let error = errors.errors.into_iter().next();
         Some((
             provider,
             error.map(|it| format!("{}: {}", it.path, it.message)),

@@ -23,7 +23,7 @@ pub struct ConfigError {
 pub struct ConfigErrors {
     /// The file name, as given.
     pub file: String,
-    /// At least one error.
+    /// At least one, if this is returned as an error.
     pub errors: Vec<ConfigError>,
 }
 
@@ -82,8 +82,8 @@ impl ErrorCollector {
             .push((path.to_owned(), name.to_owned()));
     }
 
-    /// Resolves the offsets to lines and columns of `text`. `None` if there are no errors.
-    pub(crate) fn into_errors(self, file: &str, text: &str) -> Option<ConfigErrors> {
+    /// Resolves the offsets to lines and columns of `text`.
+    pub(crate) fn into_errors(self, file: &str, text: &str) -> ConfigErrors {
         let mut errors: Vec<_> = self
             .errors
             .into_inner()
@@ -100,10 +100,10 @@ impl ErrorCollector {
             .collect();
         errors.sort();
         errors.dedup();
-        (!errors.is_empty()).then(|| ConfigErrors {
+        ConfigErrors {
             file: file.to_owned(),
             errors,
-        })
+        }
     }
 }
 

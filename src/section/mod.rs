@@ -157,9 +157,20 @@ impl<'a> ParseContext<'a> {
 pub(crate) fn parse<T>(
     name: &str,
     text: &str,
-    mut reading: ParseContext<'_>,
+    reading: ParseContext<'_>,
     read: impl FnOnce(Section<'_, '_>) -> Option<T>,
 ) -> Result<T, ConfigErrors> {
+    let (value, errors) = parse_partial(name, text, reading, read);
+    value.filter(|_| errors.errors.is_empty()).ok_or(errors)
+}
+
+/// Like [`parse`], but returns what was read in spite of the errors, of which there may be none.
+pub(crate) fn parse_partial<T>(
+    name: &str,
+    text: &str,
+    mut reading: ParseContext<'_>,
+    read: impl FnOnce(Section<'_, '_>) -> Option<T>,
+) -> (Option<T>, ConfigErrors) {
     reading.file = name.into();
     reading.line_ends = text.match_indices('\n').map(|(end, _)| end).collect();
     let file = match toml_span::parse(text) {
@@ -176,15 +187,7 @@ pub(crate) fn parse<T>(
         }
     };
     let read = file.and_then(read);
-    match (reading.errors.into_errors(name, text), read) {
-        (None, Some(read)) => Ok(read),
-        (Some(errors), _) => Err(errors),
-        // Unreachable: `read` records an error whenever it returns `None`.
-        (None, None) => Err(ConfigErrors {
-            file: name.to_owned(),
-            errors: Vec::new(),
-        }),
-    }
+    (read, reading.errors.into_errors(name, text))
 }
 
 /// One table of the file.

@@ -52,7 +52,7 @@ pub(crate) fn is_stand_in(secret: &SecretString) -> bool {
 }
 
 /// Whether `text` is a well-formed `env:NAME` or `file:/PATH`.
-pub(super) fn is_external(text: &str) -> bool {
+pub(crate) fn is_external(text: &str) -> bool {
     let is_name = |name: &str| !name.is_empty() && placeholder(name).is_none();
     variable(text).is_some_and(is_name) || secret_file::is_reference(text)
 }

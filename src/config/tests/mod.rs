@@ -509,3 +509,41 @@ fn stop_keywords_are_normalized_and_cannot_be_empty_or_opt_in() {
     assert!(errors_of(&with(r#"["start"]"#)).contains("START opts in"));
     assert!(errors_of(&with(r#"["!"]"#)).contains("needs a letter"));
 }
+
+#[test]
+fn a_tolerant_loader_keeps_the_names_and_fails_only_if_the_database_is_in_question() {
+    let after = |lines: &str| format!("{MINIMAL}{lines}");
+    let in_channel = |line: &str| MINIMAL.replace("policy", &format!("{line}\npolicy"));
+    #[rustfmt::skip]
+    let table = [
+        (in_channel("form = 'env:SMS_FROM'"), true),
+        (MINIMAL.replace("policy", "polcy"), true),
+        (MINIMAL.replace("kind", "knd"), true),
+        (after("[channels.database]\nkind = 'fax'"), true),
+        (after("[chanels.other]\nkind = 'sms'"), true),
+        (after("[database]\nurl = 'postgres://localhost/own'\n[log]\nformat = 1"), true),
+        (after("[database]\nulr = 'env:OWN'"), false),
+        (after("[database]\nurl = 'env:UNSET'"), false),
+        (after("[Databse]\nhost = 'own'"), false),
+        (after("[ledger]\nurl = 'file:/run/own'"), false),
+        (after("database.url = 'env:OWN'"), false),
+        (in_channel("url = 'env:OWN'"), false),
+        (in_channel("ledger = 'postgresql://localhost/own'"), false),
+        (format!("database_url = 'env:OWN'{MINIMAL}"), false),
+        (in_channel("from = 'unclosed"), false),
+    ];
+    for (text, is_tolerated) in table {
+        let has_warned = std::cell::Cell::new(false);
+        let loader = Loader::from_text("nuncio.toml", &text, &env);
+        assert!(loader.outline().is_err(), "{text}");
+        let outline = loader.tolerant(&|_| has_warned.set(true)).outline();
+        assert_eq!(
+            [outline.is_ok(), has_warned.get()],
+            [is_tolerated; 2],
+            "{text}"
+        );
+        if let Ok(Outline { names, .. }) = outline {
+            assert_eq!(names.providers_of("sms"), ["gateway"], "{text}");
+        }
+    }
+}

@@ -34,7 +34,7 @@ pub(super) fn servers(env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<Se
     let database = given("NUNCIO_DATABASE_URL")?;
     Ok(Servers {
         // Not the URL itself, which may hold a password.
-        database: Url::parse(&database)
+        database: config::parse_url(&database)
             .ok()
             .context("NUNCIO_DATABASE_URL is not a URL")?,
         broker: given("NUNCIO_AMQP_URL")?,

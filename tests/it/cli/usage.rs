@@ -395,3 +395,48 @@ async fn counters_are_exported_as_zero_before_the_first_event() {
     }
     worker.stop().await;
 }
+
+#[tokio::test]
+async fn a_typo_in_a_channel_does_not_prevent_a_pause_but_one_in_the_database_does() {
+    let world = World::new().await;
+    let valid = world
+        .config()
+        .channel(channel("sms"))
+        .channel(channel("other"));
+    assert_eq!(world.nuncio(&valid, &["migrate"]).await.code, Some(0));
+    let with_typo = |right, wrong| {
+        let mut config = world.config();
+        config.whole = Some(valid.toml().replace(right, wrong));
+        config
+    };
+    let pause = [
+        "pause",
+        "--channel",
+        "sms",
+        "--reason",
+        "wrong text",
+        "--by",
+        "ann",
+        "--yes",
+    ];
+    let elsewhere = [("NUNCIO_DATABASE_URL", world.database.url.to_string())];
+    let refused = Command::new(env!("CARGO_BIN_EXE_nuncio"))
+        .args(pause)
+        .env(
+            "NUNCIO_CONFIG",
+            world.file(&with_typo("[database]", "[databse]")),
+        )
+        .envs(elsewhere)
+        .output();
+    assert_eq!(refused.unwrap().status.code(), Some(64));
+
+    let broken = with_typo("policy =", "polcy =");
+    assert_mentions(
+        &world.nuncio(&broken, &pause).await,
+        0,
+        "channels.other.polcy",
+    );
+    assert_mentions(&world.nuncio(&broken, &["list"]).await, 64, "polcy");
+    let resumed = world.nuncio(&broken, &["resume", "--by", "ann"]).await;
+    assert_mentions(&resumed, 0, "The channel sms resumes");
+}
