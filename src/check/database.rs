@@ -1,6 +1,6 @@
 //! Tests the database, and the ledger in it.
 
-use super::{CheckReport, time_zones};
+use super::{CheckReport, time_zones, upgrade};
 use crate::config::{Channel, Config};
 use crate::ledger::schema::sequences::SequenceScope;
 use crate::ledger::{Ledger, LedgerError, LedgerSettings};
@@ -35,12 +35,16 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
         report.warnings.push(NO_TIMELINES.into());
     }
     ledger.check_privileges().await.map_err(|e| e.to_string())?;
+    report.warnings.extend(upgrade::warnings(&ledger).await);
     test_setup(config, &ledger, report)
         .await
         .map_err(|e| e.to_string())?;
     match ledger.open_suppression_list().await {
         Err(error) if error.is_schema_missing() => {
-            report.warnings.push(LedgerError::NO_SCHEMA.into());
+            // Unless a migration is pending, which has its own warning, a table was dropped.
+            if matches!(ledger.is_migrated().await, Ok(true)) {
+                report.warnings.push(LedgerError::NO_SCHEMA.into());
+            }
             return Ok(());
         }
         Err(LedgerError::WrongSuppressionSecret) => {

@@ -1,6 +1,7 @@
 //! `nuncio check`: describes the guarantees of a configuration and tests its connections.
 
 pub(crate) mod account;
+mod advice;
 mod broker;
 mod certificate;
 mod database;
@@ -14,11 +15,16 @@ mod tests;
 pub(crate) mod text;
 mod time_zones;
 mod topology;
+mod upgrade;
 mod vendors;
+
+use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
 
-use crate::config::{Channel, Config, describe_copies, max_copies};
+use crate::config::effective::EffectiveSetting;
+use crate::config::purpose::{Condition, Purpose};
+use crate::config::{Channel, Config, describe_copies, max_copies, timeout};
 use crate::ledger::control::pauses::Pause;
 use crate::ops::alerts::post_test;
 use crate::ops::status::outages::PauseJson;
@@ -71,6 +77,10 @@ pub(crate) struct ChannelGuarantees {
     pub(crate) name: String,
     pub(crate) kind: &'static str,
     pub(crate) policy: &'static str,
+    purpose: Option<&'static str>,
+    settings: BTreeMap<String, EffectiveSetting>,
+    /// The purpose's keys that do not suit the channel, each with what it needs.
+    left_out: BTreeMap<&'static str, String>,
     most_copies: u32,
     pub(crate) copies: Vec<String>,
     pub(crate) limitations: Vec<spares::Limitation>,
@@ -81,6 +91,7 @@ pub(crate) struct ChannelGuarantees {
 pub(crate) struct ProviderGuarantees {
     pub(crate) name: String,
     pub(crate) in_doubt: Vec<String>,
+    request_timeout: EffectiveSetting,
 }
 
 fn pauses<S: Serializer>(pauses: &[Pause], serializer: S) -> Result<S::Ok, S::Error> {
@@ -140,6 +151,7 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
     if erases && config.suppression_key.is_none() && !is_reported {
         report.warnings.push(NO_SUPPRESSION_KEY.into());
     }
+    report.warnings.extend(advice::warnings(config));
     for secret in &config.unchecked_secrets {
         report.skip(format!("the secret {secret}"), "it is not available here");
     }
@@ -189,11 +201,23 @@ fn guarantees(channel: &Channel) -> ChannelGuarantees {
     let providers = channel.providers.iter().map(|provider| ProviderGuarantees {
         name: provider.name.to_string(),
         in_doubt: describe_capability(&provider.adapter.capability(), channel.policy),
+        request_timeout: timeout::effective(provider),
     });
+    // Keys for email or for rules are not missing from a channel without them.
+    let left_out = channel
+        .effective
+        .left_out
+        .iter()
+        .filter(|(_, unmet)| ![Condition::Email, Condition::Has("rules")].contains(unmet));
     ChannelGuarantees {
         name: channel.name.to_string(),
         kind: channel.kind.as_str(),
         policy: channel.policy.as_str(),
+        purpose: channel.purpose.map(Purpose::as_str),
+        settings: channel.effective.values.clone(),
+        left_out: left_out
+            .map(|(key, unmet)| (*key, unmet.describe()))
+            .collect(),
         most_copies: max_copies(channel),
         copies: describe_copies(channel),
         limitations: spares::limitations(channel),

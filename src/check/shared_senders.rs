@@ -1,6 +1,7 @@
 //! Warnings about login codes that share a vendor's suppression list or queue with other messages.
 
 use super::CheckReport;
+use super::advice::missing_bulk_stream;
 use crate::config::{Channel, Config};
 use crate::domain::limit::Priority;
 use crate::domain::message::notification::Kind;
@@ -43,9 +44,15 @@ fn is_urgent(channel: &Channel) -> bool {
 }
 
 fn shared_list(channel: &Channel, provider: &Provider, others: &[&Channel]) -> Option<String> {
-    let others = names(others, |other| {
-        channel.ignores_suppression && !other.ignores_suppression
-    })?;
+    let blocks = |other: &Channel| channel.ignores_suppression && !other.ignores_suppression;
+    // A campaign on the wrong stream has its own advice, which is to move.
+    let staying = names(others, |other| {
+        blocks(other) && missing_bulk_stream(other, provider).is_none()
+    });
+    let staying = staying
+        .map(|it| format!(". Leave {it} in place, where the opt-outs are"))
+        .unwrap_or_default();
+    let others = names(others, blocks)?;
     let remedy = match provider.facts.suppression {
         SuppressionScope::Unknown | SuppressionScope::Account => return None,
         SuppressionScope::Sender | SuppressionScope::SenderList => {
@@ -58,7 +65,7 @@ fn shared_list(channel: &Channel, provider: &Provider, others: &[&Channel]) -> O
     let (name, provider) = (&channel.name, &provider.name);
     Some(format!(
         "channel {name} shares the suppression list of {provider} with {others}, so an opt-out there blocks it in \
-         spite of `ignores_suppression`: move {name} to {remedy}. Leave {others} in place, where the opt-outs are"
+         spite of `ignores_suppression`: move {name} to {remedy}{staying}"
     ))
 }
 

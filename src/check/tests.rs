@@ -1,4 +1,4 @@
-//! What an offline check says about senders, spares and receipts.
+//! What an offline check says about senders, spares, receipts and missing protections.
 
 use super::CheckReport;
 use crate::config;
@@ -32,7 +32,10 @@ async fn check(kind: &str, codes: &str, news: &str) -> CheckReport {
         config::parse("nuncio.toml", &text, &|_| None).unwrap_or_else(|errors| panic!("{errors}"));
     let mut report = super::run(&config, true).await;
     assert!(report.ok);
-    report.warnings.retain(|it| !config.warnings.contains(it));
+    let advice = super::advice::warnings(&config);
+    report
+        .warnings
+        .retain(|it| !config.warnings.contains(it) && !advice.contains(it));
     report
 }
 
@@ -132,4 +135,112 @@ async fn one_number_at_two_vendors_is_a_warning() {
     for (codes, news, expected) in table {
         assert_lines(&check("sms", codes, news).await.warnings, expected);
     }
+}
+
+/// Answers the advice about global keys.
+const PROTECTED: &str = "retention.prune_every = false\nsuppression.key_optional = true";
+
+/// A file with the channel `c`. `channel` is its kind, its purpose as TOML or `-`, and its providers.
+fn file(head: &str, channel: &str, lines: &str) -> config::Config {
+    let words = Vec::from_iter(channel.split(' '));
+    let (kind, purpose, providers) = (words[0], words[1], &words[2..]);
+    let text = format!(
+        "{head}\nbroker.enabled = false\nreceipts.url = 'https://localhost'\ndatabase.url = 'postgres://localhost/nuncio'\n\
+         [channels.c]\nkind = '{kind}'\npurpose = {purpose}\nproviders = {providers:?}\n{lines}\n{PROVIDERS}\
+         timed = {{ kind = 'brevo', api_key = 'a', request_timeout = '10s' }}"
+    );
+    config::parse("nuncio.toml", &text.replace("purpose = -", ""), &|_| None)
+        .unwrap_or_else(|errors| panic!("{errors}"))
+}
+
+#[test]
+fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_value() {
+    let old = "policy = 'at-most-once'\nper_recipient = '5/h'\nignores_suppression = true";
+    #[rustfmt::skip]
+    let table: [(_, _, &[&str]); 20] = [
+        ("sms - twilio", old, &["no `purpose` on c", "`request_timeout = \"24s\"` on twilio."]),
+        ("sms false twilio vonage", old, &[]),
+        ("email false timed", old, &[]),
+        ("sms 'transactional' twilio", "lease = '20s'", &["`lease` must exceed 29s"]),
+        ("sms 'codes' twilio", old, &["may arrive twice); `per_recipient = \"5/h\"` from c"]),
+        ("sms 'transactional' twilio", old, &[]),
+        ("sms 'transactional' twilio", "per_recipient = '20/h'", &["remove `per_recipient"]),
+        ("sms 'codes' twilio", "ignores_suppression = false\nper_recipient = '6/h'", &[]),
+        ("sms 'codes' twilio", "resend.undelivered_after = '1h'", &["ignores_suppression", "stale codes"]),
+        ("email 'codes' postmark ses", "", &["ignores_suppression", "allow ses:ApplyTracking"]),
+        ("email 'codes' ses", "ignores_suppression = true\ntracking = true", &[]),
+        ("sms 'codes' twilio", "ignores_suppression = true\nresend.latest_only = true", &["remove `resend.latest_only"]),
+        ("sms 'codes' twilio", "ignores_suppression = true\nresend.latest_only = true\nlatest_only = false", &[]),
+        ("email 'marketing' gateway", "", &["lacks `{{ headers }}`"]),
+        ("email 'marketing' ses", "", &[]),
+        ("sms 'marketing' twilio", "", &[]),
+        ("email 'marketing' postmark", "category = false", &["added if the channel has `category`", "import the old stream's"]),
+        ("email 'marketing' outbound", "one_click_unsubscribe = false", &["`message_stream = \"broadcast\"`"]),
+        ("email 'marketing' stream", "one_click_unsubscribe = false", &[]),
+        ("email 'transactional' postmark", "", &[]),
+    ];
+    for (channel, lines, expected) in table {
+        assert_lines(
+            &super::advice::warnings(&file(PROTECTED, channel, lines)),
+            expected,
+        );
+    }
+}
+
+#[test]
+fn one_warning_names_the_unset_global_protections_and_none_that_changes_keys() {
+    let keys = [
+        "prune_every",
+        "local_only",
+        "suppression.key",
+        "amqp_message_id_last",
+        "decode_ce_headers",
+    ];
+    let token = format!("intake.tokens.a.sha256 = '{}'", "0".repeat(64));
+    #[rustfmt::skip]
+    let table: [(_, &[&str]); 4] = [
+        ("intake = {}", &keys[..3]),
+        (&token, &["prune_every", "suppression.key"]),
+        ("intake.local_only = false\nretention.prune_every = '24h'", &["suppression.key"]),
+        ("suppression.key = '0123456789abcdef0123456789abcdef'", &["prune_every"]),
+    ];
+    for (head, expected) in table {
+        let warnings = super::advice::warnings(&file(head, "sms 'transactional' twilio", ""));
+        let named = keys.into_iter().filter(|key| warnings[0].contains(key));
+        assert_eq!((warnings.len(), &Vec::from_iter(named)[..]), (1, expected));
+    }
+}
+
+#[tokio::test]
+async fn effective_settings_are_shown_with_their_sources_and_without_recipients() {
+    let config = file(
+        "",
+        "sms 'codes' vonage",
+        "resend.within = '30s'\nonly_to = ['+442079460018']",
+    );
+    let report = super::run(&config, true).await;
+    assert!(report.ok && report.warnings.concat().contains("prune_every"));
+    let text = super::text::render(&config, &report, true);
+    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    let channel = &serde_json::json!(report)["channels"][0];
+    for (key, value, source) in [
+        ("resend.within", "30s", "file"),
+        ("per_recipient", "15/h", "purpose"),
+        ("lease", "44s", "default"),
+    ] {
+        assert_eq!(
+            channel["settings"][key],
+            serde_json::json!({ "value": value, "source": source })
+        );
+        assert!(
+            text.contains(&format!("{key} = {value:?} {source}")),
+            "{text}"
+        );
+    }
+    assert_eq!(
+        channel["providers"][0]["request_timeout"]["source"],
+        "purpose"
+    );
+    assert!(channel["left_out"]["validity"].is_string() && text.contains("validity left out"));
+    assert!(!format!("{channel}{text}").contains("2079460018"));
 }

@@ -2,6 +2,7 @@
 
 use super::{ChannelGuarantees, CheckReport};
 use crate::config::Config;
+use crate::config::effective::{EffectiveSetting, SettingSource};
 use crate::ops::status::outages::describe_pause_with_command;
 use crate::provider::Provider;
 
@@ -59,6 +60,7 @@ fn channel_details(channel: &ChannelGuarantees) -> Vec<String> {
     lines.extend(channel.copies.iter().map(|it| format!("         {it}")));
     for provider in &channel.providers {
         lines.push(format!("         {}:", provider.name));
+        lines.push(setting_line("request_timeout", &provider.request_timeout));
         lines.extend(
             provider
                 .in_doubt
@@ -69,7 +71,28 @@ fn channel_details(channel: &ChannelGuarantees) -> Vec<String> {
     for limitation in &channel.limitations {
         lines.push(format!("         {}", limitation.text));
     }
+    lines.push("         settings:".to_owned());
+    let mut settings = Vec::from_iter(&channel.settings);
+    settings.sort_by_key(|(_, it)| it.source as u8);
+    lines.extend(settings.iter().map(|(key, it)| setting_line(key, it)));
+    for (key, condition) in &channel.left_out {
+        lines.push(format!(
+            "           {key:<40} left out: set only if {condition}"
+        ));
+    }
     lines
+}
+
+fn setting_line(key: &str, setting: &EffectiveSetting) -> String {
+    let source = match setting.source {
+        SettingSource::File => "file",
+        SettingSource::Purpose => "purpose",
+        SettingSource::Default => "default",
+    };
+    format!(
+        "           {:<40} {source}",
+        format!("{key} = {}", setting.value)
+    )
 }
 
 fn provider_summary(provider: &Provider, report: &CheckReport) -> String {

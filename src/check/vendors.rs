@@ -125,7 +125,8 @@ mod tests {
         assert!(report.ok);
         let mut warnings = report.warnings;
         warnings.extend(report.not_tested.into_iter().map(|it| it.what));
-        warnings.retain(|warning| !config.warnings.contains(warning));
+        let advice = check::advice::warnings(&config);
+        warnings.retain(|it| !config.warnings.contains(it) && !advice.contains(it));
         warnings
     }
 

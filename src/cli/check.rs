@@ -32,7 +32,7 @@ pub(super) struct CheckArgs {
     send_alert: bool,
     #[command(flatten)]
     account: AccountArgs,
-    /// Also print each channel's worst case, how each provider settles doubt, and the version of the time zone data.
+    /// Also print each channel's worst case and effective settings, how each provider settles doubt, and the version of the time zone data.
     #[arg(long, conflicts_with = "send_to")]
     verbose: bool,
     /// Print JSON.

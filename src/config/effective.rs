@@ -1,6 +1,6 @@
 //! A channel's effective settings by key, and where each comes from. `nuncio check` shows them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::Value;
@@ -125,6 +125,15 @@ impl EffectiveSettings {
     pub(super) fn is_off(&self, key: &str) -> bool {
         self.get(key).as_bool() == Some(false)
     }
+}
+
+/// See [`super::Config::explicit_keys`].
+pub(super) fn explicit_keys(file: &Section<'_, '_>) -> BTreeSet<String> {
+    file.table
+        .iter()
+        .filter_map(|(name, value)| Some((name, value.as_table()?)))
+        .flat_map(|(name, table)| table.keys().map(move |key| format!("{name}.{key}")))
+        .collect()
 }
 
 fn count(entries: usize) -> Value {

@@ -81,6 +81,7 @@ pub fn parse(name: &str, text: &str, env: Env<'_>) -> Result<Config, ConfigError
 /// Returns `None` only after recording an error.
 fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
     let unchecked_variables = environment::substitute(&mut file, used);
+    let explicit_keys = effective::explicit_keys(&file);
     let context = file.context;
     let database = process::database(&mut file);
     let has_broker = broker::is_enabled(&file);
@@ -175,6 +176,7 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
         warnings: [context.warnings.take(), unused(&providers, &channels)].concat(),
         unchecked_secrets: Vec::from_iter(context.unchecked.take()),
         unchecked_variables,
+        explicit_keys,
         channels,
         providers: settings::all(providers),
         names,

@@ -5,9 +5,11 @@ use std::time::Duration;
 use toml_span::Value;
 
 use super::LEASE_MARGIN;
+use super::effective::{EffectiveSetting, SettingSource};
 use crate::duration;
-use crate::provider::settings::ProviderEntries;
+use crate::provider::settings::{ProviderEntries, ProviderSettings};
 use crate::section::Section;
+use crate::section::values::format_duration;
 
 /// Without a spare, giving up on a slow response only causes doubt and duplicates. This is the most that fits into the
 /// default `shutdown_grace`.
@@ -53,6 +55,17 @@ pub(super) fn raise_defaults(file: &Section<'_, '_>, providers: &mut ProviderEnt
             }
         }
     }
+}
+
+/// A provider's timeout, and where it comes from.
+pub(crate) fn effective(provider: &ProviderSettings) -> EffectiveSetting {
+    let source = match provider.request_timeout {
+        _ if provider.has_explicit_timeout => SettingSource::File,
+        TIMEOUT_WITHOUT_SPARE => SettingSource::Purpose,
+        _ => SettingSource::Default,
+    };
+    let value = format_duration(provider.request_timeout).into();
+    EffectiveSetting { value, source }
 }
 
 fn provider_names<'a>(channel: &'a Value<'_>) -> impl Iterator<Item = &'a str> {

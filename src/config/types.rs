@@ -1,5 +1,6 @@
 //! The validated configuration.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -64,6 +65,8 @@ pub struct Config {
     /// Every provider, by name. Unused ones still serve lookups and receipts for earlier messages.
     pub providers: Vec<Provider>,
     pub names: ConfiguredNames,
+    /// Each `TABLE.KEY` that the file sets, even to its default.
+    pub explicit_keys: BTreeSet<String>,
     /// Logged at every start.
     pub warnings: Vec<String>,
     /// The secrets that [validation](super::Needs::VALIDATION) did not find.

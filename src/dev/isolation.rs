@@ -107,6 +107,7 @@ impl LocalServices {
             retention: file.retention,
             stop_keywords: file.stop_keywords.clone(),
             decode_ce_headers: file.decode_ce_headers,
+            explicit_keys: file.explicit_keys.clone(),
             warnings: Vec::new(),
             unchecked_secrets: Vec::new(),
             unchecked_variables: Vec::new(),

@@ -104,6 +104,14 @@ impl Ledger {
         done
     }
 
+    /// Whether the ledger has every migration of this version.
+    pub(crate) async fn is_migrated(&self) -> Result<bool, LedgerError> {
+        let mut connection = self.acquire().await?;
+        let mut transaction = connection.begin().await?;
+        confine(&mut transaction, SettingScope::Transaction).await?;
+        is_up_to_date(&mut transaction).await
+    }
+
     /// Checks that this user has the privileges to start a worker, including any pending migration. Changes nothing.
     pub async fn check_privileges(&self) -> Result<(), LedgerError> {
         let mut connection = self.acquire().await?;
@@ -285,7 +293,7 @@ async fn may_update(connection: &mut PgConnection) -> Result<(), LedgerError> {
 }
 
 /// The last migration that this program knows.
-pub(super) fn schema_version() -> i64 {
+pub(crate) fn schema_version() -> i64 {
     let versions = MIGRATIONS.iter().map(|migration| migration.version);
     versions.max().unwrap_or_default()
 }

@@ -4,4 +4,5 @@ mod check_account;
 mod json;
 mod scripts;
 mod time_zones;
+mod upgrade;
 mod usage;

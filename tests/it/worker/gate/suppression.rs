@@ -264,7 +264,7 @@ async fn a_secret_seals_the_existing_key_and_other_secrets_are_rejected() {
         }
         let checked = world.nuncio(wrong, &["check"]).await;
         insta::allow_duplicates! {
-        insta::assert_snapshot!(lines_with(&checked.stdout, "suppression.key"), @"failed the database: the suppression list's key is sealed with another secret than suppression.key: configure the original secret, or suppressed recipients would receive messages again");
+        insta::assert_snapshot!(lines_with(&checked.stdout, "than suppression.key"), @"failed the database: the suppression list's key is sealed with another secret than suppression.key: configure the original secret, or suppressed recipients would receive messages again");
         }
         let shown = world.nuncio(wrong, &["suppress", "show", ANN]).await;
         assert_eq!(shown.code, Some(2), "{}", shown.stdout);

@@ -1,0 +1,211 @@
+//! Warnings about protections that a file lacks. Each states what following it costs.
+//!
+//! `amqp_message_id_last` and `decode_ce_headers` are never advised: they change keys, and so resend messages.
+
+use crate::config::purpose::{Condition, Purpose};
+use crate::config::timeout::TIMEOUT_WITHOUT_SPARE;
+use crate::config::{Channel, Config, LEASE_MARGIN};
+use crate::provider::Provider;
+use crate::provider::email::EmailFeature;
+use crate::provider::facts::SuppressionScope;
+use crate::section::values::format_duration;
+
+/// What an earlier `nuncio init` wrote, as TOML, and the effect of removing it.
+#[rustfmt::skip]
+const REPLACED_VALUES: [(Purpose, &str, &str, &str); 4] = [
+    (Purpose::Codes, "policy", r#""at-most-once""#, "a code in doubt is then resent, and may arrive twice"),
+    (Purpose::Codes, "per_recipient", r#""5/h""#, "fewer people are then locked out, and one recipient can cost three times as much"),
+    (Purpose::Codes, "resend.latest_only", "true", "`latest_only` includes it, and also drops older messages that were never sent"),
+    (Purpose::Transactional, "per_recipient", r#""20/h""#, "no message is then dropped, not even in a producer's loop"),
+];
+
+pub(super) fn warnings(config: &Config) -> Vec<String> {
+    let of_file = [
+        missing_purposes,
+        replaced_values,
+        missing_protections,
+        short_timeouts,
+    ];
+    let of_channels = config
+        .channels
+        .iter()
+        .flat_map(|channel| match channel.purpose {
+            Some(Purpose::Codes) => for_codes(channel),
+            Some(Purpose::Marketing) => for_marketing(channel),
+            Some(Purpose::Transactional) | None => Vec::new(),
+        });
+    of_file
+        .iter()
+        .filter_map(|advise| advise(config))
+        .chain(of_channels)
+        .collect()
+}
+
+fn missing_purposes(config: &Config) -> Option<String> {
+    let lacking = config
+        .channels
+        .iter()
+        .filter(|it| !it.effective.is_explicit("purpose"));
+    let names = list(lacking.map(|it| it.name.to_string()), ", ")?;
+    Some(format!(
+        "no `purpose` on {names}: set \"codes\", \"transactional\" or \"marketing\" to get its protections, or \
+         `purpose = false`. A purpose may send counted duplicates, erase content, drop reset links or messages over a \
+         limit, and change the bytes of a waiting request: see docs/reference/purposes.md"
+    ))
+}
+
+fn replaced_values(config: &Config) -> Option<String> {
+    let found = REPLACED_VALUES
+        .iter()
+        .filter_map(|(purpose, key, value, effect)| {
+            let channels = config.channels.iter().filter(|it| {
+                it.purpose == Some(*purpose)
+                    && (*key != "resend.latest_only" || it.latest_only)
+                    && it.effective.get(key).to_string().as_str() == *value
+            });
+            let names = list(channels.map(|it| it.name.to_string()), ", ")?;
+            Some(format!("`{key} = {value}` from {names} ({effect})"))
+        });
+    let found = list(found, "; ")?;
+    Some(format!(
+        "the purpose has replaced values that an earlier `nuncio init` wrote: remove {found}"
+    ))
+}
+
+fn missing_protections(config: &Config) -> Option<String> {
+    let is_open = config
+        .intake
+        .as_ref()
+        .is_some_and(|it| it.listen.is_some() && it.callers.is_empty());
+    let is_unset = |key| !config.explicit_keys.contains(key);
+    let protections = [
+        (
+            is_unset("retention.prune_every"),
+            "`retention.prune_every = \"24h\"` (the ledger stops growing, because it deletes notifications older than \
+             `retention.keep`; set `false` if `nuncio prune` does that)",
+        ),
+        (
+            is_open && is_unset("intake.local_only"),
+            "`intake.local_only = true` (the API, which has no tokens, then refuses requests through a proxy, also \
+             your own; set `false` to serve them)",
+        ),
+        (
+            is_unset("suppression.key") && is_unset("suppression.key_optional"),
+            "`suppression.key` (a backup then hides who opted out, but the key can never be changed, and no process \
+             starts without it; set `suppression.key_optional = true` to do without)",
+        ),
+    ];
+    let missing = protections
+        .into_iter()
+        .filter(|(is_missing, _)| *is_missing);
+    let missing = list(missing.map(|(_, text)| text.to_owned()), "; ")?;
+    Some(format!(
+        "the file lacks protections that `nuncio init` writes: {missing}"
+    ))
+}
+
+fn short_timeouts(config: &Config) -> Option<String> {
+    let short = config.providers.iter().filter(|provider| {
+        let mut used = config.channels.iter().flat_map(|it| &it.providers);
+        !provider.has_explicit_timeout
+            && provider.request_timeout < TIMEOUT_WITHOUT_SPARE
+            && used.any(|it| it.name == provider.name)
+            && !config.names.has_spare(&provider.name)
+    });
+    let names = list(short.map(|it| it.name.to_string()), ", ")?;
+    let [timeout, lease, window] = [
+        TIMEOUT_WITHOUT_SPARE,
+        TIMEOUT_WITHOUT_SPARE + LEASE_MARGIN,
+        2 * TIMEOUT_WITHOUT_SPARE,
+    ]
+    .map(format_duration);
+    Some(format!(
+        "without a spare, giving up on a slow response only causes doubt and duplicates: set `request_timeout = \
+         \"{timeout}\"` on {names}. A hung request or a crash then delays its message for longer. If they are set, \
+         `shutdown_grace` must exceed {timeout}, `lease` must exceed {lease}, and `dedupe.window` must be at least {window}"
+    ))
+}
+
+fn for_codes(channel: &Channel) -> Vec<String> {
+    let (name, settings) = (&channel.name, &channel.effective);
+    let mut warnings = Vec::new();
+    if !settings.is_explicit("ignores_suppression") {
+        warnings.push(format!(
+            "channel {name} is for codes, so an opt-out locks a person out: set `ignores_suppression = true`, which \
+             also sends to those who opted out or bounced, or `false`"
+        ));
+    }
+    let permission = channel
+        .providers
+        .iter()
+        .find_map(|it| it.facts.untracked_permission);
+    if let Some(permission) = permission.filter(|_| !settings.is_explicit("tracking")) {
+        warnings.push(format!(
+            "channel {name} is for codes, and click tracking may rewrite its links: allow {permission}, and then set \
+             `tracking = false`. Without that permission, every email is then denied"
+        ));
+    }
+    if let Some(unmet) = settings.left_out.get("expires_after") {
+        warnings.push(format!(
+            "channel {name} sends stale codes, because its purpose's expiry applies only if {}: set `expires_after`, \
+             which drops late messages",
+            unmet.describe()
+        ));
+    }
+    warnings
+}
+
+fn for_marketing(channel: &Channel) -> Vec<String> {
+    let name = &channel.name;
+    let mut warnings = Vec::new();
+    let unmet = channel.effective.left_out.get("one_click_unsubscribe");
+    if let Some(unmet) = unmet.filter(|it| **it != Condition::Email) {
+        warnings.push(format!(
+            "channel {name} sends campaigns without one-click unsubscribe, which mailboxes require of bulk senders. It \
+             is added if {}, and nuncio must then stay reachable for the links. If the emails have their own, set \
+             `one_click_unsubscribe = false`",
+            unmet.describe()
+        ));
+    }
+    for provider in &channel.providers {
+        // An `http` provider has this feature exactly if its template reads `headers`.
+        let drops_headers =
+            provider.kind == "http" && !provider.adapter.supports(EmailFeature::Sender);
+        if drops_headers && channel.consent.unsubscribe_url.is_some() {
+            warnings.push(format!(
+                "channel {name} sends campaigns without one-click unsubscribe, because the request of {} lacks \
+                 `{{{{ headers }}}}`: add it, which also forwards the producers' headers",
+                provider.name
+            ));
+        }
+        warnings.extend(missing_bulk_stream(channel, provider).map(|setting| {
+            format!(
+                "channel {name} sends campaigns on the transactional stream of {}, and needs a second provider with \
+                 `{setting}`. Opt-outs are kept by stream, so moving at once would reach people who opted out: first \
+                 import the old stream's with `nuncio suppress add --file`, give the new stream its webhook, and then \
+                 move the channel",
+                provider.name
+            )
+        }));
+    }
+    warnings
+}
+
+/// The setting that a campaign needs, if it is on its vendor's transactional stream.
+pub(super) fn missing_bulk_stream(channel: &Channel, provider: &Provider) -> Option<String> {
+    let SuppressionScope::Stream { key, default, bulk } = provider.facts.suppression else {
+        return None;
+    };
+    let stream = provider
+        .template
+        .as_json()
+        .get(key)
+        .and_then(|it| it.as_str());
+    let is_default = stream.is_none_or(|it| it.eq_ignore_ascii_case(default));
+    (is_default && channel.purpose == Some(Purpose::Marketing)).then(|| format!("{key} = {bulk:?}"))
+}
+
+/// `None` without items.
+fn list(items: impl Iterator<Item = String>, separator: &str) -> Option<String> {
+    Some(Vec::from_iter(items).join(separator)).filter(|it| !it.is_empty())
+}
