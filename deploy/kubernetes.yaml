@@ -28,6 +28,9 @@ data:
     key = "env:NUNCIO_SUPPRESSION_KEY"      # openssl rand -hex 32. Back it up: it can never be changed
     key_optional = true                     # start without it, until the ledger has been sealed with it
 
+    [retention]
+    prune_every = false                     # the CronJob below prunes
+
     [http]
     listen = "0.0.0.0:8080"
 
@@ -57,7 +60,7 @@ data:
     # Describe your channels and providers: docs/reference/configuration.md
     [channels.sms]
     kind = "sms"
-    policy = "at-least-once"
+    purpose = "transactional"
     providers = ["twilio"]
     from = "+15005550006"
 

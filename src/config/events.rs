@@ -291,6 +291,7 @@ mod tests {
             Some(match name {
                 "NUNCIO_DATABASE_URL" => "postgres://localhost/nuncio".to_owned(),
                 "NUNCIO_AMQP_URL" => "amqp://localhost".to_owned(),
+                "NUNCIO_SUPPRESSION_KEY" => "k".repeat(32),
                 _ => "a token".to_owned(),
             })
         };

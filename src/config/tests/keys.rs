@@ -27,7 +27,6 @@ fn example_env(name: &str) -> Option<String> {
     match name {
         "SHOP_DATABASE_URL" => Some("postgres://localhost/shop".into()),
         "NUNCIO_WEBHOOK_SECRET" => Some("whsec_c2VjcmV0".into()),
-        "NUNCIO_SUPPRESSION_KEY" => Some("k".repeat(32)),
         _ => env(name).or_else(|| secret(name)),
     }
 }

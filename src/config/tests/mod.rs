@@ -27,6 +27,7 @@ fn env(name: &str) -> Option<String> {
             Some("postgres://nuncio:secret@db/nuncio?sslmode=verify-full".into())
         }
         "NUNCIO_AMQP_URL" => Some("amqp://nuncio:secret@mq:5672/%2f".into()),
+        "NUNCIO_SUPPRESSION_KEY" => Some("k".repeat(32)),
         "EMPTY" => Some(String::new()),
         "TWO_LINES" => Some("one\ntwo".into()),
         _ if name.starts_with("GATEWAY_") => Some("t0ken".into()),

@@ -5,6 +5,7 @@ mod first_steps;
 mod guides;
 mod ledgers;
 mod move_an_application;
+mod production;
 mod readme;
 mod rules;
 
