@@ -205,6 +205,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
                 "last_acceptance_pkey",
                 "pinned_resend_pkey",
                 "process_scope_pkey",
+                "provider_request_pkey",
                 "refusal_pkey",
                 "request_scope_pkey",
                 "stream_pkey",

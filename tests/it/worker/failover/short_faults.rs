@@ -98,6 +98,9 @@ async fn without_credit_the_newest_code_probes_for_free_and_its_delivery_release
         .wait_for_row("follows", "sms", "older", |row| row.phase == Sent)
         .await;
     shop.wait_for_resend("lost", Accepted).await;
+    // Three more requests, and no second refund.
+    shop.wait_for_rows("select from budget_usage where used = 13")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
