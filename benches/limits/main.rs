@@ -16,6 +16,7 @@ mod reconciling;
 mod scenarios;
 mod sending;
 mod setup;
+mod short_faults;
 mod uplink;
 
 use std::num::NonZeroUsize;
@@ -42,10 +43,11 @@ struct Args {
     /// The nuncio binary to measure.
     #[arg(long, value_name = "PATH", default_value = env!("CARGO_BIN_EXE_nuncio"))]
     nuncio: PathBuf,
-    /// Instead, measure how many messages get through a provider's outage.
-    #[arg(long, requires = "against", conflicts_with_all = ["only", "jobs"])]
-    outage: bool,
-    /// The baseline for --outage.
+    /// Instead, measure what gets through a provider's faults.
+    #[arg(long, value_name = "WHICH", num_args = 0..=1, require_equals = true, default_missing_value = "all")]
+    #[arg(conflicts_with_all = ["only", "jobs"], requires_ifs = [("all", "against"), ("long", "against")])]
+    outage: Option<Outages>,
+    /// The baseline for long outages.
     #[arg(long, value_name = "BINARY", requires = "outage")]
     against: Option<PathBuf>,
     /// Print JSON.
@@ -56,11 +58,27 @@ struct Args {
     _bench: bool,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Outages {
+    /// Short faults of the only provider, compared with a plain sender.
+    Short,
+    /// Outages of 150 s with and without a spare, compared with the baseline.
+    Long,
+    All,
+}
+
+/// The result of one kind of [`Outages`].
+struct Report {
+    holds: bool,
+    text: String,
+    json: Value,
+}
+
 #[tokio::main]
 async fn main() -> ExitCode {
     let args = Args::parse();
-    if let Some(baseline) = &args.against {
-        return outage::compare(&args.nuncio, baseline, args.json).await;
+    if let Some(outages) = args.outage {
+        return compare(&args, outages).await;
     }
     let mut scenarios = scenarios::all();
     let names: Vec<&str> = scenarios.iter().map(|(name, _)| &**name).collect();
@@ -90,6 +108,28 @@ async fn main() -> ExitCode {
     results.sort_by(|a, b| a.0.cmp(&b.0));
     print(&results, args.json);
     ExitCode::from(u8::from(results.iter().any(|(_, result)| !result.holds)))
+}
+
+async fn compare(args: &Args, outages: Outages) -> ExitCode {
+    let mut reports = Vec::new();
+    if outages != Outages::Long {
+        reports.push(("short", short_faults::compare(&args.nuncio).await));
+    }
+    if outages != Outages::Short {
+        let baseline = args.against.as_ref().expect("clap requires it");
+        reports.push(("long", outage::compare(&args.nuncio, baseline).await));
+    }
+    if args.json {
+        let entries = reports
+            .iter()
+            .map(|(name, report)| (*name, report.json.clone()));
+        println!("{:#}", entries.collect::<Value>());
+    } else {
+        for (_, report) in &reports {
+            println!("{}", report.text);
+        }
+    }
+    ExitCode::from(u8::from(reports.iter().any(|(_, report)| !report.holds)))
 }
 
 fn matches(pattern: &str, name: &str) -> bool {

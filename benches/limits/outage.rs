@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::path::Path;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
@@ -13,6 +12,7 @@ use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
 use serde::Serialize;
 use tokio::runtime::Handle;
 
+use crate::Report;
 use crate::harness::{HttpClient, Sandbox, recipient};
 use crate::setup::{Setup, plan, sandbox_provider};
 
@@ -99,7 +99,7 @@ struct Comparison {
 }
 
 /// Runs every outage with both builds, side by side.
-pub async fn compare(nuncio: &Path, baseline: &Path, json: bool) -> ExitCode {
+pub async fn compare(nuncio: &Path, baseline: &Path) -> Report {
     eprintln!("running the outages; this takes five minutes");
     let runs = OUTAGES.map(|outage| {
         [nuncio, baseline].map(|binary| {
@@ -123,12 +123,11 @@ pub async fn compare(nuncio: &Path, baseline: &Path, json: bool) -> ExitCode {
             });
         }
     }
-    if json {
-        println!("{:#}", serde_json::json!(comparisons));
-    } else {
-        print_table(&comparisons);
+    Report {
+        holds: comparisons.iter().all(|one| one.holds),
+        text: render(&comparisons),
+        json: serde_json::json!(comparisons),
     }
-    ExitCode::from(u8::from(comparisons.iter().any(|one| !one.holds)))
 }
 
 impl Outage {
@@ -268,7 +267,7 @@ async fn sent_at(http: &HttpClient, sandbox: &Sandbox, key: &str) -> Vec<DateTim
         .collect()
 }
 
-fn print_table(comparisons: &[Comparison]) {
+fn render(comparisons: &[Comparison]) -> String {
     let mut table = table([
         "fault",
         "failing",
@@ -305,6 +304,8 @@ fn print_table(comparisons: &[Comparison]) {
             if one.holds { "yes" } else { "NO" }.to_owned(),
         ]);
     }
-    println!("{MESSAGES} messages each, with the baseline in parentheses:");
-    println!("{}", indented(&table));
+    format!(
+        "{MESSAGES} messages each, with the baseline in parentheses:\n{}",
+        indented(&table)
+    )
 }
