@@ -3,6 +3,17 @@
 use std::path::Path;
 use std::process::Command;
 
+/// Everything that is compiled into the programs.
+const SOURCES: [&str; 7] = [
+    "src",
+    "jobs/bin",
+    "migrations",
+    ".sqlx",
+    "docs/openapi.json",
+    "Cargo.toml",
+    "Cargo.lock",
+];
+
 fn main() {
     check_queries();
     set_version();
@@ -44,8 +55,10 @@ fn packaged_commit() -> Option<String> {
     Some(format!("{}{changed}", hash.get(..10)?))
 }
 
-/// Skipped for a developer's debug builds, which every commit would invalidate. Checkouts made by `cargo install --git`
-/// carry cargo's marker file and never change.
+/// The commit at which the sources were last compiled: a later commit that leaves them alone rebuilds nothing.
+///
+/// Skipped for a developer's debug builds. Checkouts made by `cargo install --git` carry cargo's marker file and never
+/// change.
 fn checked_out_commit() -> Option<String> {
     let is_debug = std::env::var("PROFILE").is_ok_and(|profile| profile == "debug");
     let changes = !Path::new(".cargo-ok").exists();
@@ -53,9 +66,8 @@ fn checked_out_commit() -> Option<String> {
     if is_debug && changes || !Path::new(".git").exists() {
         return None;
     }
-    let log = git(&["rev-parse", "--git-path", "logs/HEAD"])?;
-    for changes in [&log, "src", "jobs"] {
-        println!("cargo::rerun-if-changed={changes}");
+    for source in SOURCES {
+        println!("cargo::rerun-if-changed={source}");
     }
     git(&[
         "describe",
