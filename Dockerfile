@@ -25,7 +25,7 @@ RUN find src jobs -name '*.rs' -exec touch {} + \
     && cargo build --profile dist --features jemalloc --locked --bins
 
 # glibc, CA certificates and user 65532; no shell, no package manager.
-FROM gcr.io/distroless/cc-debian12:nonroot
+FROM gcr.io/distroless/cc-debian13:nonroot
 COPY --from=build \
     /nuncio/target/dist/nuncio \
     /nuncio/target/dist/reconcile \
