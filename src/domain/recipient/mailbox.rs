@@ -282,6 +282,7 @@ mod tests {
             ("xn--gr-zia@example.org", "xn--gr-zia@example.org"),
             ("a@ＥＸＡＭＰＬＥ.org", "a@example.org"),
             ("a@example。org", "a@example.org"),
+            ("a@mail_1.example.org", "a@mail_1.example.org"),
             ("\"a b\"@example.org", "\"a b\"@example.org"),
             ("a@pаypal.example", "a@xn--pypal-4ve.example"),
         ];
