@@ -1,7 +1,7 @@
 //! A private Kannel with its fake SMSC, run by `scripts/kannel`.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use percent_encoding::percent_decode_str;
@@ -34,7 +34,7 @@ impl Kannel {
     /// Starts it with further lines for the `sendsms-user` group.
     pub async fn start(settings: &[&str]) -> Self {
         let directory = std::env::temp_dir().join(environment::unique_name());
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/kannel");
+        let script = super::tools::script("kannel");
         let mut script = Command::new(script)
             .arg(&directory)
             .args(settings)

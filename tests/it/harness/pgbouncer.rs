@@ -24,7 +24,7 @@ pub struct PgBouncer {
 impl PgBouncer {
     /// Starts PgBouncer with extra settings, and waits until it responds.
     pub async fn serve(world: &World, more: &str) -> Self {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/pgbouncer");
+        let script = super::tools::script("pgbouncer");
         let found = Command::new(script).stderr(Stdio::inherit()).output();
         let found = found.await.expect("the script can be run");
         assert!(found.status.success(), "PgBouncer is not installed");

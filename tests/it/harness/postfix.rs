@@ -1,7 +1,7 @@
 //! A private Postfix, run by `scripts/postfix`.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -20,7 +20,7 @@ impl Postfix {
     /// Starts a relay to a loopback port, with further lines for its `main.cf`.
     pub async fn start(relay_port: u16, settings: &[String]) -> Self {
         let directory = std::env::temp_dir().join(environment::unique_name());
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/postfix");
+        let script = super::tools::script("postfix");
         let mut script = Command::new(script)
             .arg(&directory)
             .arg(relay_port.to_string())

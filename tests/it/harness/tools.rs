@@ -1,15 +1,24 @@
 //! Python, Node.js and Mailpit for the few tests that need them, installed on demand.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use tokio::process::Command;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
+/// The path of a script that installs or runs a third-party tool, which only extended tests may use.
+pub fn script(name: &str) -> PathBuf {
+    assert!(
+        std::env::var_os("NUNCIO_TEST_WITHOUT_TOOLS").is_none(),
+        "this test needs scripts/{name}: add it to tests/it/extended.txt"
+    );
+    Path::new(ROOT).join("scripts").join(name)
+}
+
 /// Installs a tool unless it is present. A failure fails the test: no test is skipped for a missing tool.
 pub async fn require(tool: &str) {
-    let mut script = Command::new(Path::new(ROOT).join("scripts/test-tools"));
+    let mut script = Command::new(script("test-tools"));
     let status = script.arg(tool).stdin(Stdio::null()).status().await;
     let status = status.expect("scripts/test-tools can be run");
     assert!(status.success(), "{tool} could not be installed");

@@ -8,11 +8,11 @@ use serde_json::Value;
 use tokio::process::Child;
 use url::Url;
 
-use crate::harness::{HttpClient, wait_until};
+use crate::harness::{HttpClient, tools, wait_until};
 
 /// The path of `promtool` or `prometheus`.
 pub fn program(name: &str) -> PathBuf {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/prometheus");
+    let script = tools::script("prometheus");
     let found = Command::new(script).stderr(Stdio::inherit()).output();
     let found = found.expect("the script can be run");
     assert!(found.status.success(), "Prometheus is not available");
