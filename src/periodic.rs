@@ -1,5 +1,6 @@
-//! The loop of periodic tasks.
+//! The loop of periodic tasks, and shorter intervals for tests.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -19,13 +20,30 @@ pub fn repeat<'a, S: Send + 'a>(
     pass: Pass<S>,
 ) -> BoxFuture<'a, ()> {
     let passes = async move {
-        sleep(delay).await;
+        sleep(interval(delay)).await;
         loop {
             let pause = pass(&mut state).await;
-            sleep(pause).await;
+            sleep(interval(pause)).await;
         }
     };
     until(stop, Box::pin(passes))
+}
+
+/// Makes a debug build shorten every [`interval`]. Release builds ignore it.
+pub const SHORT_INTERVALS_VARIABLE: &str = "NUNCIO_TEST_SHORT_INTERVALS";
+
+/// A fixed interval that tests may shorten to a fifth, but not below a second, where polling would load the machine.
+///
+/// Not for leases and timeouts: a busy machine needs all of their time.
+#[must_use]
+pub fn interval(normal: Duration) -> Duration {
+    static IS_SHORT: LazyLock<bool> =
+        LazyLock::new(|| std::env::var_os(SHORT_INTERVALS_VARIABLE).is_some());
+    if cfg!(debug_assertions) && *IS_SHORT {
+        (normal / 5).max(Duration::from_secs(1)).min(normal)
+    } else {
+        normal
+    }
 }
 
 /// Not generic, so that it is compiled once.

@@ -21,6 +21,7 @@ use crate::domain::send::breaker::Availability;
 use crate::intake::batch::MAX_BATCH_BYTES;
 use crate::intake::peek::PeekedFields;
 use crate::intake::raw::RawMessage;
+use crate::periodic::interval;
 use crate::worker::lane::{Lane, Route};
 use crate::worker::slots::Slots;
 
@@ -170,7 +171,7 @@ impl<'a> ConsumerSession<'a> {
         };
         let idle = match self.mode {
             ConsumeMode::OneByOne(_) => IDLE_TIMEOUT,
-            ConsumeMode::Batches | ConsumeMode::Probe => RENEW_AFTER,
+            ConsumeMode::Batches | ConsumeMode::Probe => interval(RENEW_AFTER),
         };
         let mut renewal = Instant::now() + idle;
         loop {
@@ -439,7 +440,7 @@ fn awaits_window(lane: &Lane, message: &RawMessage) -> bool {
 /// are still retried: one that was committed would otherwise be left in doubt, although nothing was sent.
 async fn requeue_during_outage(consumer: &QueueConsumer, amqp: AmqpChannel) -> Infallible {
     consumer.wait_for_ledger_outage().await;
-    tokio::time::sleep(REQUEUE_DELAY).await;
+    tokio::time::sleep(interval(REQUEUE_DELAY)).await;
     consumer.wait_for_ledger_outage().await;
     let _ = amqp.close(200, "the database is unavailable".into()).await;
     pending().await

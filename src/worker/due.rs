@@ -18,6 +18,7 @@ use crate::domain::message::notification::Kind;
 use crate::domain::send::breaker::Availability;
 use crate::ledger::transition::due::{DuePage, DueQuery};
 use crate::ledger::{Ledger, LedgerError};
+use crate::periodic::interval;
 use crate::reconnect::Reconnect;
 use crate::telemetry::metrics::result;
 
@@ -67,7 +68,7 @@ pub async fn claim_due_rows(lane: Arc<Lane>, ledger: Ledger, stop: CancellationT
     // A claim that commits after this process exits would leave rows in doubt that were never requested.
     while unconfirmed
         .iter()
-        .any(|claim| claim.started.elapsed() < SHUTDOWN_COMMIT_WAIT)
+        .any(|claim| claim.started.elapsed() < interval(SHUTDOWN_COMMIT_WAIT))
     {
         if let Err(error) = release_unconfirmed(&lane, &ledger, &mut unconfirmed).await {
             tracing::warn!(channel = %lane.channel.name, %error, "cannot release unconfirmed claims");

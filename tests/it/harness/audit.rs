@@ -176,15 +176,10 @@ impl World {
             assert_eq!(ready, 0, "messages remain in {queue}");
             read |= consumers > 0;
         }
-        // A queue without a consumer has no unacked messages. With a consumer, a quorum queue's counts lag by up to 5
-        // s, or 1 s if scripts/services started the broker.
+        // A queue without a consumer has no unacked messages.
         if read {
             wait_until("no message is unacked", async || {
-                let depths = self.broker.depths().await.unwrap_or_default();
-                depths
-                    .values()
-                    .all(|depth| depth.unacked == 0)
-                    .then_some(())
+                matches!(self.broker.unacked().await, None | Some(0)).then_some(())
             })
             .await;
         }

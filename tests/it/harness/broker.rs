@@ -97,6 +97,38 @@ impl Broker {
         Some(listed.lines().filter(ours).filter_map(depth).collect())
     }
 
+    /// The unacked messages in the test's queues. Unlike [`Broker::depths`], it never lags. `None` without rabbitmqctl.
+    pub async fn unacked(&self) -> Option<u64> {
+        let (vhost, prefix) = (self.vhost(), &self.prefix);
+        let sum = eval(&format!(
+            r#"lists:sum([
+                case amqqueue:get_type(Q) of
+                    rabbit_quorum_queue ->
+                        Query = fun rabbit_fifo:query_messages_checked_out/1,
+                        {{ok, {{_, N}}, _}} = ra:leader_query(amqqueue:get_pid(Q), Query, 60000), N;
+                    _ -> [{{_, N}}] = rabbit_amqqueue:info(Q, [messages_unacknowledged]), N
+                end || Q <- rabbit_amqqueue:list(<<"{vhost}">>),
+                       {{resource, _, _, <<"{prefix}", _/binary>>}} <- [amqqueue:get_name(Q)]])."#
+        ))
+        .await?;
+        Some(sum.parse().unwrap_or_else(|_| panic!("not a count: {sum}")))
+    }
+
+    /// Creates a virtual host in which the user may do anything.
+    pub async fn add_vhost(vhost: &str, user: &str) {
+        let user = if user.is_empty() { "guest" } else { user };
+        let added = eval(&format!(
+            r#"Vhost = <<"{vhost}">>, User = <<"{user}">>, All = <<".*">>,
+               ok = rabbit_vhost:add(Vhost, User),
+               rabbit_auth_backend_internal:set_permissions(User, Vhost, All, All, All, User)."#
+        ))
+        .await;
+        assert_eq!(
+            added.expect("NUNCIO_RABBITMQCTL is set: run scripts/test"),
+            "ok"
+        );
+    }
+
     pub fn vhost(&self) -> &str {
         self.url.path().trim_start_matches('/')
     }
@@ -185,17 +217,14 @@ impl Declared {
     }
 }
 
-/// The virtual host that all tests of this process share, because `rabbitmqctl` takes a second to create one. It is
+/// The virtual host that all tests of this process share, because `rabbitmqctl` takes a second to delete one. It is
 /// deleted when the process exits, even after a crash.
 async fn shared_vhost(ctl: &[String], user: &str) -> &'static str {
     static VHOST: OnceCell<(String, Child)> = OnceCell::const_new();
     let (vhost, _) = VHOST
         .get_or_init(|| async {
             let vhost = format!("nuncio_it_{}", std::process::id());
-            let user = if user.is_empty() { "guest" } else { user };
-            run(ctl, &["-q", "add_vhost", &vhost]).await;
-            let grant = ["-q", "set_permissions", "-p", &vhost, user];
-            run(ctl, &[&grant[..], &[".*"; 3]].concat()).await;
+            Broker::add_vhost(&vhost, user).await;
             let mut delete: Vec<&str> = ctl.iter().map(String::as_str).collect();
             delete.extend(["-q", "delete_vhost", &vhost]);
             let janitor = janitor::run_on_exit(&delete);
@@ -230,6 +259,27 @@ async fn queue_counts(channel: &AmqpChannel, queue: &str) -> lapin::Result<(u32,
         .queue_declare(queue.into(), passive, FieldTable::default())
         .await?;
     Ok((counts.message_count(), counts.consumer_count()))
+}
+
+/// Evaluates Erlang on the broker. `erl_call` takes milliseconds, whereas `rabbitmqctl` starts a virtual machine.
+async fn eval(expression: &str) -> Option<String> {
+    let Some(erl_call) = environment::command("NUNCIO_ERL_CALL") else {
+        let value = run(&environment::rabbitmqctl()?, &["eval", expression]).await;
+        return Some(value.trim().to_owned());
+    };
+    let pipe = ["sh", "-c", r#"printf '%s\n' "$0" | "$@""#, expression].map(str::to_owned);
+    // Concurrent callers need different node names.
+    let name = environment::unique_name();
+    let result = run(&[&pipe[..], &erl_call].concat(), &["-h", &name, "-e"]).await;
+    let value = result
+        .trim()
+        .strip_prefix("{ok, ")
+        .and_then(|rest| rest.strip_suffix('}'));
+    Some(
+        value
+            .unwrap_or_else(|| panic!("{expression}: {result}"))
+            .to_owned(),
+    )
 }
 
 pub(super) async fn run(ctl: &[String], arguments: &[&str]) -> String {

@@ -239,7 +239,7 @@ impl Config {
         self
     }
 
-    /// Connections to the database.
+    /// Connections to the database. Each costs Postgres about 0.1 s, so use one where a test holds no lock.
     pub fn pool(mut self, connections: u32) -> Self {
         self.pool = connections;
         self

@@ -12,7 +12,12 @@ pub fn url(name: &str) -> Url {
 
 /// NUNCIO_RABBITMQCTL split into arguments, if it is set.
 pub fn rabbitmqctl() -> Option<Vec<String>> {
-    let words = std::env::var("NUNCIO_RABBITMQCTL").ok()?;
+    command("NUNCIO_RABBITMQCTL")
+}
+
+/// The command in a variable, split into arguments.
+pub fn command(variable: &str) -> Option<Vec<String>> {
+    let words = std::env::var(variable).ok()?;
     let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
     (!words.is_empty()).then_some(words)
 }

@@ -25,12 +25,8 @@ impl HttpResponse {
 pub struct HttpClient(reqwest::Client);
 
 impl HttpClient {
-    /// Uses a timeout that only a failing test reaches.
     pub fn new() -> Self {
-        // Fails harmlessly if the crypto provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = reqwest::Client::builder().timeout(2 * WAIT_TIMEOUT).build();
-        Self(client.expect("an HTTP client can be made"))
+        Self(reqwest_client())
     }
 
     /// Sends a request; `None` if there was no response.
@@ -56,4 +52,14 @@ impl HttpClient {
     pub async fn get(&self, url: &str) -> HttpResponse {
         self.request(Method::GET, url, String::new()).await
     }
+}
+
+/// A client without the system's certificates, which are slow to load. Only a failing test reaches its timeout.
+pub fn reqwest_client() -> reqwest::Client {
+    // Fails harmlessly if the crypto provider is already installed.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let client = reqwest::Client::builder()
+        .tls_certs_only([])
+        .timeout(2 * WAIT_TIMEOUT);
+    client.build().expect("an HTTP client can be made")
 }

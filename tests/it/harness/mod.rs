@@ -57,7 +57,7 @@ pub use broker::{Broker, Depth};
 pub use cluster::Server;
 pub use config::{Channel, Config, Supports};
 pub use database::{AMPLE_CONCURRENCY, Database};
-pub use http::{HttpClient, HttpResponse};
+pub use http::{HttpClient, HttpResponse, reqwest_client};
 pub use kannel::{Kannel, Sms};
 pub use mailpit::{Mailpit, Received};
 pub use nginx::{Nginx, reserve_port};

@@ -18,6 +18,9 @@ use super::wait::{Deadline, WAIT_TIMEOUT, block_on_thread, wait_until};
 /// The timeout for scraping a worker's metrics after a test failure.
 const FINAL_SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The file of trusted certificates in a world's folder.
+pub(super) const TRUST_STORE: &str = "trust-store.pem";
+
 /// A program's exit code and output.
 #[derive(Clone, Debug)]
 pub struct Exit {
@@ -69,10 +72,6 @@ impl ScrapedMetrics {
 }
 
 impl Worker {
-    pub(super) fn spawn(outputs: &Outputs, config: &Path, arguments: &[&str]) -> Self {
-        Self::spawn_with(outputs, config, arguments, &[])
-    }
-
     /// Spawns with extra environment variables.
     pub(super) fn spawn_with(
         outputs: &Outputs,
@@ -120,6 +119,7 @@ impl Worker {
             .arg("--config")
             .arg(config)
             .args(arguments)
+            .envs(minimal_trust_store(outputs))
             .envs(environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -352,6 +352,14 @@ impl Drop for Worker {
     }
 }
 
+/// Variables that replace the system's certificates, whose parsing is a sixth of a worker's start, with a single one.
+fn minimal_trust_store(outputs: &Outputs) -> [(&'static str, PathBuf); 2] {
+    [
+        ("SSL_CERT_FILE", outputs.folder().join(TRUST_STORE)),
+        ("SSL_CERT_DIR", PathBuf::new()),
+    ]
+}
+
 /// The listen address in a program's log.
 fn address_in(log: &str) -> Option<SocketAddr> {
     let (_, rest) = log.split_once("started address=")?;
@@ -386,6 +394,7 @@ pub(super) async fn run(
     let (log, stderr) = outputs.file(program);
     let running = Command::new(path)
         .args(arguments)
+        .envs(minimal_trust_store(outputs))
         .envs(environment.iter().map(|(name, value)| (name, value)))
         .stdin(Stdio::null())
         .stderr(stderr)

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 /// it.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A poll often costs a query or a connection, so the pause grows to a tenth of the time waited, within these bounds.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The most time that one poll can deduct from the timeout. If the machine is suspended, so is whatever the test is
 /// waiting for.
@@ -40,7 +42,7 @@ impl Deadline {
 
 /// Polls until `poll` returns a value. `what` describes the condition in the timeout message.
 pub async fn wait_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut patience = Deadline::new();
+    let (mut patience, began) = (Deadline::new(), Instant::now());
     loop {
         if let Some(found) = poll().await {
             return found;
@@ -50,7 +52,8 @@ pub async fn wait_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>)
             "timed out after {} s waiting until: {what}",
             WAIT_TIMEOUT.as_secs()
         );
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep((began.elapsed() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL))
+            .await;
     }
 }
 

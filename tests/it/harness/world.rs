@@ -8,6 +8,7 @@ use nuncio::broker::publisher::Publisher as Confirmed;
 use nuncio::broker::topology;
 use nuncio::domain::message::identity;
 use nuncio::ledger::Ledger;
+use nuncio::periodic::SHORT_INTERVALS_VARIABLE;
 use nuncio::simulation::sandbox::Settings;
 use uuid::Uuid;
 
@@ -20,6 +21,7 @@ use super::process::{self, Exit, Worker};
 use super::publisher::{Published, Publisher};
 use super::rows::{self, Line, Quarantined, Row};
 use super::sandbox::Sandbox;
+use super::tls::CertificateAuthority;
 use super::wait::wait_until;
 
 /// A database, a broker namespace, a sandbox and a directory. All are removed on drop, and a failed test prints its
@@ -33,6 +35,7 @@ pub struct World {
     pub(super) published: Published,
     folder: PathBuf,
     configs: AtomicU32,
+    has_short_intervals: bool,
 }
 
 impl World {
@@ -41,11 +44,23 @@ impl World {
         Self::with_sandbox(Settings::default()).await
     }
 
+    /// A world whose workers shorten their [fixed intervals](nuncio::periodic::interval).
+    pub async fn with_short_intervals() -> Self {
+        let mut world = Self::new().await;
+        world.has_short_intervals = true;
+        world
+    }
+
     /// A world with custom sandbox settings.
     pub async fn with_sandbox(settings: Settings) -> Self {
         let name = environment::unique_name();
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(&name);
         std::fs::create_dir_all(&folder).expect("a folder can be made");
+        std::fs::write(
+            folder.join(process::TRUST_STORE),
+            CertificateAuthority::new().pem,
+        )
+        .expect("a file can be made in the test's folder");
         let (database, broker, sandbox) = tokio::join!(
             Database::create(&name),
             Broker::create(&name),
@@ -59,6 +74,7 @@ impl World {
             published: Published::default(),
             folder,
             configs: AtomicU32::new(1),
+            has_short_intervals: false,
         }
     }
 
@@ -90,7 +106,7 @@ impl World {
 
     /// Starts `nuncio run` without waiting for anything.
     pub fn spawn(&self, config: &Config, arguments: &[&str]) -> Worker {
-        Worker::spawn(&self.outputs, &self.file(config), arguments)
+        self.spawn_with(config, arguments, &[])
     }
 
     /// Like [`World::spawn`], with extra environment variables.
@@ -100,7 +116,11 @@ impl World {
         arguments: &[&str],
         environment: &[(&str, String)],
     ) -> Worker {
-        Worker::spawn_with(&self.outputs, &self.file(config), arguments, environment)
+        let mut environment = environment.to_vec();
+        if self.has_short_intervals {
+            environment.push((SHORT_INTERVALS_VARIABLE, "1".into()));
+        }
+        Worker::spawn_with(&self.outputs, &self.file(config), arguments, &environment)
     }
 
     /// Starts `nuncio run` through a launcher that execs it, and waits until it is ready.

@@ -135,8 +135,8 @@ async fn sent_keys(world: &World, count: usize) -> Vec<String> {
 async fn post(worker: &mut Worker, body: &Value) -> (u16, Value) {
     let line = worker.wait_for_log("listening for notifications").await;
     let address = line.split_once("address=").unwrap().1.trim();
-    let mut request =
-        reqwest::Client::new().post(format!("http://{address}/v1/notifications?channel=sms"));
+    let mut request = crate::harness::reqwest_client()
+        .post(format!("http://{address}/v1/notifications?channel=sms"));
     if body.is_object() {
         request = request
             .header("idempotency-key", "other")

@@ -128,7 +128,7 @@ async fn a_posted_batch_may_outlast_the_timeout_while_its_slices_are_committed()
         .unwrap();
 
     let batch = Value::from_iter((1..=45).map(|id| json!({"id": id, "to": "ann@example.org"})));
-    let request = reqwest::Client::new()
+    let request = crate::harness::reqwest_client()
         .post(format!("http://{address}/v1/notifications"))
         .header("content-type", "application/json")
         .body(batch.to_string());

@@ -57,7 +57,7 @@ async fn log_lines_carry_the_traceparent_from_every_intake() {
     let (_, address) = line
         .split_once("address=")
         .expect("the log has the address");
-    let posted = reqwest::Client::new()
+    let posted = crate::harness::reqwest_client()
         .post(format!("http://{}/v1/notifications", address.trim()))
         .header("Content-Type", "application/json")
         .header("Traceparent", trace(3))

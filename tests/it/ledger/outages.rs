@@ -82,7 +82,7 @@ async fn one_timeout_replaces_every_connection_to_a_vanished_server() {
 
 #[tokio::test]
 async fn a_worker_without_the_database_returns_its_deliveries_and_resumes_later() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let proxy = Proxy::for_url(&world.database.url).await;
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts("30s", "10m");
     let config = world.config().grace("1m").channel(channel);

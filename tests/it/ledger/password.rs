@@ -7,7 +7,7 @@ use crate::harness::{Server, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotated_password_needs_no_restart_and_another_user_is_refused() {
-    let (mut world, server) = tokio::join!(World::new(), Server::primary());
+    let (mut world, server) = tokio::join!(World::with_short_intervals(), Server::primary());
     let _route = server.host(&mut world).await;
     let execute = async |sql: &'static str| {
         sqlx::raw_sql(sql)

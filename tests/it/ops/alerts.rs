@@ -253,7 +253,7 @@ async fn a_finding_is_logged_posted_and_remembered_once_for_all_processes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_fails_without_a_process_or_a_ledger_and_not_for_one_parked_message() {
-    let (world, chat) = tokio::join!(World::new(), Chat::serve());
+    let (world, chat) = tokio::join!(World::with_short_intervals(), Chat::serve());
     let proxy = Proxy::for_postgres(&world.database.url).await;
     let config = chat.config(&world, "sms").database_via(proxy.address);
     let h = harness(&world);

@@ -46,7 +46,7 @@ async fn a_broken_template_over_http_fails_health_and_names_its_line_until_it_is
         let line = intake.wait_for_log("listening for notifications").await;
         let address = line.split_once("address=").unwrap().1.trim();
         for body in bodies {
-            let request = reqwest::Client::new()
+            let request = crate::harness::reqwest_client()
                 .post(format!("http://{address}/v1/notifications?channel=sms"));
             let response = request
                 .header("content-type", "application/json")

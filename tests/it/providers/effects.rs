@@ -21,7 +21,7 @@ pub(super) fn config(world: &World, kind: &'static str, policy: Policy, service:
     }
     .into();
     channel.service = Some(service);
-    let mut config = world.config().channel(channel);
+    let mut config = world.config().channel(channel).pool(1);
     config.end =
         "[receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n".into();
     config
@@ -139,7 +139,7 @@ async fn an_infobip_rejection_marks_undelivered_but_never_proves_a_send() {
         let id = nuncio::domain::message::identity::send_key("c", key, 1);
         let report = json!({ "results": [{ "messageId": id, "status": status }] });
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let request = reqwest::Client::new()
+        let request = crate::harness::reqwest_client()
             .post(&url)
             .basic_auth("hook", Some("secret"));
         let response = request.body(report.to_string()).send().await.unwrap();

@@ -347,7 +347,9 @@ async fn a_webhook_of_vonages_messages_api_is_rejected_and_its_setting_logged_on
     let stop =
         json!({ "message_uuid": "1", "channel": "sms", "from": "442079460018", "text": "STOP" });
     for _ in 0..3 {
-        let request = reqwest::Client::new().post(&url).body(stop.to_string());
+        let request = crate::harness::reqwest_client()
+            .post(&url)
+            .body(stop.to_string());
         let response = request.header("content-type", "application/json").send();
         assert_eq!(response.await.unwrap().status(), 401);
     }

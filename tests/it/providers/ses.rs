@@ -115,7 +115,7 @@ async fn moto_accepts_an_email_from_a_verified_sender() {
 
     let signed = "AWS4-HMAC-SHA256 Credential=k/20261217/eu-west-1/ses/aws4_request, \
                   SignedHeaders=host, Signature=s";
-    let verify_sender = reqwest::Client::new()
+    let verify_sender = crate::harness::reqwest_client()
         .post(format!("{url}/v2/email/identities"))
         .header("authorization", signed)
         .header("content-type", "application/json")

@@ -120,7 +120,7 @@ pub async fn post_event(url: &str, event: &Value) -> u16 {
 
 pub async fn post_as(url: &str, credentials: Option<(&str, &str)>, body: String) -> u16 {
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let request = reqwest::Client::new().post(url).body(body);
+    let request = crate::harness::reqwest_client().post(url).body(body);
     let request = match credentials {
         Some((user, password)) => request.basic_auth(user, Some(password)),
         None => request,

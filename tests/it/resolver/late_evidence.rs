@@ -15,7 +15,7 @@ const SHORT_TIMES: (&str, &str) = ("8s", "13100ms");
 
 #[tokio::test]
 async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing)
         .timeouts(SHORT_TIMES.0, SHORT_TIMES.1)
@@ -55,7 +55,7 @@ async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
 
 #[tokio::test]
 async fn a_late_acceptance_settles_a_parked_row_as_sent() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let channel =
         Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts(SHORT_TIMES.0, SHORT_TIMES.1);

@@ -89,7 +89,7 @@ impl Site {
     }
 
     async fn post(&self, path: &str, body: Value) -> Value {
-        let request = reqwest::Client::new()
+        let request = crate::harness::reqwest_client()
             .post(format!("{}/v1/{path}", self.api))
             .bearer_auth("application")
             .header("content-type", "application/json");

@@ -32,7 +32,7 @@ async fn post(worker: &mut Worker, token: &str, form: &'static str) -> u16 {
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, token.as_bytes());
     let signature = STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
     let url = receipts_url(worker).await.replace("/mail", "/sms");
-    let request = reqwest::Client::new().post(url).body(form);
+    let request = crate::harness::reqwest_client().post(url).body(form);
     let response = request.header("x-twilio-signature", signature).send().await;
     response.unwrap().status().as_u16()
 }

@@ -204,6 +204,7 @@ fn example(world: &World) -> Config {
         .replace("env:NUNCIO_DATABASE_URL", config.database_url().as_str())
         .replace("env:NUNCIO_AMQP_URL", config.broker_url().as_str())
         .replace("env:GATEWAY_TOKEN", "token")
+        .replace("# pool = 4", "pool = 1")
         .replace("127.0.0.1:8025", &world.sandbox.address.to_string())
         .replace("127.0.0.1:8080", "127.0.0.1:0")
         .replace(

@@ -42,7 +42,7 @@ impl Application {
             .split_once("address=")
             .expect("the log has the address");
         Self {
-            client: reqwest::Client::new(),
+            client: crate::harness::reqwest_client(),
             address: format!("http://{}/v1/notifications", address.trim()),
             token,
         }
@@ -306,7 +306,7 @@ async fn a_claim_is_sent_even_if_the_client_disconnects() {
 
 #[tokio::test]
 async fn rows_claimed_before_a_lost_database_connection_are_sent() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let proxy = Proxy::for_postgres(&world.database.url).await;
     let config = config(&world).database_via(proxy.address);
     let mut worker = world.start_with_roles(&config, ROLES).await;

@@ -13,7 +13,8 @@ const LARGE: usize = 300_000;
 pub(super) async fn post(worker: &mut Worker, message: &Value) -> (u16, Value) {
     let line = worker.wait_for_log("listening for notifications").await;
     let address = line.split_once("address=").unwrap().1.trim();
-    let request = reqwest::Client::new().post(format!("http://{address}/v1/notifications"));
+    let request =
+        crate::harness::reqwest_client().post(format!("http://{address}/v1/notifications"));
     let request = request.header(CONTENT_TYPE, "application/json");
     let response = request.body(message.to_string()).send().await.unwrap();
     let status = response.status().as_u16();

@@ -48,7 +48,7 @@ async fn released_claims_and_takeovers_skip_extended_content_without_files() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_worker_creates_the_guard_again_after_a_restore_removed_it() {
-    let (world, service) = (World::new().await, Service::serve().await);
+    let (world, service) = (World::with_short_intervals().await, Service::serve().await);
     let config = config(&world, "1MB", &[("resend", &service.url)]);
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;

@@ -27,8 +27,8 @@ use serde_json::Value;
 
 use crate::harness::wording::stdout_json;
 use crate::harness::{
-    AMPLE_CONCURRENCY, Channel, Config, Depth, Exit, Flow, Proxy, Supports, WAIT_TIMEOUT, Worker,
-    World, wait_until,
+    AMPLE_CONCURRENCY, Broker, Channel, Config, Depth, Exit, Flow, Proxy, Supports, WAIT_TIMEOUT,
+    Worker, World, wait_until,
 };
 
 /// A world with its own virtual host, so that disrupting it does not affect other tests.
@@ -41,12 +41,7 @@ impl IsolatedWorld {
     async fn new() -> Self {
         let mut world = World::new().await;
         let vhost = format!("{}alone", world.broker.prefix);
-        let user = match world.broker.url.username() {
-            "" => "guest",
-            user => user,
-        };
-        rabbitmqctl(&["add_vhost", &vhost]).await;
-        rabbitmqctl(&["set_permissions", "-p", &vhost, user, ".*", ".*", ".*"]).await;
+        Broker::add_vhost(&vhost, world.broker.url.username()).await;
         world.broker.url.set_path(&vhost);
         Self { world, vhost }
     }

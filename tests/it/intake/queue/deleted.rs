@@ -16,7 +16,7 @@ use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;

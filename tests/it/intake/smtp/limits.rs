@@ -72,8 +72,8 @@ async fn smtp_and_http_share_a_rate_the_memory_budget_and_the_connection_limit()
         let reply = client.send(FROM, &to, &email(key, "Hi")).await.unwrap();
         assert!(reply.text.starts_with(expected), "{reply:?}");
     }
-    let cancel =
-        reqwest::Client::new().delete(format!("http://{api}/v1/notifications?channel=news&key=k"));
+    let cancel = crate::harness::reqwest_client()
+        .delete(format!("http://{api}/v1/notifications?channel=news&key=k"));
     assert_eq!(
         cancel.bearer_auth("slow").send().await.unwrap().status(),
         429

@@ -271,7 +271,7 @@ async fn a_cancellation_after_a_gap_does_not_claim_that_no_copy_was_sent() {
 
     let url = format!("http://{api}/v1/notifications?channel=mail&key=http");
     for (method, status) in [(Method::DELETE, 409), (Method::GET, 200)] {
-        let request = reqwest::Client::new().request(method, &url);
+        let request = crate::harness::reqwest_client().request(method, &url);
         let response = request.bearer_auth("secret").send().await.unwrap();
         assert_eq!(response.status(), status);
         let body = response.text().await.unwrap();
@@ -322,7 +322,8 @@ async fn the_id_in_the_reply_cancels_every_recipient_over_http() {
         let id = id.unwrap_or_else(|| panic!("{}", retry.text));
         assert_eq!(id != first_id, lookup_fails);
 
-        let cancel = reqwest::Client::new().delete(format!("http://{api}/v1/notifications/{id}"));
+        let cancel =
+            crate::harness::reqwest_client().delete(format!("http://{api}/v1/notifications/{id}"));
         let response = cancel.bearer_auth("secret").send().await.unwrap();
         assert_eq!(response.status(), 200);
         let rows = world.rows().await;

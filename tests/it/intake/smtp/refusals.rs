@@ -105,7 +105,8 @@ async fn only_permanent_http_refusals_on_a_channel_of_the_caller_are_counted() {
             429,
         ),
     ] {
-        let request = reqwest::Client::new().post(format!("http://{api}/v1/notifications{query}"));
+        let request =
+            crate::harness::reqwest_client().post(format!("http://{api}/v1/notifications{query}"));
         let request = request
             .bearer_auth(token)
             .header("content-type", "application/json");

@@ -146,7 +146,7 @@ impl Shop {
             "{}/v1/notifications?channel={channel}",
             self.url("listening for notifications").await
         );
-        let request = reqwest::Client::new()
+        let request = crate::harness::reqwest_client()
             .post(url)
             .header("content-type", "application/json");
         request
@@ -189,7 +189,7 @@ impl Shop {
         let form = url::form_urlencoded::Serializer::new(String::new())
             .extend_pairs(fields)
             .finish();
-        let request = reqwest::Client::new()
+        let request = crate::harness::reqwest_client()
             .post(self.url("listening for receipts").await + "/receipts/twilio");
         let response = request
             .header("x-twilio-signature", STANDARD.encode(signature))

@@ -157,7 +157,7 @@ async fn after_a_restore_republished_messages_are_resolved_and_new_ones_sent_dir
 
 #[tokio::test(flavor = "multi_thread")]
 async fn running_workers_detect_a_restore_and_send_nothing_twice() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let config = config(&world);
     let [one, mut other] = [world.start(&config).await, world.start(&config).await];
     let publisher = world.publisher(&config).await;
@@ -208,7 +208,7 @@ async fn running_workers_detect_a_restore_and_send_nothing_twice() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_is_unready_and_sends_nothing_while_its_tables_are_missing() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let config = config(&world);
     let mut worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
