@@ -31,7 +31,7 @@ pub const PURPOSE_VALUES: &[PurposeValue] = {
         row(Codes, "validity", Expiry, &[Has("expires_after"), ProviderTakesIt]),
         row(Codes, "latest_only", Flag(true), &[Has("expires_after"), NotOff("resend.latest_only")]),
         row(Codes, "resend.within", Text("20s"), &[Resends, AtLeast("resend.first"), LongerThan("resend.after_error")]),
-        row(Codes, "resend.after_error", Text("4s"), &[Resends, NoSpare, ShorterThan("resend.within"), AtLeast("resend.first"), Lacks("max_possible_duplicates")]),
+        row(Codes, "resend.after_error", Text("4s"), &[Resends, NoSpare, ShorterThan("resend.within"), AtLeast("resend.first"), Lacks("max_possible_duplicates"), Lacks("max_sends")]),
         row(Codes, "resend.undelivered", Flag(true), &[Resends]),
         row(Codes, "resend.undelivered_after", Text("45s"), &[Resends, ShorterThan("expires_after")]),
         row(Codes, "per_recipient", Text("15/h"), &[]),

@@ -110,6 +110,7 @@ fn a_value_that_does_not_suit_the_channel_is_left_out() {
         ("sms codes twilio", "max_sends = 1", "resend.undelivered"),
         ("sms codes twilio", "max_possible_duplicates = 0", "resend.undelivered_after"),
         ("sms codes twilio", "max_possible_duplicates = 1", "resend.after_error"),
+        ("sms codes twilio", "max_sends = 2", "resend.after_error"),
         ("sms codes twilio", "resend.within = '4s'", "resend.after_error"),
         ("sms codes twilio", "resend.after_error = '20s'", "resend.within"),
         ("sms codes twilio", "expires_after = '45s'", "resend.undelivered_after"),
