@@ -150,13 +150,16 @@ fn decide(
         schedule,
         fastrand::f64(),
     );
-    // These causes use no attempt, and the breaker paces them. A code must be due for the next early probe.
+    // These causes use no attempt, and make no request or one that the breaker paces. A code must be due soon after they end.
     if lane.channel.latest_only
         && decided.to == Phase::Queued
         && matches!(
             outcome,
             Outcome::NotSent {
-                cause: NotSent::Account | NotSent::Unreachable,
+                cause: NotSent::Account
+                    | NotSent::Unreachable
+                    | NotSent::SameTextInFlight
+                    | NotSent::RecipientLimitPending,
                 retry_after: None,
                 ..
             }

@@ -157,7 +157,9 @@ impl ResendLane {
         for (index, provider) in channel.providers.iter().enumerate() {
             let candidate = &mut candidates[index];
             candidate.has_refused = lease.excluded.iter().any(|name| **name == *provider.name);
-            if is(&lease.awaited, index) {
+            // There is only one delivery resend, which an early probe would probably waste.
+            let (without_early_probe, _) = lane.breakers.availability(provider);
+            if is(&lease.awaited, index) || without_early_probe == Availability::Unavailable {
                 candidate.availability = Availability::Unavailable;
             }
         }
