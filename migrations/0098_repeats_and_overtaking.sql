@@ -45,6 +45,11 @@ create or replace function replaced_texts(own uuid) returns integer language sql
     select coalesce((select 1 from history where notification_id = own and event = 'replace' limit 1), 0)
 $$;
 
+-- The other part. A repeat that has replaced its original still has all of its own resends.
+create or replace function counted_resends(own uuid, possible_duplicates integer) returns integer language sql stable as $$
+    select case when possible_duplicates > 0 then possible_duplicates - replaced_texts(own) else 0 end
+$$;
+
 -- For comparing. It omits the comma or the brace that follows the other fields.
 create or replace function content_without_metadata(content bytea) returns bytea language sql immutable as $$
     select substring(content for greatest(length(content) - coalesce(length(content_metadata(content)), 0) - 1, 0))

@@ -210,6 +210,12 @@ CREATE FUNCTION public.content_without_metadata(content bytea) RETURNS bytea
     select substring(content for greatest(length(content) - coalesce(length(content_metadata(content)), 0) - 1, 0))
 $$;
 
+CREATE FUNCTION public.counted_resends(own uuid, possible_duplicates integer) RETURNS integer
+    LANGUAGE sql STABLE
+    AS $$
+    select case when possible_duplicates > 0 then possible_duplicates - replaced_texts(own) else 0 end
+$$;
+
 CREATE FUNCTION public.destination(recipient text) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$

@@ -232,6 +232,12 @@ impl Ledger {
                     known_due_time($6, notification_id), notification_id = any($11)
                 from recent_text, taken
                 where channel = $1 and hash = $3 and (until = $9) is true and notification_id <> all($10)
+             ), inherited as (
+                -- Other repeats that waited for the same originals now wait for this one.
+                insert into recent_text (channel, hash, notification_id, until, awaited_by)
+                select $1, $4 || uuid_send(awaited_by) || uuid_send($2), $2, now() + make_interval(secs => $12), awaited_by
+                from further, taken where awaited_by <> $2 and (notification_id = any($10) or notification_id = any($11))
+                on conflict do nothing
              ), released as (
                 delete from recent_text where channel = $1 and hash = any(array(
                     select hash from further, taken
@@ -252,6 +258,7 @@ impl Ledger {
             found.and_then(|it| it.version),  // $9
             &ids_with(RepeatAction::Send),    // $10
             &ids_with(RepeatAction::Replace), // $11
+            seconds(AWAITED_FOR),             // $12
         );
         self.fetch_one(query).await
     }

@@ -247,7 +247,7 @@ impl Ledger {
                     case when is_sms_recipient(n.recipient) then n.content end as "content?",
                     is_content_erased(n.content) as "content_erased!",
                     n.phase as "phase!: Phase", n.attempt as "attempt!", n.sends as "sends!",
-                    n.generation as "generation!", n.possible_duplicates as "possible_duplicates!",
+                    n.generation as "generation!", counted_resends(n.id, n.possible_duplicates) as "possible_duplicates!",
                     coalesce((select generation from sent_again where notification_id = n.id), 1) as "first_generation!",
                     n.provider as "provider!", n.provider_id as "provider_id?", n.delivery as "delivery?: Delivery",
                     array(select provider_id from resent_message where notification_id = n.id) as "earlier_ids!",

@@ -66,7 +66,7 @@ impl LockedRequests {
         let rows = sqlx::query!(
             r#"select n.id as "id!", phase as "phase!: Phase", sends as "sends!", generation as "generation!",
                 provider as "provider!", provider_id, settled_by, delivery as "delivery: Delivery", expires_at,
-                possible_duplicates as "possible_duplicates!", now() as "now!",
+                counted_resends(n.id, possible_duplicates) as "possible_duplicates!", now() as "now!",
                 recipient = no_recipient() or is_erased(content) as "is_erased!",
                 (select true from pinned_resend where notification_id = n.id) is true as "is_pinned!",
                 (select generation from sent_again where notification_id = n.id) as resent_generation,

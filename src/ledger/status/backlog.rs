@@ -171,7 +171,7 @@ impl Ledger {
                 select doubt_since + make_interval(secs => delay) as at from entry
                 where channel = name and attempt > 0
                     and due_at between now() - make_interval(secs => delay + 1) and now() + make_interval(secs => $3)
-                    and (phase = 'sending' and doubt_cause = 'server_error' and possible_duplicates = 0) is true
+                    and (phase = 'sending' and doubt_cause = 'server_error' and counted_resends(id, possible_duplicates) = 0) is true
                 offset 0) resend
              -- A row may become due a moment after its deadline.
              where at > now() - interval '1 second' order by at limit 1",
@@ -228,9 +228,9 @@ impl Ledger {
                         when delivery is not null then $5 = 'policy'
                         when ($13::bool[])[c] and doubt_generation <> gap_generation()
                             and doubt_cause <> 'unintelligible' and (expires_at <= now()) is not true
-                            and now() >= case when possible_duplicates <= 1 and ($16::float8[])[c] is not null
+                            and now() >= case when ($16::float8[])[c] is not null and counted_resends(id, possible_duplicates) <= 1
                                     then doubt_since + make_interval(secs => $16[c])
-                                when possible_duplicates = 0 then doubt_since + least(
+                                when counted_resends(id, possible_duplicates) = 0 then doubt_since + least(
                                     make_interval(secs => ($14::float8[])[c]), (expires_at - doubt_since) / 2)
                                 when last_request_at + make_interval(secs => $14[c]) <= now() and last_request_at < (
                                     select max(requested_at) from last_acceptance a

@@ -312,7 +312,7 @@ impl Ledger {
                     content as "content!", stream, seq, send_at, expires_at, attempt as "attempt!",
                     sends as "sends!", generation as "generation!", provider as "provider!",
                     request_hash as "request_hash!", doubt_cause,
-                    possible_duplicates as "possible_duplicates!", checks > 0 as "is_routed!",
+                    counted_resends(id, possible_duplicates) as "possible_duplicates!", checks > 0 as "is_routed!",
                     doubt_since is not null and (select true from pinned_resend where notification_id = id) is true
                         as "is_pinned!",
                     array(select r.provider from refusal r where attempt > 1 and notification_id = id

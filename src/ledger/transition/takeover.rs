@@ -305,9 +305,7 @@ async fn take(
             (select extract(epoch from min(recorded_at - n.doubt_since))::float8 from provider_request
                 where n.possible_duplicates > 0 and notification_id = n.id and (recorded_at >= n.doubt_since) is true
             ) as first_resend_at,
-            -- A repeat that has replaced its original still has all of its own resends.
-            case when n.possible_duplicates > 0 then n.possible_duplicates - replaced_texts(n.id) else 0 end
-                as "possible_duplicates!",
+            counted_resends(n.id, n.possible_duplicates) as "possible_duplicates!",
             exists (select from unread_answer a where a.notification_id = n.id and a.repeated
                     and a.sends = n.sends)
                 as "replay_exhausted!",

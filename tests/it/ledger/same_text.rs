@@ -123,6 +123,26 @@ async fn a_repeat_that_waits_for_doubt_remembers_its_original_beyond_the_reserva
 }
 
 #[tokio::test]
+async fn only_one_of_two_waiting_repeats_follows_an_unsent_original_however_late_the_other_is() {
+    let texts = Texts::new(AtMostOnce).await;
+    assert_eq!(texts.reserve("a", None).await, Reserved);
+    texts.set("a", IN_DOUBT).await;
+    for key in ["b", "c"] {
+        assert_eq!(texts.reserve(key, None).await, Pending);
+    }
+    let failed = SENT.replace("'sent', settled_by = 'answer'", "'failed'");
+    texts.set("a", &failed).await;
+    assert_eq!(texts.reserve("b", None).await, Reserved);
+    texts.set("b", SENT).await;
+    execute(
+        &texts.world,
+        "update recent_text set until = until - interval '1 day'",
+    )
+    .await;
+    assert_eq!(texts.reserve("c", None).await, sent_as("b"));
+}
+
+#[tokio::test]
 async fn one_of_many_repeats_replaces_a_parked_original_and_stays_counted_once() {
     let texts = Texts::new(AtLeastOnce).await;
     assert_eq!(texts.reserve("a", None).await, Reserved);
