@@ -84,6 +84,10 @@ begin
     return coalesce(cardinality(added), 0);
 end $$;
 
+CREATE FUNCTION public.alert_due_at(states jsonb, destination text) RETURNS timestamp with time zone
+    LANGUAGE sql STABLE PARALLEL SAFE
+    AS $$ select case when states ? destination then (states->destination->>'due_at')::timestamptz else '-infinity' end $$;
+
 CREATE FUNCTION public.backfill_suppression_causes(of_kind text, of_category text, hashes bytea[]) RETURNS void
     LANGUAGE sql
     AS $$
@@ -1392,6 +1396,10 @@ CREATE FUNCTION public.wal_timeline() RETURNS text
     LANGUAGE sql
     AS $$select left(pg_walfile_name(pg_current_wal_lsn()), 8)$$;
 
+CREATE FUNCTION public.with_alert_state(states jsonb, destination text, fields jsonb) RETURNS jsonb
+    LANGUAGE sql STABLE PARALLEL SAFE
+    AS $$ select jsonb_set(coalesce(states, '{}'), array[destination], coalesce(states->destination, '{}') || fields) $$;
+
 CREATE FUNCTION public.without_provider_text(event text, detail text) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -1825,7 +1833,8 @@ CREATE TABLE public.finding_change (
     count bigint NOT NULL,
     total bigint NOT NULL,
     alert_due_at timestamp with time zone DEFAULT now(),
-    alert_attempts integer DEFAULT 0 NOT NULL
+    alert_attempts integer DEFAULT 0 NOT NULL,
+    alert_states jsonb
 );
 
 ALTER TABLE ONLY public.finding_change REPLICA IDENTITY FULL;
@@ -1922,7 +1931,8 @@ CREATE TABLE public.incident (
     changed_at timestamp with time zone,
     posted integer DEFAULT 0 NOT NULL,
     alert_due_at timestamp with time zone DEFAULT now() NOT NULL,
-    alert_attempts integer DEFAULT 0 NOT NULL
+    alert_attempts integer DEFAULT 0 NOT NULL,
+    alert_states jsonb
 );
 
 ALTER TABLE ONLY public.incident REPLICA IDENTITY FULL;
@@ -3367,6 +3377,8 @@ CREATE INDEX error_detail_of_notification ON public.error_detail USING btree (no
 CREATE INDEX event_waiting ON public.event USING btree (destination, id);
 
 CREATE INDEX failed_request_of_channel ON public.failed_request USING btree (channel, first_at);
+
+CREATE INDEX finding_change_at ON public.finding_change USING btree (at);
 
 CREATE INDEX finding_change_finding ON public.finding_change USING btree (finding_id, at);
 

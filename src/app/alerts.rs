@@ -1,26 +1,28 @@
 //! Logs the changes of findings, and posts them or those of incidents. These tasks share only the pool with sending, and hold no connection while
 //! they wait for the webhook.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chrono::Utc;
+use chrono::{DateTime, Utc};
 use futures_util::FutureExt;
+use secrecy::ExposeSecret as _;
 use serde_json::Value;
+use tokio::sync::{Mutex, mpsc};
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::RunningProcess;
 use crate::config::AlertsConfig;
-use crate::domain::health::Level;
 use crate::domain::health::alert::{
     DATABASE_UNREACHABLE, HEALTH_UNKNOWN, MAX_ALERT_AGE, retry_delay,
 };
-use crate::domain::health::history::{
-    Evaluation, FindingChange, FindingKey, FindingRecord, Observation,
-};
+use crate::domain::health::history::{FindingChange, FindingEvent, FindingKey};
+use crate::domain::health::local::{LocalFindings, REPEAT_AFTER};
 use crate::ledger::LedgerError;
-use crate::ops::alerts::{POST_TIMEOUT, Post, finding_body, send};
+use crate::ledger::status::alerts::DueAlert;
+use crate::ops::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
 use crate::ops::incident::cost::IncidentCost;
 
 /// How soon a change is posted.
@@ -32,43 +34,104 @@ const POST_INTERVAL: Duration = Duration::from_secs(1);
 /// Covers a post and the statements around it. After that, another process may post the alert again.
 const LEASE: Duration = POST_TIMEOUT.saturating_mul(6);
 
-/// The findings about this process's own access to the ledger, which therefore cannot be stored there.
-#[derive(Default)]
-struct LocalFindings {
-    open: Vec<FindingRecord>,
-    unposted: VecDeque<FindingChange>,
-    failures: u32,
+/// A change that the ledger cannot queue.
+struct LocalAlert {
+    change: FindingChange,
+    expires_at: DateTime<Utc>,
+}
+
+struct LedgerWatch {
+    findings: LocalFindings,
+    /// One for each destination. Their alerts expire, which bounds them.
+    queues: Vec<mpsc::UnboundedSender<LocalAlert>>,
 }
 
 impl RunningProcess {
     /// Starts before the ledger is ready, because it may never be.
     pub(super) fn start_ledger_watch(&self) {
-        self.spawn_periodic((self.clone(), LocalFindings::default()), |(this, local)| {
-            this.watch_ledger(local).boxed()
+        let queues = self.config.alerts.iter().map(|alerts| {
+            let (sender, receiver) = mpsc::unbounded_channel();
+            self.spawn_post(self.clone().post_local(alerts.clone(), receiver));
+            sender
+        });
+        let watch = LedgerWatch {
+            findings: LocalFindings::new(Utc::now()),
+            queues: queues.collect(),
+        };
+        self.spawn_periodic((self.clone(), watch), |(this, watch)| {
+            std::future::ready(this.watch_ledger(watch)).boxed()
         });
     }
 
     pub(super) fn start_alerts(&self) {
-        let Some(alerts) = self.config.alerts.clone() else {
+        if self.config.alerts.is_empty() {
             return;
-        };
-        self.spawn_periodic((self.clone(), alerts), |(this, alerts)| {
-            Box::pin(async move {
-                let posted = match alerts.format {
-                    Some(_) => this.post_incident(alerts).await,
-                    None => this.post_finding(alerts).await,
-                };
-                posted.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "cannot read or update pending alerts");
-                    POLL_INTERVAL
-                })
-            })
+        }
+        let destinations = Vec::from_iter(
+            self.config
+                .alerts
+                .iter()
+                .cloned()
+                .map(Mutex::new)
+                .map(Arc::new),
+        );
+        self.spawn_periodic((self.clone(), destinations), |(this, destinations)| {
+            this.start_due_posts(destinations).boxed()
         });
     }
 
-    async fn post_finding(&self, alerts: &AlertsConfig) -> Result<Duration, LedgerError> {
-        let Some(claimed) = self.ledger.claim_alert(alerts.level, LEASE).await? else {
-            return Ok(POLL_INTERVAL);
+    /// Each destination posts in a task of its own, so that a chat that hangs delays no page.
+    fn spawn_post(&self, post: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_background(self.background_stop.clone().run_until_cancelled_owned(post));
+    }
+
+    /// Polls for all destinations with one statement. A destination is locked while it posts.
+    async fn start_due_posts(&self, destinations: &[Arc<Mutex<AlertsConfig>>]) -> Duration {
+        let idle = Vec::from_iter(
+            destinations
+                .iter()
+                .filter_map(|it| it.clone().try_lock_owned().ok()),
+        );
+        let queues = Vec::from_iter(idle.iter().map(|it| &it.queue));
+        let mut due = self
+            .ledger
+            .due_alerts(&queues)
+            .await
+            .unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read pending alerts");
+                Vec::new()
+            });
+        let pause = if due.is_empty() {
+            POLL_INTERVAL
+        } else {
+            POST_INTERVAL
+        };
+        for alerts in idle {
+            let Some(index) = due
+                .iter()
+                .position(|it| it.destination == alerts.queue.name)
+            else {
+                continue;
+            };
+            let (this, due) = (self.clone(), due.swap_remove(index));
+            self.spawn_post(async move {
+                let posted = if alerts.queue.by_incident {
+                    this.post_incident(&alerts, due.id).await
+                } else {
+                    this.post_finding(&alerts, &due).await
+                };
+                if let Err(error) = posted {
+                    tracing::warn!(%error, "cannot update a pending alert");
+                    sleep(POLL_INTERVAL).await;
+                }
+            });
+        }
+        pause
+    }
+
+    async fn post_finding(&self, alerts: &AlertsConfig, due: &DueAlert) -> Result<(), LedgerError> {
+        let Some(claimed) = self.ledger.claim_alert(&alerts.queue, due, LEASE).await? else {
+            return Ok(());
         };
         let finding = &claimed.change.finding;
         let body = finding_body(
@@ -78,19 +141,26 @@ impl RunningProcess {
         let retry_in = self
             .post_alert(alerts, &finding.key, &body, claimed.attempts)
             .await;
-        self.ledger.finish_alert(&claimed.change, retry_in).await?;
-        Ok(POST_INTERVAL)
+        self.ledger
+            .finish_alert(&alerts.queue, &claimed.change, retry_in)
+            .await
     }
 
-    async fn post_incident(&self, alerts: &AlertsConfig) -> Result<Duration, LedgerError> {
-        let Some(claimed) = self.ledger.claim_incident_alert(LEASE).await? else {
-            return Ok(POLL_INTERVAL);
+    async fn post_incident(&self, alerts: &AlertsConfig, id: Uuid) -> Result<(), LedgerError> {
+        let Some(claimed) = self
+            .ledger
+            .claim_incident_alert(&alerts.queue, id, LEASE)
+            .await?
+        else {
+            return Ok(());
         };
         let incident = &claimed.incident;
         let (mut posted, mut retry_in) = (incident.changes.len(), None);
-        if let Some((index, change)) =
-            incident.next_alert(claimed.posted, alerts.level, claimed.now - MAX_ALERT_AGE)
-        {
+        if let Some((index, change)) = incident.next_alert(
+            claimed.posted,
+            alerts.queue.level,
+            claimed.now - MAX_ALERT_AGE,
+        ) {
             // A post without counts is better than none.
             let cost = IncidentCost::read(&self.ledger, incident)
                 .await
@@ -112,70 +182,75 @@ impl RunningProcess {
             posted = index + usize::from(retry_in.is_none());
         }
         self.ledger
-            .finish_incident_alert(incident.id, posted, retry_in)
-            .await?;
-        Ok(POST_INTERVAL)
+            .finish_incident_alert(&alerts.queue, id, posted, retry_in)
+            .await
     }
 
-    async fn watch_ledger(&self, local: &mut LocalFindings) -> Duration {
+    fn watch_ledger(&self, watch: &mut LedgerWatch) -> Duration {
         let code = if self.health.ledger.load(Ordering::Relaxed) {
             (!self.health.delivery().is_known()).then_some(HEALTH_UNKNOWN)
         } else {
             Some(DATABASE_UNREACHABLE)
         };
-        let (mut evaluation, now) = (Evaluation::default(), Utc::now());
-        if let Some(code) = code {
-            let key = FindingKey {
-                code: code.to_owned(),
-                ..FindingKey::default()
-            };
-            evaluation.add(
-                key,
-                Observation {
-                    level: Level::Critical,
-                    count: 0,
-                    total: 0,
-                    since: None,
-                    sources: BTreeSet::new(),
-                },
-            );
-        }
-        // Only an uninterrupted failure begins one, since every start has a short one.
-        local.open.retain(|record| {
-            record.ended_at.is_none() && (record.tracking.is_confirmed || code.is_some())
-        });
-        let changes = evaluation.apply(&mut local.open, now, Uuid::new_v4);
-        let is_outage =
-            |it: &&FindingRecord| it.key.code == DATABASE_UNREACHABLE && it.tracking.is_confirmed;
-        if let Some(outage) = local
-            .open
-            .iter()
-            .find(is_outage)
-            .filter(|_| code == Some(DATABASE_UNREACHABLE))
+        let changes = watch.findings.observe(code, Utc::now(), Uuid::new_v4);
+        if code == Some(DATABASE_UNREACHABLE)
+            && let Some(outage) = watch.findings.confirmed(DATABASE_UNREACHABLE)
         {
             self.database_failed_at.send_replace(Some(outage.began_at));
         }
-        local
-            .unposted
-            .extend(changes.into_iter().inspect(log_change));
-        local
-            .unposted
-            .retain(|change| change.at > now - MAX_ALERT_AGE);
-        if let (Some(alerts), Some(change)) = (&self.config.alerts, local.unposted.front()) {
-            let body = Post::of_local(change)
-                .body(alerts)
-                .unwrap_or_else(|| finding_body(change, None));
-            if let Some(retry_in) = self
-                .post_alert(alerts, &change.finding.key, &body, local.failures + 1)
-                .await
-            {
-                local.failures += 1;
-                return retry_in;
+        changes.for_all.iter().for_each(log_change);
+        for (alerts, queue) in self.config.alerts.iter().zip(&watch.queues) {
+            // The receiver is gone only during shutdown.
+            let push = |change: &FindingChange, expires_at| {
+                drop(queue.send(LocalAlert {
+                    change: change.clone(),
+                    expires_at,
+                }))
+            };
+            for change in &changes.for_all {
+                push(change, change.at + MAX_ALERT_AGE);
             }
-            local.unposted.pop_front();
+            for change in changes.for_pagers.iter().filter(|_| alerts.is_pager()) {
+                let is_repeat = change.event == FindingEvent::Began;
+                push(
+                    change,
+                    if is_repeat {
+                        change.at + REPEAT_AFTER
+                    } else {
+                        change.at + MAX_ALERT_AGE
+                    },
+                );
+            }
         }
-        local.failures = 0;
         POST_INTERVAL
+    }
+
+    async fn post_local(
+        self,
+        alerts: AlertsConfig,
+        mut queue: mpsc::UnboundedReceiver<LocalAlert>,
+    ) {
+        let deployment = deployment_key(self.config.database.url.expose_secret());
+        while let Some(LocalAlert { change, expires_at }) = queue.recv().await {
+            for attempt in (1..).take_while(|_| Utc::now() < expires_at) {
+                let body = Post::of_local(&change, &deployment)
+                    .body(&alerts)
+                    .unwrap_or_else(|| finding_body(&change, None));
+                let retry_in = self
+                    .post_alert(&alerts, &change.finding.key, &body, attempt)
+                    .await;
+                // A longer pause would delay the trigger that waits behind this post.
+                sleep(
+                    retry_in
+                        .unwrap_or(POST_INTERVAL)
+                        .min(REPEAT_AFTER.to_std().unwrap_or_default()),
+                )
+                .await;
+                if retry_in.is_none() {
+                    break;
+                }
+            }
+        }
     }
 
     /// Returns the pause before the next attempt, if this one fails.

@@ -189,11 +189,17 @@ pub(crate) fn rule_warnings(config: &Config) -> Vec<String> {
 
 /// Posts a test alert only if asked to, because people would see it.
 pub(crate) async fn test_alerts(config: &Config, should_post: bool, report: &mut CheckReport) {
-    let what = "the webhook for alerts";
-    if should_post {
-        report.record(what, post_test(config.alerts.as_ref()).await);
-    } else if config.alerts.is_some() {
-        report.skip(what, "it needs --send-alert");
+    if should_post && config.alerts.is_empty() {
+        let error = "the configuration has no [alerts] section: see docs/guides/alerts.md";
+        report.record("the webhook for alerts", Err(error.to_owned()));
+    }
+    for alerts in &config.alerts {
+        let what = format!("the webhook for {}", alerts.path);
+        if should_post {
+            report.record(what, post_test(alerts).await);
+        } else {
+            report.skip(what, "it needs --send-alert");
+        }
     }
 }
 

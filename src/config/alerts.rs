@@ -1,4 +1,4 @@
-//! `[alerts]`: where incidents or findings are posted.
+//! `[alerts]` or `[[alerts]]`: where incidents or findings are posted.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use url::Url;
 
 use crate::domain::health::Level;
+use crate::domain::health::alert::AlertQueue;
 use crate::section::secret::is_stand_in;
 use crate::section::secret_reload::Reloadable;
 use crate::section::values::choice;
@@ -33,13 +34,14 @@ pub enum AlertFormat {
     PagerDuty,
 }
 
-/// The webhook for alerts.
+/// One destination of alerts.
 #[derive(Clone)]
 pub struct AlertsConfig {
     /// A secret: whoever has it can post.
     pub(crate) url: Arc<Reloadable<Url>>,
-    /// The least level that is posted.
-    pub level: Level,
+    /// `alerts` or `alerts[2]`, for messages.
+    pub path: String,
+    pub queue: AlertQueue,
     /// With one, posts are about incidents. Without, they are about findings.
     pub format: Option<AlertFormat>,
     /// PagerDuty's integration key.
@@ -47,25 +49,47 @@ pub struct AlertsConfig {
 }
 
 impl AlertsConfig {
+    /// Whether its alerts stay open until they are resolved.
+    #[must_use]
+    pub fn is_pager(&self) -> bool {
+        self.format == Some(AlertFormat::PagerDuty)
+    }
+
     /// Replaces the secrets whose files have changed.
     pub fn reload_secrets(&self) {
-        self.url.reload("alerts", |files| {
+        self.url.reload(&self.path, |files| {
             files
                 .values()
                 .find_map(web_url)
                 .ok_or_else(|| INVALID_URL.to_owned())
         });
         if let Some(key) = &self.routing_key {
-            key.reload("alerts", |files| {
+            key.reload(&self.path, |files| {
                 files.values().next().cloned().ok_or_else(String::new)
             });
         }
     }
 }
 
+pub(super) fn alerts(file: &mut Section<'_, '_>) -> Vec<AlertsConfig> {
+    let sections = if file
+        .peek("alerts")
+        .is_some_and(|value| value.as_array().is_some())
+    {
+        file.sections("alerts")
+    } else {
+        Vec::from_iter(file.section("alerts"))
+    };
+    let mut all = Vec::new();
+    for section in sections {
+        all.extend(destination(section, &all));
+    }
+    all
+}
+
 /// Also `None` for a command that does without the secret.
-pub(super) fn alerts(file: &mut Section<'_, '_>) -> Option<AlertsConfig> {
-    let mut section = file.section("alerts")?;
+fn destination(mut section: Section<'_, '_>, earlier: &[AlertsConfig]) -> Option<AlertsConfig> {
+    let path = section.own_location().path;
     let paths = secret_file::paths(section.peek("url"));
     let secret = section.secret("url").filter(|secret| !is_stand_in(secret));
     let url = secret.as_ref().and_then(web_url);
@@ -88,13 +112,24 @@ pub(super) fn alerts(file: &mut Section<'_, '_>) -> Option<AlertsConfig> {
     }
     section.finish();
     let files = paths.into_iter().flatten().zip(secret).collect();
+    let kind = FORMATS
+        .iter()
+        .find(|(_, it)| Some(*it) == format)
+        .map_or("webhook", |(name, _)| name);
+    let number = earlier.iter().filter(|it| it.format == format).count() + 1;
     Some(AlertsConfig {
         url: Arc::new(Reloadable::new(files, url?)),
-        level: level.unwrap_or(if is_pagerduty {
-            Level::Critical
-        } else {
-            Level::Warning
-        }),
+        path,
+        queue: AlertQueue {
+            name: format!("{kind} {number}"),
+            is_first: earlier.is_empty(),
+            by_incident: format.is_some(),
+            level: level.unwrap_or(if is_pagerduty {
+                Level::Critical
+            } else {
+                Level::Warning
+            }),
+        },
         format,
         routing_key,
     })

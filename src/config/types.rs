@@ -46,8 +46,8 @@ pub struct Config {
     /// Outbox tables in application databases.
     pub outboxes: Vec<Outbox>,
     pub events: Option<EventsConfig>,
-    /// `[alerts]`.
-    pub alerts: Option<AlertsConfig>,
+    /// `[alerts]`, or each of `[[alerts]]`.
+    pub alerts: Vec<AlertsConfig>,
     pub resolver: ResolverConfig,
     /// How long a stopping process may take to finish in-flight requests. Longer than every request timeout.
     pub shutdown_grace: Duration,

@@ -96,7 +96,7 @@ impl LocalServices {
                 proxy: None,
             }),
             outboxes: Vec::new(),
-            alerts: None,
+            alerts: Vec::new(),
             suppression_key: None,
             log: LogConfig {
                 format: LogFormat::Text,

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use super::FindingCode;
+use serde::Serialize;
+
 use super::history::{FindingChange, FindingEvent, FindingKey};
+use super::{FindingCode, Level};
 
 /// The code of the alert from a process that cannot write to the ledger. It has no record.
 pub const DATABASE_UNREACHABLE: &str = "database_unreachable";
@@ -13,6 +15,19 @@ pub const HEALTH_UNKNOWN: &str = "health_unknown";
 
 /// An older change is no longer posted. This also keeps a new webhook or a restored ledger from replaying the past.
 pub const MAX_ALERT_AGE: Duration = Duration::from_secs(3600);
+
+/// What one destination is sent, and under which name the ledger tracks that.
+#[derive(Clone, Debug, Serialize)]
+pub struct AlertQueue {
+    /// Its format, and its number among those with that format. Unlike its URL, this is no secret and is never rotated.
+    pub name: String,
+    /// It is `[alerts]`, or the first of `[[alerts]]`.
+    pub is_first: bool,
+    /// Posts are about incidents, and not about findings.
+    pub by_incident: bool,
+    /// The least level that is posted.
+    pub level: Level,
+}
 
 /// The pause after this many failed posts of one alert: from 5 seconds to 5 minutes.
 #[must_use]

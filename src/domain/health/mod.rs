@@ -11,6 +11,7 @@ pub mod history;
 #[cfg(test)]
 mod history_tests;
 pub mod incident;
+pub mod local;
 pub mod outbox;
 pub mod rates;
 #[cfg(test)]

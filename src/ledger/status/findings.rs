@@ -1,4 +1,4 @@
-//! The history of findings, and the queue of their alerts. [`crate::domain::health::history`] has the rules.
+//! The history of findings. [`crate::domain::health::history`] has the rules.
 
 use std::time::Duration;
 
@@ -8,20 +8,11 @@ use sqlx::{Connection, PgConnection};
 use uuid::Uuid;
 
 use super::incidents;
-use crate::domain::health::alert::MAX_ALERT_AGE;
 use crate::domain::health::history::{
     Evaluation, FindingChange, FindingEvent, FindingKey, FindingRecord, Tracking,
 };
 use crate::domain::health::{FindingCode, Level};
-use crate::ledger::{Ledger, LedgerError, count, seconds};
-
-/// A change that this process may post until its lease ends.
-#[derive(Debug)]
-pub struct ClaimedAlert {
-    pub change: FindingChange,
-    /// Includes this one.
-    pub attempts: u32,
-}
+use crate::ledger::{Ledger, LedgerError, seconds};
 
 impl Ledger {
     /// Applies an evaluation to the open findings and incidents. Each change is returned to only one process.
@@ -109,55 +100,6 @@ impl Ledger {
             })
         });
         Ok(changes.collect())
-    }
-
-    /// Leases the oldest due change of a finding that has reached `least`. Those of one finding keep their order.
-    pub async fn claim_alert(
-        &self,
-        least: Level,
-        lease: Duration,
-    ) -> Result<Option<ClaimedAlert>, LedgerError> {
-        let query = sqlx::query!(
-            "update finding_change set alert_due_at = now() + make_interval(secs => $3), alert_attempts = alert_attempts + 1
-             where alert_due_at <= now() and (finding_id, at) = (
-                select finding_id, at from (
-                    select distinct on (finding_id) finding_id, at, alert_due_at from finding_change
-                    where alert_due_at is not null and at > now() - make_interval(secs => $2) and (was_critical or $1)
-                    order by finding_id, at) first
-                where alert_due_at <= now() order by at limit 1)
-             returning finding_id, at, alert_attempts",
-            least == Level::Warning,
-            seconds(MAX_ALERT_AGE),
-            seconds(lease),
-        );
-        let Some(row) = self.fetch_optional(query).await? else {
-            return Ok(None);
-        };
-        let records = self.findings_by_id(&[row.finding_id]).await?;
-        let change = self
-            .finding_changes(&records)
-            .await?
-            .into_iter()
-            .find(|change| change.at == row.at);
-        let attempts = count(row.alert_attempts);
-        Ok(change.map(|change| ClaimedAlert { change, attempts }))
-    }
-
-    /// Records that an alert was posted, or when to retry it.
-    pub async fn finish_alert(
-        &self,
-        change: &FindingChange,
-        retry_in: Option<Duration>,
-    ) -> Result<(), LedgerError> {
-        let query = sqlx::query!(
-            "update finding_change set alert_due_at = now() + make_interval(secs => $3)
-             where finding_id = $1 and at = $2 and alert_due_at is not null",
-            change.finding.id,
-            change.at,
-            retry_in.map(seconds),
-        );
-        self.execute(query).await?;
-        Ok(())
     }
 
     /// Deletes up to `limit` findings that ended, or were last checked, `age` ago, and the incidents that ended then.

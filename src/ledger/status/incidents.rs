@@ -1,27 +1,12 @@
-//! The history of incidents, and the queue of their alerts. [`crate::domain::health::incident`] has the rules.
-
-use std::time::Duration;
+//! The history of incidents. [`crate::domain::health::incident`] has the rules.
 
 use chrono::{DateTime, Utc};
 use serde_json::json;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use crate::domain::health::alert::MAX_ALERT_AGE;
 use crate::domain::health::incident::Incident;
-use crate::ledger::{Ledger, LedgerError, count, seconds};
-
-/// An incident whose changes this process may post until its lease ends.
-#[derive(Debug)]
-pub struct ClaimedIncident {
-    pub incident: Incident,
-    /// How many of its changes were posted or skipped.
-    pub posted: usize,
-    /// Includes this one.
-    pub attempts: u32,
-    /// The database's clock.
-    pub now: DateTime<Utc>,
-}
+use crate::ledger::{Ledger, LedgerError};
 
 impl Ledger {
     pub async fn open_incidents(&self) -> Result<Vec<Incident>, LedgerError> {
@@ -63,52 +48,6 @@ impl Ledger {
             i64::from(limit),
         );
         Ok(parse(self.fetch_all(query).await?))
-    }
-
-    /// Leases an incident with a change that was neither posted nor skipped.
-    pub async fn claim_incident_alert(
-        &self,
-        lease: Duration,
-    ) -> Result<Option<ClaimedIncident>, LedgerError> {
-        let query = sqlx::query!(
-            r#"update incident set alert_due_at = now() + make_interval(secs => $2), alert_attempts = alert_attempts + 1
-             where alert_due_at <= now() and id = (
-                select id from incident
-                where changed_at > now() - make_interval(secs => $1) and alert_due_at <= now()
-                    and posted < jsonb_array_length(record->'changes')
-                order by changed_at, began_at limit 1)
-             returning record::text as "record!", posted, alert_attempts, now() as "now!""#,
-            seconds(MAX_ALERT_AGE),
-            seconds(lease),
-        );
-        Ok(self.fetch_optional(query).await?.and_then(|row| {
-            Some(ClaimedIncident {
-                incident: serde_json::from_str(&row.record).ok()?,
-                posted: count(row.posted) as usize,
-                attempts: count(row.alert_attempts),
-                now: row.now,
-            })
-        }))
-    }
-
-    /// Records how many of an incident's changes were posted or skipped, and when to retry the next if it has failed.
-    pub async fn finish_incident_alert(
-        &self,
-        id: Uuid,
-        posted: usize,
-        retry_in: Option<Duration>,
-    ) -> Result<(), LedgerError> {
-        let query = sqlx::query!(
-            "update incident set posted = greatest(posted, $2),
-                alert_due_at = now() + make_interval(secs => coalesce($3::float8, 0)),
-                alert_attempts = case when $3 is null then 0 else alert_attempts end
-             where id = $1",
-            id,
-            i32::try_from(posted).unwrap_or(i32::MAX),
-            retry_in.map(seconds),
-        );
-        self.execute(query).await?;
-        Ok(())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Aggregates for the metrics, `nuncio list --stuck` and the console.
 
+pub mod alerts;
 pub mod backlog;
 pub mod broker_incidents;
 pub mod channel_stats;

@@ -6,9 +6,10 @@ mod post;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
 pub(crate) use self::post::Post;
-use crate::config::AlertsConfig;
+use crate::config::{AlertsConfig, connect_options};
 use crate::domain::health::history::FindingChange;
 use crate::domain::health::incident::Incident;
 use crate::provider::Request;
@@ -32,9 +33,22 @@ pub(crate) fn finding_body(change: &FindingChange, incident: Option<&Incident>) 
     })
 }
 
-pub(crate) async fn post_test(alerts: Option<&AlertsConfig>) -> Result<(), String> {
-    let alerts =
-        alerts.ok_or("the configuration has no [alerts] section: see docs/guides/alerts.md")?;
+/// Identifies a deployment by the address and name of its database. Credentials and options change, and are left out.
+pub(crate) fn deployment_key(database_url: &str) -> String {
+    let address = connect_options(database_url).map(|it| {
+        let host = it
+            .get_socket()
+            .map_or(it.get_host().into(), |path| path.to_string_lossy());
+        format!(
+            "{host}:{}/{}",
+            it.get_port(),
+            it.get_database().unwrap_or(it.get_username())
+        )
+    });
+    hex::encode(&Sha256::digest(address.unwrap_or_default())[..8])
+}
+
+pub(crate) async fn post_test(alerts: &AlertsConfig) -> Result<(), String> {
     let client = Client::new().map_err(|error| error.to_string())?;
     let test = Post::test();
     let body = test
@@ -52,7 +66,27 @@ pub(crate) async fn send(
     let request = Request::post(alerts.url.get(), "application/json", body.to_string());
     match client.status(request, POST_TIMEOUT).await {
         Ok(200..300) => Ok(()),
-        Ok(status) => Err(format!("alerts.url responded with status {status}")),
-        Err(failure) => Err(format!("alerts.url did not respond: {failure}")),
+        Ok(status) => Err(format!(
+            "{}.url responded with status {status}",
+            alerts.path
+        )),
+        Err(failure) => Err(format!("{}.url did not respond: {failure}", alerts.path)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deployments_key_depends_on_its_database_and_on_no_credential() {
+        let key = deployment_key("postgres://ann:one@db:5432/shop");
+        for (url, is_same) in [
+            ("postgresql://bob:two@db:5432/shop?sslmode=require", true),
+            ("postgres://ann:one@db:5432/staging", false),
+            ("postgres://ann:one@other:5432/shop", false),
+        ] {
+            assert_eq!(deployment_key(url) == key, is_same, "{url}");
+        }
     }
 }

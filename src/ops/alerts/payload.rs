@@ -57,7 +57,7 @@ impl Post {
         let is_resolved = match self.event {
             FindingEvent::Began | FindingEvent::Escalated => false,
             // Only a resolved alert can page again.
-            FindingEvent::Downgraded => alerts.level == Level::Critical,
+            FindingEvent::Downgraded => alerts.queue.level == Level::Critical,
             FindingEvent::Ended | FindingEvent::Expired => true,
         };
         json!({

@@ -97,10 +97,10 @@ impl Post {
         }
     }
 
-    /// For a process that cannot use the ledger. All such processes share the key, and so one page.
-    pub(crate) fn of_local(change: &FindingChange) -> Self {
+    /// For a process that cannot use the ledger. All those of a `deployment` share the key, and so one page.
+    pub(crate) fn of_local(change: &FindingChange, deployment: &str) -> Self {
         Self {
-            key: change.finding.key.code.clone(),
+            key: format!("{}-{deployment}", change.finding.key.code),
             event: change.event,
             level: Some(change.finding.level),
             text: format!("{} Next: `{}`", change.summary(), change.next_command()),

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::{Json, Router, routing::post};
 use chrono::Utc;
 use nuncio::domain::health::Level::{self, Critical, Warning};
+use nuncio::domain::health::alert::AlertQueue;
 use nuncio::domain::health::history::{Evaluation, FindingEvent, FindingKey, Observation};
 use nuncio::domain::health::incident::cause::{Cause, CauseKind};
 use nuncio::domain::health::incident::{ChannelState, ProviderState};
@@ -55,6 +56,13 @@ impl Chat {
             Some(self.posts.lock().unwrap().clone()).filter(|posts| posts.len() >= count)
         })
         .await
+    }
+
+    fn pager_section(&self) -> String {
+        format!(
+            "[[alerts]]\nurl = '{}'\nformat = 'pagerduty'\nrouting_key = 'R0'\n",
+            self.url
+        )
     }
 
     fn config(&self, world: &World, channel: &str) -> Config {
@@ -255,7 +263,9 @@ async fn a_finding_is_logged_posted_and_remembered_once_for_all_processes() {
 async fn health_fails_without_a_process_or_a_ledger_and_not_for_one_parked_message() {
     let (world, chat) = tokio::join!(World::with_short_intervals(), Chat::serve());
     let proxy = Proxy::for_postgres(&world.database.url).await;
-    let config = chat.config(&world, "sms").database_via(proxy.address);
+    let mut config = chat.config(&world, "sms").database_via(proxy.address);
+    let pager = Chat::serve().await;
+    config.end = config.end.replace("[alerts]", "[[alerts]]") + &pager.pager_section();
     let h = harness(&world);
     h.set(h.parked("offer", Doubt::Timeout).await, "provider = 'sms'")
         .await;
@@ -280,6 +290,17 @@ async fn health_fails_without_a_process_or_a_ledger_and_not_for_one_parked_messa
         (posts.len() > 1).then_some(())
     })
     .await;
+    let events = pager.wait_for(3).await;
+    let keys = events.iter().filter_map(|event| {
+        event["dedup_key"]
+            .as_str()?
+            .strip_prefix("nuncio-database_unreachable-")
+    });
+    assert_eq!(
+        std::collections::HashSet::<&str>::from_iter(keys).len(),
+        1,
+        "{events:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -329,36 +350,90 @@ async fn simultaneous_evaluations_open_one_record() {
     assert_eq!(records.await.ok(), Some(1_i64));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn each_destination_has_its_own_format_level_and_retries() {
+    let (world, chat, pager) =
+        tokio::join!(World::with_short_intervals(), Chat::serve(), Chat::serve());
+    let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut config = chat.config(&world, "sms");
+    config.end = format!(
+        "[console]\nlisten = '127.0.0.1:0'\n[[alerts]]\nurl = 'http://{}'\nformat = 'slack'\n\
+         [[alerts]]\nurl = '{}'\nformat = 'slack'\n{}",
+        unresponsive.local_addr().unwrap(),
+        chat.url,
+        pager.pager_section(),
+    );
+    record_outage(&harness(&world)).await;
+    let _processes = tokio::join!(evaluate(&world, &config), evaluate(&world, &config));
+    let posts = chat.wait_for(4).await;
+    let labels = posts
+        .iter()
+        .filter_map(|post| post["text"].as_str()?.split(':').next());
+    assert_eq!(
+        Vec::from_iter(labels.take(4)),
+        [
+            "nuncio WARNING",
+            "nuncio WARNING",
+            "nuncio now CRITICAL",
+            "nuncio RESOLVED"
+        ]
+    );
+    let events = pager.wait_for(3).await;
+    assert_eq!(
+        [0, 1, 2].map(|index| &events[index]["event_action"]),
+        ["trigger", "trigger", "resolve"]
+    );
+}
+
+/// The queues of three destinations.
+pub fn queues(by_incident: bool, level: Level) -> [AlertQueue; 3] {
+    [1, 2, 3].map(|number| AlertQueue {
+        name: format!("slack {number}"),
+        is_first: number == 1,
+        by_incident,
+        level,
+    })
+}
+
 #[test]
 fn alerts_are_leased_in_order_from_their_least_level_and_for_an_hour() {
     on_a_fresh_ledger(async |h| {
         record_outage(&h).await;
-        let claim = async |least| {
-            h.ledger
-                .claim_alert(least, Duration::from_secs(600))
-                .await
-                .unwrap()
+        let claim = async |queue: &AlertQueue| {
+            let due = h.ledger.due_alerts(&[queue]).await.unwrap().pop()?;
+            let claim = async || {
+                h.ledger
+                    .claim_alert(queue, &due, Duration::from_secs(600))
+                    .await
+                    .unwrap()
+            };
+            let claimed = claim().await;
+            assert!(claim().await.is_none());
+            claimed
         };
         for (event, attempts, retry_in) in [
             (FindingEvent::Escalated, 1, Some(Duration::ZERO)),
             (FindingEvent::Escalated, 2, None),
             (FindingEvent::Ended, 1, None),
         ] {
-            let alert = claim(Critical).await.unwrap();
-            assert_eq!((alert.change.event, alert.attempts), (event, attempts));
-            assert!(claim(Critical).await.is_none());
-            h.ledger
-                .finish_alert(&alert.change, retry_in)
-                .await
-                .unwrap();
+            for queue in &queues(false, Critical) {
+                let alert = claim(queue).await.unwrap();
+                assert_eq!((alert.change.event, alert.attempts), (event, attempts));
+                assert!(claim(queue).await.is_none());
+                h.ledger
+                    .finish_alert(queue, &alert.change, retry_in)
+                    .await
+                    .unwrap();
+            }
         }
+        let [warnings, ..] = &queues(false, Warning);
         assert_eq!(
-            claim(Warning).await.unwrap().change.event,
+            claim(warnings).await.unwrap().change.event,
             FindingEvent::Began
         );
         let old = "update finding_change set alert_due_at = now(), at = at - interval '1 hour'";
         sqlx::query(old).execute(&h.pool).await.unwrap();
-        assert!(claim(Warning).await.is_none());
+        assert!(claim(warnings).await.is_none());
     });
 }
 

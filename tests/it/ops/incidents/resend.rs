@@ -264,25 +264,29 @@ async fn findings_lists_an_incident_whose_count_times_out() {
 fn an_incidents_alert_is_leased_to_one_process_until_it_is_posted() {
     on_a_fresh_ledger(async |h| {
         let id = record_outage(&h).await;
-        let claim = async || {
-            h.ledger
-                .claim_incident_alert(Duration::from_secs(600))
-                .await
-                .unwrap()
-        };
-        for (attempts, posted, retry_in) in [(1, 0, Some(Duration::ZERO)), (2, 1, None)] {
-            assert_eq!(
-                claim().await.map(|it| (it.posted, it.attempts)),
-                Some((0, attempts))
-            );
-            // An evaluation meanwhile keeps the lease.
-            record_outage(&h).await;
-            assert!(claim().await.is_none());
-            h.ledger
-                .finish_incident_alert(id, posted, retry_in)
-                .await
-                .unwrap();
+        for queue in &crate::ops::alerts::queues(true, nuncio::domain::health::Level::Warning) {
+            let claim = async || {
+                h.ledger
+                    .claim_incident_alert(queue, id, Duration::from_secs(600))
+                    .await
+                    .unwrap()
+            };
+            let is_due = async || !h.ledger.due_alerts(&[queue]).await.unwrap().is_empty();
+            for (attempts, posted, retry_in) in [(1, 0, Some(Duration::ZERO)), (2, 1, None)] {
+                assert!(is_due().await);
+                assert_eq!(
+                    claim().await.map(|it| (it.posted, it.attempts)),
+                    Some((0, attempts))
+                );
+                // An evaluation meanwhile keeps the lease.
+                record_outage(&h).await;
+                assert!(!is_due().await && claim().await.is_none());
+                h.ledger
+                    .finish_incident_alert(queue, id, posted, retry_in)
+                    .await
+                    .unwrap();
+            }
+            assert!(!is_due().await);
         }
-        assert!(claim().await.is_none());
     });
 }

@@ -1,0 +1,150 @@
+//! The findings about a process's own access to the ledger, which therefore cannot be stored there.
+//!
+//! A pager keeps one alert for all processes, and outlives each of them. So a process repeats its trigger, which a healthy
+//! one may have resolved, and resolves the alert that it may have left open before its start.
+
+use std::collections::BTreeSet;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use uuid::Uuid;
+
+use super::Level;
+use super::alert::{DATABASE_UNREACHABLE, HEALTH_UNKNOWN};
+use super::history::{
+    Evaluation, FindingChange, FindingEvent, FindingKey, FindingRecord, Observation,
+};
+
+/// How long a pager's alert can stay resolved while a process is cut off.
+pub const REPEAT_AFTER: TimeDelta = TimeDelta::minutes(1);
+
+pub struct LocalFindings {
+    open: Vec<FindingRecord>,
+    /// Those that may have been open before the start.
+    inherited: Vec<FindingRecord>,
+    triggered_at: DateTime<Utc>,
+}
+
+/// The result of one observation.
+pub struct LocalChanges {
+    pub for_all: Vec<FindingChange>,
+    pub for_pagers: Vec<FindingChange>,
+}
+
+impl LocalFindings {
+    #[must_use]
+    pub fn new(now: DateTime<Utc>) -> Self {
+        let mut inherited = Vec::new();
+        evaluation(&[DATABASE_UNREACHABLE, HEALTH_UNKNOWN]).apply(&mut inherited, now, Uuid::nil);
+        for record in &mut inherited {
+            record.tracking.is_confirmed = true;
+        }
+        Self {
+            open: Vec::new(),
+            inherited,
+            triggered_at: now,
+        }
+    }
+
+    /// `code` is what is wrong now, if anything.
+    pub fn observe(
+        &mut self,
+        code: Option<&str>,
+        now: DateTime<Utc>,
+        new_id: impl FnMut() -> Uuid,
+    ) -> LocalChanges {
+        let evaluation = evaluation(code.as_slice());
+        // Only an uninterrupted failure begins one, since every start has a short one.
+        self.open.retain(|record| {
+            record.ended_at.is_none() && (record.tracking.is_confirmed || code.is_some())
+        });
+        let for_all = evaluation.apply(&mut self.open, now, new_id);
+        let mut for_pagers = evaluation.apply(&mut self.inherited, now, Uuid::nil);
+        self.inherited.retain(|record| {
+            let is_replaced = for_all
+                .iter()
+                .any(|change| change.finding.key == record.key);
+            record.tracking.is_confirmed && record.ended_at.is_none() && !is_replaced
+        });
+        if for_all
+            .iter()
+            .any(|change| change.event == FindingEvent::Began)
+        {
+            self.triggered_at = now;
+        } else if now - self.triggered_at >= REPEAT_AFTER
+            && let Some(finding) = code.and_then(|code| self.confirmed(code)).cloned()
+        {
+            self.triggered_at = now;
+            for_pagers.push(FindingChange {
+                event: FindingEvent::Began,
+                at: now,
+                finding,
+            });
+        }
+        LocalChanges {
+            for_all,
+            for_pagers,
+        }
+    }
+
+    /// The finding with this code, if it has been reported.
+    #[must_use]
+    pub fn confirmed(&self, code: &str) -> Option<&FindingRecord> {
+        self.open
+            .iter()
+            .find(|it| it.key.code == code && it.tracking.is_confirmed)
+    }
+}
+
+fn evaluation(codes: &[&str]) -> Evaluation {
+    let mut evaluation = Evaluation::default();
+    for code in codes {
+        let key = FindingKey {
+            code: (*code).to_owned(),
+            ..FindingKey::default()
+        };
+        let seen = Observation {
+            level: Level::Critical,
+            count: 0,
+            total: 0,
+            since: None,
+            sources: BTreeSet::new(),
+        };
+        evaluation.add(key, seen);
+    }
+    evaluation
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pager_is_triggered_every_minute_and_resolved_after_five_healthy_ones() {
+        for (outage, expected) in [
+            (0..2, "302 ended pager"),
+            (100..110, "410 ended pager"),
+            (
+                0..160,
+                "30 began all, 90 began pager, 150 began pager, 460 ended all",
+            ),
+            (400..440, "300 ended pager, 430 began all, 740 ended all"),
+        ] {
+            let (mut local, mut posts) = (LocalFindings::new(DateTime::UNIX_EPOCH), Vec::new());
+            for second in 0..2000 {
+                let code = outage.contains(&second).then_some(DATABASE_UNREACHABLE);
+                let changes = local.observe(
+                    code,
+                    DateTime::UNIX_EPOCH + TimeDelta::seconds(second),
+                    Uuid::nil,
+                );
+                for (to, changes) in [("all", changes.for_all), ("pager", changes.for_pagers)] {
+                    let own = changes
+                        .iter()
+                        .filter(|it| it.finding.key.code == DATABASE_UNREACHABLE);
+                    posts.extend(own.map(|it| format!("{second} {} {to}", it.event)));
+                }
+            }
+            assert_eq!(posts.join(", "), expected, "{outage:?}");
+        }
+    }
+}
