@@ -29,9 +29,9 @@ use crate::ops::incident::{self, IncidentView};
 use crate::ops::list::concerns;
 use crate::ops::overdue::Overdue;
 use crate::ops::pause::affected_channels;
+use crate::ops::status::StatusSnapshot;
 use crate::ops::status::balance::Balance;
 use crate::ops::status::outages::{PauseJson, describe_provider};
-use crate::ops::status::{StatusSection, StatusSnapshot};
 use crate::output::format;
 use crate::output::rich_text::RichText;
 
@@ -149,8 +149,7 @@ pub(super) async fn one(
     Query(PeriodQuery { period }): Query<PeriodQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
     let period = Period::parse(period.as_deref())?;
-    let sections = [StatusSection::Outages, StatusSection::Channels];
-    let status = console.status(&sections).await?;
+    let status = console.status().await?;
     let Some(channel) = status.channels.iter().find(|one| one.channel == name) else {
         return Err(ConsoleError::not_found(
             "This process's configuration has no such channel.",
@@ -216,7 +215,7 @@ impl Console {
         notice: Option<RichText>,
         period: Period,
     ) -> Result<ConsolePage, LedgerError> {
-        let status = self.status(&StatusSection::ALL).await?;
+        let status = self.status().await?;
         let minutes = self.ledger.channel_samples(OVERVIEW_RANGE).await?;
         let findings = status.findings(&self.names);
         let balance = status.balances(&self.names, &findings);
@@ -280,13 +279,6 @@ impl Console {
             }
         });
         Ok(rows.collect())
-    }
-
-    async fn status(&self, sections: &[StatusSection]) -> Result<StatusSnapshot, LedgerError> {
-        let all = Filter::default();
-        let mut status = StatusSnapshot::read(&self.ledger, &self.names, &all, sections).await?;
-        status.queues = self.queues.latest();
-        Ok(status)
     }
 
     fn channel_view<'a>(

@@ -14,6 +14,7 @@ mod export;
 mod find;
 mod findings;
 mod forms;
+mod health;
 pub mod inbox;
 mod list;
 mod notification;
@@ -45,6 +46,7 @@ use self::access::auth::Authenticator;
 use self::access::guard::{ICON, LOGIN, SCRIPT, STYLE, guard};
 use self::access::login;
 use self::access::session::SigningKey;
+use self::health::SharedHealth;
 use self::inbox::Inbox;
 use self::queues::QueuePoller;
 use self::render::page::ConsoleError;
@@ -82,6 +84,7 @@ pub struct Console {
     ledger: Ledger,
     names: ConfiguredNames,
     queues: QueuePoller,
+    health: SharedHealth,
     logs: ProviderLogs,
     /// Takes released messages if there is no broker.
     direct: Option<DirectIntake>,
@@ -110,6 +113,7 @@ impl Console {
         Ok(Some(Self {
             names: config.names.clone(),
             queues: QueuePoller::new(config.broker.clone(), config.channels.clone()),
+            health: SharedHealth::default(),
             logs: ProviderLogs::new(config, &ledger, client.clone()),
             direct: (!config.broker.is_enabled())
                 .then(|| DirectIntake::new(config, ledger.clone(), client.clone())),

@@ -66,6 +66,7 @@ pub(super) async fn test(
             format!("Provider {name} is being tested. The overview will show the result.").into()
         }
     };
+    console.health.invalidate();
     Ok(console.start(Some(notice), Period::default()).await?)
 }
 

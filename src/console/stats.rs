@@ -192,10 +192,6 @@ impl StatsParams {
 }
 
 impl Console {
-    pub(super) async fn overdue(&self, filter: &Filter) -> Result<Overdue, LedgerError> {
-        Overdue::read(&self.ledger, &self.names, self.queues.latest(), filter).await
-    }
-
     /// The statistics of the notifications in `scope`, with the `overdue` ones among them.
     pub(super) async fn delivery(
         &self,

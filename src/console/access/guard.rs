@@ -71,7 +71,20 @@ pub async fn guard(
             Ok(Admission::User(found)) => {
                 parts.extensions.insert(found.clone());
                 user = Some(found);
-                Ok(next.run(Request::from_parts(parts, body)).await)
+                let is_action = parts.method == Method::POST && path != "/find";
+                // What a browser sends when its user reloads the page.
+                if parts
+                    .headers
+                    .get(CACHE_CONTROL)
+                    .is_some_and(|it| it == "no-cache" || it == "max-age=0")
+                {
+                    console.health.invalidate();
+                }
+                let response = next.run(Request::from_parts(parts, body)).await;
+                if is_action {
+                    console.health.invalidate();
+                }
+                Ok(response)
             }
             Ok(Admission::LoginRedirect(response)) => Ok(response),
             Err(refusal) => Err(refusal),

@@ -88,6 +88,19 @@ impl Serialize for AuditCursor {
 }
 
 impl Ledger {
+    /// A text that changes when an operator acts. It is cheap, because it misses a single decision behind 1,000 newer history lines.
+    pub(crate) async fn audit_version(&self) -> Result<String, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select concat_ws(' ',
+                (select max(last_at) from bulk_action),
+                (select max(greatest(since, ended_at)) from pause),
+                (select max(id) from quarantine_history),
+                (select max(id) from (select id, event from history order by id desc limit 1000) recent where event = 'person')
+             ) as "version!""#
+        );
+        self.fetch_one(query).await
+    }
+
     /// Up to `limit` entries that are older than `before`, newest first, optionally only those `by` one operator. A
     /// bulk action is one entry.
     pub async fn audit_log(

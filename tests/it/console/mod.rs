@@ -4,6 +4,7 @@ mod access;
 mod browser;
 mod delivery;
 mod extended;
+mod health;
 mod imports;
 mod incident;
 mod lists;
@@ -116,8 +117,10 @@ impl ConsoleClient {
         }
     }
 
+    /// Like a reload, this shows what the test has just written to the ledger.
     async fn get(&self, path: &str, headers: &[(&str, &str)]) -> Response {
-        self.request(Method::GET, path, headers, &[]).await
+        let headers = [headers, &[("cache-control", "no-cache")]].concat();
+        self.request(Method::GET, path, &headers, &[]).await
     }
 
     async fn post(&self, path: &str, headers: &[(&str, &str)], form: &[(&str, &str)]) -> Response {

@@ -1,0 +1,48 @@
+//! The health result that the pages share.
+
+use reqwest::Method;
+
+use super::rows::{Parked, park};
+use super::{ConsoleClient, address, config, token_config};
+use crate::harness::{World, wait_until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_share_one_health_result_until_an_operator_acts() {
+    let world = World::new().await;
+    let config = config(&world, &token_config("ann", "act"));
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let ann = [
+        ("authorization", "Bearer annann"),
+        ("accept", "application/json"),
+    ];
+    let get = async |path| console.request(Method::GET, path, &ann, &[]).await.json();
+    let parked = async || get("/channels/sms").await["parked"].clone();
+    let park_one = async || park(&world, "timeout", &[Parked::new(uuid::Uuid::new_v4())]).await;
+    // On a busy machine, the result may expire between two pages.
+    wait_until("four pages use one result", async || {
+        let before = parked().await;
+        park_one().await;
+        for path in ["/", "/stats", "/list"] {
+            get(path).await;
+        }
+        (parked().await == before).then_some(())
+    })
+    .await;
+
+    console.post("/test", &ann, &[("provider", "sms")]).await;
+    assert_eq!(parked().await, world.rows().await.len());
+    park_one().await;
+    let pause = [
+        "pause",
+        "--channel",
+        "sms",
+        "--reason",
+        "test",
+        "--yes",
+        "--by",
+        "ann",
+    ];
+    let exit = world.nuncio(&config, &pause).await;
+    assert_eq!(parked().await, world.rows().await.len(), "{exit:?}");
+}
