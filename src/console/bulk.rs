@@ -118,7 +118,8 @@ async fn plan_page(console: &Console, form: &SubmittedForm) -> Result<ConsolePag
     } else {
         query.filter(&console.names)?
     };
-    if filter.channel.is_none() && filter.incident.is_none() {
+    let is_one_log = form.get("decision") == Some("proof_listing") && filter.provider.is_some();
+    if filter.channel.is_none() && filter.incident.is_none() && !is_one_log {
         return Err(ConsoleError::bad_request(
             "Choose a channel: a bulk decision applies to one channel.",
         ));
@@ -272,6 +273,7 @@ impl Console {
         }
         let done = bulk::apply(&self.ledger, &self.names, id, &mut |_, _| {}).await;
         under_way().remove(&id);
+        self.health.invalidate();
         if let Err(error) = done {
             tracing::warn!(%error, decision = id, "a bulk decision was interrupted and can be resumed");
         }

@@ -175,18 +175,9 @@ pub(super) async fn list(
         links::href("/list.csv", &fields),
         links::href("/list.xlsx", &fields),
     );
-    let is_listable = |name: &String| {
-        console
-            .names
-            .providers
-            .get(name)
-            .is_some_and(|it| it.is_listable)
-    };
-    let can_list_log = console
-        .names
-        .providers_of(page.decide_on.unwrap_or_default())
-        .iter()
-        .any(is_listable);
+    let logs = console
+        .logs
+        .deciding(rows.iter().chain(overdue_rows.iter().map(|it| &it.row)));
     let tabs = if filter.stuck {
         Vec::new()
     } else {
@@ -202,7 +193,8 @@ pub(super) async fn list(
     let outside = Vec::from_iter(outside);
     let views = console.row_views(&rows, &overdue_rows).await?;
     let extra = context! {
-        views, csv, xlsx, in_doubt, outside, can_list_log,
+        views, csv, xlsx, in_doubt, outside,
+        logs => Serde(&logs),
         tabs => Serde(&tabs),
         causes => Vec::from_iter(causes.iter().map(cause_view)),
     };

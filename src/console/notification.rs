@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use axum::extract::{Path, Query, State};
+use minijinja::context;
+use minijinja::value::Serde;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -98,10 +100,9 @@ impl Console {
             notice,
             seen: fence(row).0,
         };
-        Ok(ConsolePage::new(
-            "notification",
-            format::key(&row.key),
-            page,
-        ))
+        Ok(
+            ConsolePage::new("notification", format::key(&row.key), page)
+                .with_context(context! { logs => Serde(self.logs.deciding([row])) }),
+        )
     }
 }

@@ -161,8 +161,8 @@ pub(super) fn decide_checked(
 
 /// The transition for a decision about the row that was shown.
 ///
-/// An operator can decide about a notification in doubt at any time, unless a request is in flight. Only a resend must
-/// wait until it is parked, when nothing else can settle it. A resend ignores `max_sends`, which limits what nuncio does
+/// An operator can decide about a notification in doubt at any time, unless a request is in flight. For a resend, see also
+/// [`require_parked`]. A resend ignores `max_sends`, which limits what nuncio does
 /// on its own: the one request ends as sent, in doubt again, or parked again.
 pub(crate) fn decide(
     row: &Row,
@@ -188,12 +188,22 @@ pub(crate) fn decide(
     transition(row, decision, by, reason).map_err(|illegal| Declined::new(illegal.to_string(), &[]))
 }
 
+/// Without the provider's log or export, a resend waits until the row is parked, when nothing else can settle it.
+pub(crate) fn require_parked(row: &Row, decision: &Decision) -> Result<(), Declined> {
+    if *decision == Decision::Resend
+        && row.phase == Phase::Sending
+        && row.in_doubt_since().is_some()
+    {
+        let cause = "The resolver is still working on it. It can be sent again once it is parked.";
+        return Err(Declined::new(cause, instead_of_resend(row)));
+    }
+    Ok(())
+}
+
 fn applies(row: &Row, decision: &Decision) -> bool {
     match (row.phase, decision) {
         (_, Decision::LiftBounces) => false,
-        (Phase::Sending, Decision::Sent { .. } | Decision::Close | Decision::Cancel) => {
-            row.in_doubt_since().is_some() && !row.request_in_flight()
-        }
+        (Phase::Sending, _) => row.in_doubt_since().is_some() && !row.request_in_flight(),
         // An attempt that was recorded as not sent may have been sent after all.
         (Phase::Queued, Decision::Sent { .. }) => row.attempt > 0,
         (Phase::Sent, Decision::Resend) => row.has_failed_delivery(),
@@ -205,7 +215,6 @@ fn applies(row: &Row, decision: &Decision) -> bool {
         | (Phase::Unconfirmed, Decision::Sent { .. }) => true,
         (
             Phase::Queued
-            | Phase::Sending
             | Phase::Sent
             | Phase::Failed
             | Phase::Expired
@@ -319,10 +328,6 @@ fn wrong_phase(row: &Row, decision: &Decision) -> Declined {
         (Phase::Sending, _) if row.in_doubt_since().is_none() => Declined::new(
             "A worker is sending it right now. `nuncio explain` will show the result.",
             &[],
-        ),
-        (Phase::Sending, Action::Resend) => Declined::new(
-            "The resolver is still working on it. It can be sent again once it is parked.",
-            instead_of_resend(row),
         ),
         (Phase::Sending, _) => {
             let wait = row.last_request_at.map(|end| format::span(end - row.now));

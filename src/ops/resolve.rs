@@ -5,7 +5,7 @@
 
 use super::decision::{
     Decision, Declined, FAILED_RESEND_WARNING, Remedy, decide, decide_checked, expired,
-    not_delivered,
+    not_delivered, require_parked,
 };
 use super::resend::{LIST_UNREAD, ResendCheck};
 use super::{OpsError, applications, lookup};
@@ -77,7 +77,8 @@ pub(crate) async fn plan(
     if differs(request.attempt, row.attempt) || differs(request.sends, row.sends) {
         return Ok(Err(changed_meanwhile(row)));
     }
-    let change = decide_checked(names, row, &request.decision, &request.by, &request.reason);
+    let change = require_parked(row, &request.decision)
+        .and_then(|()| decide_checked(names, row, &request.decision, &request.by, &request.reason));
     if let (
         Ok(_),
         Decision::Sent {

@@ -11,7 +11,7 @@ use crate::domain::message::copies::rank;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::query::row::Row;
-use crate::ops::decision::decide;
+use crate::ops::decision::{decide, require_parked};
 use crate::ops::keys::KeyMatches;
 use crate::ops::resolve::{self, ResolveRequest};
 use crate::ops::{OpsError, applications, lookup};
@@ -157,7 +157,10 @@ pub(super) async fn cancel_later(
 
 /// Names the copies that the decision applies to. Proof for one copy is none for another, so the operator chooses.
 pub(super) fn ambiguous(request: &ResolveRequest, rows: &[Row]) -> OpsError {
-    let applies = |row: &&Row| decide(row, &request.decision, &request.by, &request.reason).is_ok();
+    let applies = |row: &&Row| {
+        require_parked(row, &request.decision).is_ok()
+            && decide(row, &request.decision, &request.by, &request.reason).is_ok()
+    };
     let choices = rows.iter().filter(applies).map(|row| {
         let (handle, to) = (lookup::handle(row), format::mask(&row.recipient));
         format!("\n  {handle}  {to}, {}", row.phase)

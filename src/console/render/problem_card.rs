@@ -151,12 +151,12 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         | FindingCode::ReceiptsStopped
         | FindingCode::ReceiptsRejected => list(("phase", "sent")),
         FindingCode::Parked => ("Decide", filtered(&[("cause", cause)])),
+        FindingCode::InDoubt => ("Decide", filtered(&[("phase", "resolving")])),
         FindingCode::Dropped => ended(&[("phase", "suppressed"), ("error", cause)]),
         FindingCode::Unsent => ended(&[("phase", "lost")]),
         FindingCode::LogUnreliable
         | FindingCode::LookupsFailing
         | FindingCode::CredentialsRejected
-        | FindingCode::InDoubt
         | FindingCode::ResolverStalled => ("View", filtered(&[("phase", "resolving")])),
         FindingCode::Overdue if cause != IN_QUEUE => ("View", filtered(&[("phase", "due")])),
         FindingCode::ProviderAvoided | FindingCode::AccountRestricted => {

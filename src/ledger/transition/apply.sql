@@ -97,12 +97,12 @@ extended_request as (
         and r.sends = (select sends from entry where id = notification_id)
 ),
 
--- Date that record now if a parked row is resent. The next request is dated from it, and an absence may have created it
--- days ago.
+-- Date that record now if a parked row is resent, or an operator resends. The next request is dated from it, and an absence
+-- may have created it days ago.
 redated_request as (
     update provider_request r set recorded_at = now()
     where notification_id = any(array(select id from done
-            where possible_duplicate and was = 'parked' and requested is not true))
+            where possible_duplicate and (was = 'parked' or event = 'person') and requested is not true))
         and absent_at is not null and r.sends = (select sends from entry where id = notification_id)
 ),
 

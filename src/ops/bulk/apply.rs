@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -135,7 +136,9 @@ impl Applier<'_> {
                     };
                     results.push((item.position, result, None));
                 }
-                Some(row) if is_unchanged(item, &row) => present.push((item, row)),
+                Some(row) if is_unchanged(item, self.decision.at, &row) => {
+                    present.push((item, row))
+                }
                 Some(_) | None => changed_since.push(item),
             }
         }
@@ -301,14 +304,17 @@ impl Applier<'_> {
 }
 
 /// Whether a row is still as the operator saw it. A check by the resolver changes only the attempt, and does not count.
-fn is_unchanged(shown: &DecisionItem, row: &Row) -> bool {
+fn is_unchanged(shown: &DecisionItem, shown_at: DateTime<Utc>, row: &Row) -> bool {
     if shown.action == Action::Cancel {
         // A retry since then is no reason to let it be sent.
         return !row.phase.is_final();
     }
-    let is_same = match row.phase == Phase::Sending {
-        true => row.in_doubt_since().is_some() && row.sends == shown.sends,
-        false => row.attempt == shown.attempt,
+    let is_same = if row.phase == Phase::Sending {
+        // A replay is no new send, but may have sent what the log lacked.
+        let is_outdated = shown.action == Action::Resend && row.last_request_at > Some(shown_at);
+        row.in_doubt_since().is_some() && row.sends == shown.sends && !is_outdated
+    } else {
+        row.attempt == shown.attempt
     };
     is_same && row.phase.as_str() == shown.phase
 }

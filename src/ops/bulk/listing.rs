@@ -1,15 +1,19 @@
 //! Lists a provider's log for the period of some notifications in doubt, in place of its export.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use serde::Serialize;
 
 use crate::config::Config;
 use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::evidence::matching::{MAX_CLOCK_SKEW, Period};
-use crate::import::proof::{ListedLog, ProofFile};
+use crate::domain::phase::Phase;
+use crate::import::proof::{ListedLog, ProofFile, request_period};
 use crate::ledger::Ledger;
+use crate::ledger::query::row::Row;
 use crate::ops::OpsError;
 use crate::output::format;
 use crate::provider::Provider;
@@ -42,6 +46,14 @@ pub(crate) struct ProviderLogs {
     limiters: Limiters,
 }
 
+/// A provider whose log can decide about notifications in doubt.
+#[derive(Serialize)]
+pub(crate) struct DecidingLog {
+    provider: String,
+    /// When it will have settled for all of them, if it has not yet.
+    settles_at: Option<DateTime<Utc>>,
+}
+
 impl ProviderLogs {
     /// `config` must have the providers' secrets.
     pub(crate) fn new(config: &Config, ledger: &Ledger, client: Client) -> Self {
@@ -50,6 +62,29 @@ impl ProviderLogs {
             client,
             limiters: Limiters::new(config, ledger, &Arc::new(Metrics::new())),
         }
+    }
+
+    /// The logs that can decide about some of these rows.
+    pub(crate) fn deciding<'r>(&self, rows: impl IntoIterator<Item = &'r Row>) -> Vec<DecidingLog> {
+        let mut times = BTreeMap::<&str, Option<DateTime<Utc>>>::new();
+        for row in rows {
+            let provider = self.providers.iter().find(|it| *it.name == *row.provider);
+            if matches!(row.phase, Phase::Sending | Phase::Parked)
+                && row.in_doubt_since().is_some()
+                && let Some(listing) = provider.and_then(|it| it.adapter.listing())
+            {
+                let at = request_period(row).1 + listing.properties().settle;
+                let latest = times.entry(&row.provider).or_default();
+                *latest = (*latest).max((at > row.now).then_some(at));
+            }
+        }
+        times
+            .into_iter()
+            .map(|(name, settles_at)| DecidingLog {
+                provider: name.to_owned(),
+                settles_at,
+            })
+            .collect()
     }
 
     /// Lists the log around `requests`, as far as the first later message. Like an export, it covers no more than that

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::domain::phase::Phase;
 use crate::import::proof::{
     Controls, Coverage, Covers, ExportStatus, ExportVerdict, ExportVerdicts, LedgerContext, Period,
-    ProofFile, ProofOptions, verdicts,
+    ProofFile, ProofOptions, request_period, verdicts,
 };
 use crate::ledger::query::row::Row;
 use crate::ops::decision::Decision;
@@ -110,6 +110,14 @@ impl FilePlan {
                 }
                 _ if only_failures => plan.report.unverified += 1,
                 failure @ (Some(ExportVerdict::Failed { .. }) | None) => {
+                    let settles_at = file
+                        .listing
+                        .as_ref()
+                        .map(|log| request_period(&row).1 + log.settle);
+                    plan.report.settles_at = plan
+                        .report
+                        .settles_at
+                        .max(settles_at.filter(|at| Some(*at) > file.made_at));
                     plan.add_absent(row, failure.is_some(), range)
                 }
             }
@@ -250,6 +258,9 @@ pub(crate) struct ProofReport {
     pub lines: usize,
     /// Notifications skipped because they were requested too late to be in the file.
     pub newer: usize,
+    /// When a listing will have settled for all that it lacks, if it has not yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settles_at: Option<DateTime<Utc>>,
     /// Skipped because they precede its first line.
     pub older: usize,
     /// Skipped because they sort after its last line.

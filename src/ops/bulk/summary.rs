@@ -292,9 +292,17 @@ impl ProofReport {
         let lines = format!("The {} has {} message records", self.noun(), self.lines);
         let mut text = text![lines, period.unwrap_or_default(), text];
         let skips_newer = self.newer > 0 && self.rest != RestAction::Leave;
-        if let Some(until) = self.until.filter(|_| skips_newer) {
+        if let Some(at) = self.settles_at {
+            let wait = format::span(at - now);
+            text = text![
+                text,
+                "What the log lacks can be decided once it has settled: try again at ",
+                time(at),
+                format!(" (UTC), in {wait}.\n")
+            ];
+        } else if let Some(until) = self.until.filter(|_| skips_newer) {
             let why = if self.is_listing {
-                " (UTC) count as newer: the log has no later message, or may not have them yet. Try again after further traffic.\n"
+                " (UTC) count as newer: the log has no later message, or may not have them yet. Try again after further traffic, or confirm that it is complete with --proof-complete.\n"
             } else {
                 " (UTC) count as newer: the provider may not have logged them yet when the file was created.\n"
             };

@@ -10,6 +10,7 @@ mod incident;
 mod lists;
 mod paging;
 mod problems;
+mod provider_log;
 mod queues;
 mod recipient;
 mod resend;
