@@ -16,13 +16,13 @@ use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::suppress::show::format_entry;
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
-use crate::import::region::{Regions, region};
+use crate::import::region::region;
 use crate::ledger::Ledger;
 use crate::ledger::query::filter::Moment;
 use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ops::find::{
-    FindRequest, FoundNotification, RecipientReport, describe_duplicates, find,
+    FindRequest, FoundNotification, RecipientReport, describe_duplicates, find, identify_recipient,
 };
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::unsearched::Unsearched;
@@ -36,7 +36,7 @@ pub struct FindArgs {
     /// The phone number or email address, in any spelling.
     #[arg(value_name = "TO", required = true)]
     to: Vec<String>,
-    /// Region of a phone number without a country code, such as GB. [default: the channels' default_region]
+    /// Region of a phone number without a country code, such as GB. [default: the channels' default_region, then their regions]
     #[arg(long, value_name = "REGION", value_parser = region)]
     region: Option<Region>,
     /// Only notifications accepted since this time: an age (7d), or a time in UTC.
@@ -73,7 +73,7 @@ pub async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     // The shell splits an unquoted phone number at its spaces.
-    let to = Regions::select(args.region, None, names).search(&args.to.join(" "), "--region");
+    let to = identify_recipient(ledger, names, &args.to.join(" "), args.region, "--region").await?;
     let to = to.map_err(|why| OpsError::Usage(format!("the recipient {why}")))?;
     let request = FindRequest {
         // First, because messages move from the queues to the ledger.

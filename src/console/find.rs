@@ -20,7 +20,9 @@ use super::render::paging::{Pager, Paging};
 use crate::import::region::{Regions, region};
 use crate::ledger::query::filter::Filter;
 use crate::ops::explain;
-use crate::ops::find::{FindRequest, RecipientReport, describe_duplicates, find};
+use crate::ops::find::{
+    FindRequest, RecipientReport, describe_duplicates, find, identify_recipient,
+};
 use crate::ops::suppress::describe_reason;
 use crate::ops::unsearched::{Unsearched, channels_for};
 use crate::output::rich_text::RichText;
@@ -116,7 +118,8 @@ impl Console {
         }
         let region = query.region.as_deref().map(region).transpose();
         let region = region.map_err(|error| invalid("region", &error))?;
-        let recipient = Regions::select(region, None, &self.names).search(wanted, "its region");
+        let recipient =
+            identify_recipient(&self.ledger, &self.names, wanted, region, "its region").await?;
         if let (Ok(to), true) = (&recipient, rows.is_empty())
             && let Some(page) = self
                 .recipient_page(to, query.after.as_deref(), None)

@@ -7,7 +7,10 @@
 //! 3. with no channel selected, the `default_region` of every channel.
 //!
 //! Files, the suppression list and erasure need the candidates to [agree](Regions::agreed). A [search](Regions::search)
-//! also accepts a number that is valid in only one of them.
+//! also accepts a number that is valid in only one of them. `nuncio find` and the console's search box, which change nothing,
+//! also try the [`readings`] in the channels' `regions`.
+
+use std::collections::BTreeSet;
 
 use rlibphonenumber::Region;
 
@@ -63,6 +66,18 @@ impl Regions {
             None => Ok(read(self.agreed())?),
         }
     }
+}
+
+/// The recipients that `text` can be in the regions to which the channels send.
+pub(crate) fn readings(text: &str, names: &ConfiguredNames) -> BTreeSet<String> {
+    names
+        .channels
+        .values()
+        .filter_map(|channel| channel.limits.regions.as_ref())
+        .flat_map(|regions| &regions.0)
+        .filter_map(|code| canonical(text, recipient::region(code)).ok())
+        .map(|(_, address)| address)
+        .collect()
 }
 
 /// Parses the value of `--region`.

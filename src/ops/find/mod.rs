@@ -1,6 +1,7 @@
 //! Everything that was sent to one recipient, on all channels.
 
 mod duplicates;
+mod number;
 mod outcome;
 
 use std::collections::HashMap;
@@ -10,6 +11,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 pub(crate) use self::duplicates::describe_duplicates;
+pub(crate) use self::number::identify_recipient;
 pub(crate) use self::outcome::OutcomeSummary;
 use super::explain::requests::{RequestJson, RequestList};
 use super::forget::quarantined_mentions;

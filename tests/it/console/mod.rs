@@ -15,6 +15,7 @@ mod queues;
 mod recipient;
 mod resend;
 mod rows;
+mod search;
 mod stop;
 
 use std::net::SocketAddr;
