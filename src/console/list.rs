@@ -288,11 +288,15 @@ impl Console {
         let mut requests = self.ledger.requests(&ids).await?;
         let views = all.into_iter().map(|(row, cause, since)| {
             let requests = RequestList::new(row, requests.remove(&row.id).unwrap_or_default());
+            let outcome = OutcomeSummary::of(row, &requests);
+            // The outcome explains a doubt.
+            let cause = cause.filter(|it| *it != OverdueCause::InDoubt).map(OverdueCause::describe);
             context! {
                 row => Serde(RowJson::from(row)),
-                outcome => Serde(OutcomeSummary::of(row, &requests)),
-                // The outcome explains a doubt.
-                cause => Serde(cause.filter(|it| *it != OverdueCause::InDoubt).map(OverdueCause::describe)),
+                // Rows with the same value share a heading.
+                group => format!("{:?}", (&row.channel, &row.provider, row.phase, outcome.label, cause, &outcome.shared_reason)),
+                outcome => Serde(&outcome),
+                cause => Serde(cause),
                 stuck_since => Serde(since.unwrap_or(row.accepted_at)),
             }
         });

@@ -42,7 +42,7 @@ function isInUse() {
   const selection = getSelection();
   return hasEdits
     || (!selection.isCollapsed && selection.containsNode(main, true))
-    || main.querySelector("form:focus-within, details[open] form, button:hover, .button:hover") !== null;
+    || main.querySelector("form:focus-within, details[open] > form, button:hover, .button:hover") !== null;
 }
 
 /** Replaces the content, and keeps open details, scroll positions and focus. Returns false if focus would be lost. */

@@ -102,7 +102,7 @@ pub(crate) fn timeline(row: &Row, lines: &[HistoryEntry]) -> Vec<TimelineEntry> 
     entries.extend(fold_checks(lines).iter().map(|line| {
         let (event, detail) = (
             format::name(&line.event),
-            format::text(&line.detail, &row.recipient),
+            format::text(without_next_check(line), &row.recipient),
         );
         let repeats = line.last_at.map(|last| {
             let times = format!(" ({} times, last at ", line.times);
@@ -148,10 +148,20 @@ fn fold_checks(lines: &[HistoryEntry]) -> Vec<HistoryEntry> {
     folded
 }
 
-/// The words of a history line, except those like `90s` and `6m`.
+/// A line's text without the resolver's pause. The status says when the next check is.
+fn without_next_check(line: &HistoryEntry) -> &str {
+    match line.detail.rsplit_once(" next check in ") {
+        Some((result, _)) if line.actor == "resolver" => result.trim_end_matches([':', ',', ';']),
+        Some(_) | None => &line.detail,
+    }
+}
+
+/// The words of a history line, except those like `745ms`, `90s` and `6m`.
 fn without_durations(detail: &str) -> impl Iterator<Item = &str> {
     detail.split([' ', ',', ':', ')']).filter(|word| {
-        let number = word.strip_suffix(['s', 'm', 'h', 'd']);
+        let number = word
+            .strip_suffix("ms")
+            .or(word.strip_suffix(['s', 'm', 'h', 'd']));
         number.is_none_or(|number| number.parse::<u64>().is_err())
     })
 }
@@ -167,7 +177,7 @@ mod tests {
         let at = |minute| DateTime::UNIX_EPOCH + TimeDelta::minutes(minute);
         let history = [
             ("worker", "HTTP 502", 1),
-            ("resolver", "absent after 4s: next check in 15s", 1),
+            ("resolver", "absent after 4s: next check in 745ms", 1),
             ("resolver", "HTTP 502: next check in 30s", 3),
             ("resolver", "HTTP 401: next check in 30s", 1),
             ("resolver", "absent after 2m: next check in 1h", 1),
@@ -189,6 +199,7 @@ mod tests {
                 last_at: (times > 1).then(|| at(minute + 100)),
             });
         let folded = fold_checks(&Vec::from_iter(lines));
+        assert_eq!(without_next_check(&folded[1]), "absent after 2m");
         let folded = folded
             .iter()
             .map(|it| (it.at, &*it.detail, it.times, it.last_at));

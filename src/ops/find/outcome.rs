@@ -22,6 +22,9 @@ pub(crate) struct OutcomeSummary {
     tone: &'static str,
     /// Empty if the label says everything.
     pub(crate) reason: String,
+    /// The two parts of `reason`: what it can have in common with others, and its own wait or delay.
+    pub(crate) shared_reason: String,
+    timing: Option<String>,
 }
 
 impl OutcomeSummary {
@@ -72,12 +75,18 @@ impl OutcomeSummary {
             .as_deref()
             .filter(|code| !parts.concat().contains(code));
         parts.extend(code.map(|code| format!("error {}", format::name(code))));
-        parts.extend(describe_wait(row, requests));
+        let wait = describe_wait(row, requests);
+        let timing = describe_timing(row).filter(|_| wait.is_none());
+        parts.extend(wait.map(str::to_owned));
         parts.retain(|part| !part.is_empty());
+        let shared_reason = parts.join("; ");
+        parts.extend(timing.clone());
         Self {
             label,
             tone,
             reason: parts.join("; "),
+            shared_reason,
+            timing,
         }
     }
 }
@@ -99,17 +108,25 @@ fn describe_reason(code: &str) -> Option<&'static str> {
     })
 }
 
-/// What it is waiting for, or how late it arrived.
-fn describe_wait(row: &Row, requests: &RequestList) -> Option<String> {
+/// What it is waiting for, other than its time.
+fn describe_wait(row: &Row, requests: &RequestList) -> Option<&'static str> {
+    if row.delivery == Some(Delivery::Delivered) {
+        None
+    } else if requests.has_pending() {
+        Some("a resend is waiting")
+    } else if row.phase == Phase::Parked {
+        Some("an operator must decide")
+    } else {
+        row.waits_since
+            .map(|_| "an earlier message of its stream must go first")
+    }
+}
+
+/// When it is due, or how late it arrived.
+fn describe_timing(row: &Row) -> Option<String> {
     if row.delivery == Some(Delivery::Delivered) {
         let delay = row.delivery_at? - row.accepted_at.max(row.send_at.unwrap_or_default());
         (delay >= LATE_AFTER).then(|| format!("after {}", format::span(delay)))
-    } else if requests.has_pending() {
-        Some("a resend is waiting".into())
-    } else if row.phase == Phase::Parked {
-        Some("an operator must decide".into())
-    } else if row.waits_since.is_some() {
-        Some("an earlier message of its stream must go first".into())
     } else {
         let due = row
             .due_at
