@@ -71,6 +71,11 @@ pub(super) fn event_envelope(envelope: &Envelope, headers: &HeaderMap, rules: &R
     envelope
 }
 
+/// Whether [`envelope`] ignores an `Idempotency-Key`, because it is not ASCII.
+pub(super) fn has_unreadable_key(headers: &HeaderMap) -> bool {
+    headers.contains_key(IDEMPOTENCY_KEY) && header(headers, IDEMPOTENCY_KEY).is_none()
+}
+
 /// How the whole body is compressed.
 pub(super) fn content_encoding(headers: &HeaderMap) -> Option<&str> {
     header(headers, CONTENT_ENCODING.as_str())

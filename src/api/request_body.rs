@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::Api;
 use super::callers::ApiCaller;
-use super::headers::event_envelope;
+use super::headers::{event_envelope, has_unreadable_key};
 use super::problem::Problem;
 use crate::domain::message::identity::notification_id;
 use crate::intake::decode::recipients::MAX_RECIPIENTS;
@@ -45,7 +45,12 @@ pub(super) fn parse(
     headers: &HeaderMap,
     text: &[u8],
 ) -> Result<ParsedBody, Problem> {
-    let item = |text: &[u8]| item(api, caller, channel, envelope, headers, text);
+    let may_get_key = !has_unreadable_key(headers);
+    let item = |text: &[u8]| {
+        let mut item = item(api, caller, channel, envelope, headers, text)?;
+        item.message.envelope.random_id = may_get_key.then(Uuid::new_v4);
+        Ok(item)
+    };
     let is_array = text.trim_ascii_start().starts_with(b"[");
     if !is_array {
         let items = vec![item(text)];

@@ -47,8 +47,13 @@ pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> 
         )
     };
     let now = Utc::now();
+    let mut envelope = Envelope {
+        random_id: (!config.broker.is_enabled()).then(uuid::Uuid::new_v4),
+        event: channel.rules.as_ref().map(|_| args.message.origin().into()),
+        ..Envelope::default()
+    };
     let (body, key, expires_at, reschedule) =
-        match manual::read(channel, &input, args.message.origin()) {
+        match manual::read_in_envelope(channel, &input, &envelope) {
             Ok((body, arrived)) => {
                 let mut notification = arrived.notification;
                 arrived.recipients.address_for_trial(&mut notification);
@@ -73,11 +78,7 @@ pub async fn run(config: &Config, args: &PublishArgs) -> anyhow::Result<String> 
     let id = notification_id(&channel.name, &key);
     // The time gives workers the message's age, including its time in the queue. A reschedule gets none: the latest one
     // wins, so a slow clock would get it ignored.
-    let envelope = Envelope {
-        time: (!reschedule).then_some(now),
-        event: channel.rules.as_ref().map(|_| args.message.origin().into()),
-        ..Envelope::default()
-    };
+    envelope.time = (!reschedule).then_some(now);
     let queue = config.broker.is_enabled().then_some(&*channel.queue);
     let mut is_duplicate = None;
     match queue {

@@ -191,10 +191,12 @@ fn read(
     let max_attachments = section.optional("max_attachments", attachment_limit);
     let bind = super::rules::bindings(&mut section);
     let has_skip_rule = super::rules::has_skip_rule(&section);
+    let key_optional = key_optional(&mut section, policy);
     let rules = super::rules::read(
         &mut section,
         kind.unwrap_or(Kind::Email),
         max_attachments.unwrap_or(0),
+        key_optional,
     );
     let samples = super::samples::read(&mut section, rules.as_ref());
     let tracking = section.optional("tracking", boolean);
@@ -230,6 +232,7 @@ fn read(
         queue,
         bind,
         has_skip_rule,
+        key_optional,
         amqp_message_id_last,
         quorum: quorum.unwrap_or(true),
         delivery_limit,
@@ -365,6 +368,19 @@ fn check_provider(section: &Section<'_, '_>, kind: Kind, provider: &Provider) {
             format!("the `from` of {name} is not an email address"),
         );
     }
+}
+
+fn key_optional(section: &mut Section<'_, '_>, policy: Option<Policy>) -> bool {
+    let is_on = section
+        .optional("key_optional", boolean)
+        .unwrap_or_default();
+    if is_on && policy == Some(Policy::AtMostOnce) {
+        section.error(
+            "key_optional",
+            "needs policy = \"at-least-once\": without a key, a sender's retry is sent again",
+        );
+    }
+    is_on
 }
 
 fn only_to(

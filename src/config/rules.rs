@@ -96,6 +96,7 @@ pub(super) fn read(
     channel: &mut Section<'_, '_>,
     kind: Kind,
     max_attachments: usize,
+    key_optional: bool,
 ) -> Option<Rules> {
     let (sections, context) = (channel.sections("rules"), channel.context);
     let is_strict = channel
@@ -117,6 +118,7 @@ pub(super) fn read(
     let mut reader = RuleReader {
         templates: Templates::new(max_body_bytes(max_attachments)),
         max_attachments,
+        key_optional,
         has_event_headers: channel.is_specified("event_headers"),
         has_vars: channel.is_specified("vars"),
         context,
@@ -183,6 +185,7 @@ struct RuleReader<'a> {
     variables: Vec<&'static str>,
     kind: Kind,
     max_attachments: usize,
+    key_optional: bool,
     has_event_headers: bool,
     has_vars: bool,
 }
@@ -248,6 +251,7 @@ impl RuleReader<'_> {
         let has = |field: &str| section.is_specified(field) || in_file(field);
         for field in FIELDS.into_iter().chain(EMAIL_FIELDS).chain(["language"]) {
             let is_required = match field {
+                "key" if self.key_optional => rule.action == RuleAction::Cancel,
                 "key" => rule.action != RuleAction::Skip,
                 _ if rule.action != RuleAction::Send => false,
                 "to" => true,
@@ -257,6 +261,9 @@ impl RuleReader<'_> {
                 _ => field == "text" && !has("html"),
             };
             let problem = match has(field) {
+                false if is_required && field == "key" && rule.action == RuleAction::Send => {
+                    "is missing. If the events come over HTTP and have no id, set the channel's `key_optional = true`"
+                }
                 false if is_required => "is missing",
                 true if rule.action == RuleAction::Skip => {
                     "has no effect, because this rule skips its events"

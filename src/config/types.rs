@@ -222,6 +222,8 @@ pub struct ChannelSettings {
     pub bind: Vec<Binding>,
     /// Some of its events leave no record.
     pub has_skip_rule: bool,
+    /// An HTTP post without a key is a new message each time.
+    pub key_optional: bool,
     /// The top-level setting: an AMQP `message-id` is the key only of a message that has no other.
     pub amqp_message_id_last: bool,
     /// Whether the queue is a quorum queue rather than a classic one.

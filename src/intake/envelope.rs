@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use uuid::Uuid;
 
 use crate::rules::EventOrigin;
 
@@ -13,6 +14,9 @@ pub const NEW_SINCE: &str = "nuncio-new-since";
 #[derive(Clone, Debug, Default)]
 pub struct Envelope {
     pub message_id: Option<String>,
+    /// Makes the key of last resort, with `key_optional`. It is drawn on arrival, so that a retried write has the same key.
+    /// A transport that redelivers has none.
+    pub random_id: Option<Uuid>,
     pub content_type: Option<String>,
     /// AMQP content encoding: how the body is compressed.
     pub content_encoding: Option<String>,

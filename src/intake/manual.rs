@@ -223,21 +223,31 @@ pub fn input(file: &str) -> anyhow::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// Returns the text to publish, decompressed and without a byte order mark, and the decoded message.
+/// Like [`read_in_envelope`], for a message that is only inspected. It counts as an HTTP post.
 pub fn read<'b>(
     channel: &Channel,
     given: &'b [u8],
     origin: EventOrigin,
 ) -> Result<(Cow<'b, [u8]>, DecodedMessage), Rejection> {
+    let envelope = Envelope {
+        random_id: Some(uuid::Uuid::nil()),
+        event: Some(origin.into()),
+        ..Envelope::default()
+    };
+    read_in_envelope(channel, given, &envelope)
+}
+
+/// Returns the text to publish, decompressed and without a byte order mark, and the decoded message.
+pub fn read_in_envelope<'b>(
+    channel: &Channel,
+    given: &'b [u8],
+    envelope: &Envelope,
+) -> Result<(Cow<'b, [u8]>, DecodedMessage), Rejection> {
     if given.len() > channel.max_body_bytes() {
         return Err(body_too_large(channel, given.len()));
     }
     let text = body::text(channel.max_body_bytes(), given, None)?;
-    let envelope = Envelope {
-        event: Some(origin.into()),
-        ..Envelope::default()
-    };
-    let arrived = decode_message(channel, &text, &envelope)?;
+    let arrived = decode_message(channel, &text, envelope)?;
     Ok((text, arrived))
 }
 

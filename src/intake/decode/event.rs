@@ -14,7 +14,8 @@ use crate::intake::envelope::Envelope;
 use crate::intake::peek::PeekedFields;
 use crate::rules::{RenderedMessage, RuleError, Rules};
 
-/// Nothing in the event or its envelope is read as a key, or proves a duplicate, unless a rule says so.
+/// Nothing in the event or its envelope is read as a key, or proves a duplicate, unless a rule says so. Only a rule
+/// without a key takes a post's `Idempotency-Key`.
 pub(super) fn decode(
     channel: &Channel,
     rules: &Rules,
@@ -27,11 +28,13 @@ pub(super) fn decode(
     if rendered.cancels {
         return Err(cancellation(&rendered));
     }
-    let trace = Envelope {
+    let of_message = Envelope {
+        random_id: envelope.random_id,
+        message_id: envelope.random_id.and_then(|_| envelope.message_id.clone()),
         traceparent: envelope.traceparent.clone(),
         ..Envelope::default()
     };
-    let decoded = decode_finished(channel, &rendered.json, &trace).and_then(|mut decoded| {
+    let decoded = decode_finished(channel, &rendered.json, &of_message).and_then(|mut decoded| {
         let notification = &mut decoded.notification;
         if rendered.has_time && notification.occurred_at.is_none() {
             return reject_field(

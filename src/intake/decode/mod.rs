@@ -171,8 +171,7 @@ pub(crate) fn decode_finished(
     let trace = trace.or_else(|| envelope.traceparent.clone());
     let attached = wire.attachments.take().unwrap_or_default();
     let key = message_id.or(event_key);
-    let (mut notification, recipients) =
-        validate::accept(channel, wire, key, &envelope.smtp_recipients)?;
+    let (mut notification, recipients) = validate::accept(channel, wire, key, envelope)?;
     notification.content.attachments =
         attachments::read(channel, &notification.content, &attached)?;
     email::read_unsubscribe_marker(channel, &mut notification.content)?;
@@ -200,6 +199,18 @@ pub(crate) fn decode_finished(
 #[must_use]
 pub fn stream_key(stream: &str, seq: i64) -> String {
     format!("{stream}#{seq}")
+}
+
+/// The key of a message that has none. An id that is present but unusable stays an error: its sender expects
+/// deduplication.
+fn random_key(channel: &Channel, envelope: &Envelope) -> Option<String> {
+    let has_id = envelope.message_id.is_some()
+        || envelope.cloud_event.is_some()
+        || is_structured_event(envelope);
+    let id = envelope
+        .random_id
+        .filter(|_| channel.key_optional && !has_id)?;
+    Some(format!("random:{id}"))
 }
 
 pub(super) fn is_structured_event(envelope: &Envelope) -> bool {

@@ -5,21 +5,23 @@ use std::collections::BTreeMap;
 use super::recipients::{self, MAX_ENTRIES, Mailboxes};
 use super::times::TimeFields;
 use super::wire::{Wire, newer};
-use super::{MAX_NAME_BYTES, Rejection, VERSION, reject, reject_field, stream_key};
+use super::{MAX_NAME_BYTES, Rejection, VERSION, random_key, reject, reject_field, stream_key};
 use crate::config::Channel;
 use crate::domain::message::copies::Recipients;
 use crate::domain::message::notification::{Content, Kind, Notification};
 use crate::domain::message::segments::segments;
 use crate::domain::message::{control_headers, email_headers, identity};
 use crate::domain::recipient::mailbox;
+use crate::intake::envelope::Envelope;
 
 /// The notification, without attachments and not yet addressed. `fallback_key` applies if the message has no `key` field.
 pub(super) fn accept(
     channel: &Channel,
     mut wire: Wire,
     fallback_key: Option<String>,
-    smtp_recipients: &[String],
+    envelope: &Envelope,
 ) -> Result<(Notification, Recipients), Rejection> {
+    let smtp_recipients = &envelope.smtp_recipients;
     match wire.version {
         None | Some(VERSION) => {}
         Some(v) if v > VERSION => return newer(v),
@@ -48,14 +50,18 @@ pub(super) fn accept(
     let position = wire.stream.as_deref().zip(wire.seq);
     let key = wire.key.clone().or(fallback_key);
     let key = key.or_else(|| position.map(|(stream, seq)| stream_key(stream, seq)));
-    let key = key.unwrap_or_default();
+    let key = key
+        .or_else(|| random_key(channel, envelope))
+        .unwrap_or_default();
     if key.is_empty() {
-        return reject_field(
-            "missing_key",
-            "key",
+        let detail = if channel.key_optional {
+            "no usable key: `key_optional` covers only an HTTP post that omits its key, and neither an empty key nor a \
+             queue or an outbox, which redeliver"
+        } else {
             "no key, no message id, no CloudEvent id, and no stream and seq: a redelivery would look like a \
-             new message",
-        );
+             new message"
+        };
+        return reject_field("missing_key", "key", detail);
     }
     if key.len() > MAX_NAME_BYTES {
         return reject_field(

@@ -132,3 +132,62 @@ fn a_structured_cloud_event_is_unwrapped() {
         assert_eq!(reason_in("sms", &body, &envelope), expected, "{shown}");
     }
 }
+
+fn alerts(purpose: &str, settings: &str) -> Result<crate::config::Config, String> {
+    let text = format!(
+        "broker.enabled = false\ndatabase.url = 'postgres://localhost/nuncio'\n\
+         providers.p = {{ kind = 'bird', api_key = 'bk_eu1_k' }}\n\
+         [channels.c]\nkind = 'sms'\nproviders = ['p']\npurpose = '{purpose}'\n{settings}"
+    );
+    crate::config::parse("nuncio.toml", &text, &|_| None).map_err(|errors| errors.to_string())
+}
+
+const OPTIONAL: &str = "key_optional = true\n";
+const KEYLESS_RULE: &str =
+    "[[channels.c.rules]]\nto = '{{ event.to }}'\ntext = '{{ event.text }}'\n";
+
+#[test]
+fn only_a_post_that_omits_its_key_gets_a_random_one_and_only_with_key_optional() {
+    let id = uuid::Uuid::new_v4();
+    let (post, random) = (Some(id), &*format!("random:{id}"));
+    let keyless = &*format!("{OPTIONAL}{KEYLESS_RULE}");
+    let keyed = &*format!("{keyless}key = '{{{{ event.key }}}}'");
+    for (settings, key, message_id, random_id, expected) in [
+        ("", None, None, post, Err("missing_key")),
+        (OPTIONAL, None, None, post, Ok(random)),
+        (OPTIONAL, Some("own"), None, post, Ok("own")),
+        (OPTIONAL, None, Some("header"), post, Ok("header")),
+        (OPTIONAL, Some(""), None, post, Err("missing_key")),
+        (OPTIONAL, None, Some(""), post, Err("missing_key")),
+        (OPTIONAL, None, None, None, Err("missing_key")),
+        (keyless, Some("own"), None, post, Ok(random)),
+        (keyless, None, Some("header"), post, Ok("header")),
+        (keyless, None, Some("outbox"), None, Err("missing_key")),
+        (keyed, Some("own"), Some("header"), post, Ok("own")),
+        (keyed, Some(""), None, post, Err("render_failed")),
+    ] {
+        let config = alerts("transactional", settings).expect("valid");
+        let body = json!({"key": key, "to": "+442079460018", "text": "down"}).to_string();
+        let envelope = Envelope {
+            message_id: message_id.map(str::to_owned),
+            random_id,
+            ..Envelope::default()
+        };
+        let decoded = decode(&config.channels[0], body.as_bytes(), &envelope);
+        let found = decoded.as_ref().map(|it| &*it.key).map_err(|it| it.reason);
+        assert_eq!(found, expected, "{settings} {body} {envelope:?}");
+    }
+}
+
+#[test]
+fn at_most_once_channels_and_cancelling_rules_need_keys() {
+    let cancel = format!("{OPTIONAL}[[channels.c.rules]]\ncancel = true");
+    for (purpose, settings, expected) in [
+        ("marketing", OPTIONAL, "needs policy"),
+        ("transactional", KEYLESS_RULE, "`key_optional = true`"),
+        ("transactional", &cancel, "is missing"),
+    ] {
+        let errors = alerts(purpose, settings).err().unwrap_or_default();
+        assert!(errors.contains(expected), "{errors}");
+    }
+}
