@@ -41,6 +41,24 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         .collect()
 }
 
+fn erases_content(config: &Config) -> bool {
+    config.channels.iter().any(|it| it.keep_content.is_some())
+}
+
+/// It cannot be declined, because the file promises an erasure that is incomplete.
+pub(super) fn guessable_codes(config: &Config) -> Option<String> {
+    let is_reported = config
+        .warnings
+        .iter()
+        .any(|text| text.starts_with("suppression.key:"));
+    (erases_content(config) && config.suppression_key.is_none() && !is_reported).then(|| {
+        "`keep_content` is set without `suppression.key`, so anyone with a copy of the database can find an erased code \
+         by hashing every possible one. `purpose = \"codes\"` sets it too. Add the key, which `suppression.key_optional` \
+         does not replace: see docs/guides/suppression.md"
+            .to_owned()
+    })
+}
+
 fn missing_purposes(config: &Config) -> Option<String> {
     let lacking = config
         .channels
@@ -68,7 +86,7 @@ fn replaced_values(config: &Config) -> Option<String> {
         });
     let found = list(found, "; ")?;
     Some(format!(
-        "the purpose has replaced values that an earlier `nuncio init` wrote: remove {found}"
+        "values that an earlier `nuncio init` wrote override those of the purpose: remove {found}"
     ))
 }
 
@@ -90,7 +108,9 @@ fn missing_protections(config: &Config) -> Option<String> {
              your own; set `false` to serve them)",
         ),
         (
-            is_unset("suppression.key") && is_unset("suppression.key_optional"),
+            is_unset("suppression.key")
+                && is_unset("suppression.key_optional")
+                && !erases_content(config),
             "`suppression.key` (a backup then hides who opted out, but the key can never be changed, and no process \
              starts without it; set `suppression.key_optional = true` to do without)",
         ),

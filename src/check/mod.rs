@@ -32,9 +32,6 @@ use crate::outbox;
 use crate::provider::guarantees::describe_capability;
 use crate::time_zone;
 
-const NO_SUPPRESSION_KEY: &str = "`keep_content` is set without `suppression.key`, so anyone with a copy of the database \
-    can find an erased code by hashing every possible one: see docs/guides/suppression.md";
-
 /// The output of `nuncio check`.
 #[derive(Default, Serialize)]
 pub struct CheckReport {
@@ -79,7 +76,7 @@ pub(crate) struct ChannelGuarantees {
     pub(crate) policy: &'static str,
     purpose: Option<&'static str>,
     settings: BTreeMap<String, EffectiveSetting>,
-    /// The purpose's keys that do not suit the channel, each with what it needs.
+    /// The purpose's keys that do not suit the channel, each with the reason.
     left_out: BTreeMap<&'static str, String>,
     most_copies: u32,
     pub(crate) copies: Vec<String>,
@@ -146,11 +143,7 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
     spares::check_opt_outs(config, &mut report);
     vendors::list_remaining_tracking(config, &mut report);
     report.warnings.extend(submission::warnings(config));
-    let erases = (config.channels.iter()).any(|channel| channel.keep_content.is_some());
-    let is_reported = (config.warnings.iter()).any(|text| text.starts_with("suppression.key:"));
-    if erases && config.suppression_key.is_none() && !is_reported {
-        report.warnings.push(NO_SUPPRESSION_KEY.into());
-    }
+    report.warnings.extend(advice::guessable_codes(config));
     report.warnings.extend(advice::warnings(config));
     for secret in &config.unchecked_secrets {
         report.skip(format!("the secret {secret}"), "it is not available here");
@@ -222,7 +215,7 @@ fn guarantees(channel: &Channel) -> ChannelGuarantees {
         purpose: channel.purpose.map(Purpose::as_str),
         settings: channel.effective.values.clone(),
         left_out: left_out
-            .map(|(key, unmet)| (*key, unmet.describe()))
+            .map(|(key, unmet)| (*key, unmet.describe_unmet()))
             .collect(),
         most_copies: max_copies(channel),
         copies: describe_copies(channel),

@@ -212,6 +212,17 @@ fn one_warning_names_the_unset_global_protections_and_none_that_changes_keys() {
 }
 
 #[tokio::test]
+async fn a_code_channel_without_a_key_gets_one_warning_that_offers_no_way_to_decline() {
+    for head in ["", PROTECTED] {
+        let mut warnings = super::run(&file(head, "sms 'codes' twilio", ""), true)
+            .await
+            .warnings;
+        warnings.retain(|it| it.contains("suppression.key"));
+        assert_lines(&warnings, &["erased code"]);
+    }
+}
+
+#[tokio::test]
 async fn effective_settings_are_shown_with_their_sources_and_without_recipients() {
     let config = file(
         "",
@@ -241,6 +252,11 @@ async fn effective_settings_are_shown_with_their_sources_and_without_recipients(
         channel["providers"][0]["request_timeout"]["source"],
         "purpose"
     );
-    assert!(channel["left_out"]["validity"].is_string() && text.contains("validity left out"));
+    assert!(
+        channel["left_out"]["validity"]
+            .to_string()
+            .contains("does not support")
+            && text.contains("validity left out")
+    );
     assert!(!format!("{channel}{text}").contains("2079460018"));
 }

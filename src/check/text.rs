@@ -75,10 +75,8 @@ fn channel_details(channel: &ChannelGuarantees) -> Vec<String> {
     let mut settings = Vec::from_iter(&channel.settings);
     settings.sort_by_key(|(_, it)| it.source as u8);
     lines.extend(settings.iter().map(|(key, it)| setting_line(key, it)));
-    for (key, condition) in &channel.left_out {
-        lines.push(format!(
-            "           {key:<40} left out: set only if {condition}"
-        ));
+    for (key, reason) in &channel.left_out {
+        lines.push(format!("           {key:<40} left out: {reason}"));
     }
     lines
 }

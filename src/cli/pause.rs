@@ -12,7 +12,7 @@ use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::{ConfigErrors, ConfiguredNames};
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::{Pause, PauseTarget};
-use crate::ledger::status::waiting::{WaitingCounts, capped};
+use crate::ledger::status::waiting::capped;
 use crate::ops::pause::{PausePlan, affected_channels, check_exists};
 use crate::ops::status::EXPIRY_HORIZON;
 use crate::ops::status::outages::Outages;
@@ -101,15 +101,16 @@ struct PauseOutput<'a> {
     by: &'a str,
     reason: &'a str,
     paused: bool,
-    waiting: Vec<AffectedChannel<'a>>,
+    waiting: Vec<AffectedChannel>,
     workers_of_earlier_versions: bool,
 }
 
 #[derive(Serialize)]
-struct AffectedChannel<'a> {
-    channel: &'a str,
+struct AffectedChannel {
+    channel: String,
     rows: usize,
     scheduled: usize,
+    in_doubt: usize,
     expire: usize,
     messages: Option<u32>,
 }
@@ -136,12 +137,18 @@ pub(super) async fn pause(
     let plan = PausePlan::new(ledger, names, (part, name), end).await?;
     let channels = affected_channels(names, part, name);
     let horizon = plan.until.unwrap_or(plan.now + EXPIRY_HORIZON);
+    let queues = QueueDepths::from(queues::fetch(config, &channels).await);
     let mut waiting = Vec::new();
     for counts in ledger.waiting(&channels, horizon).await? {
-        let scheduled = ledger.count_scheduled(&counts.channel).await?;
-        waiting.push((counts, scheduled));
+        waiting.push(AffectedChannel {
+            rows: counts.rows,
+            scheduled: ledger.count_scheduled(&counts.channel).await?,
+            in_doubt: ledger.count_unresolved(&counts.channel).await?,
+            expire: counts.expire,
+            messages: queues.waiting(&counts.channel),
+            channel: counts.channel,
+        });
     }
-    let queues = QueueDepths::from(queues::fetch(config, &channels).await);
     if !args.json {
         let outages = Outages::read(ledger).await?;
         terminal.print(&render(&plan, &waiting, &queues, outages.pause(part, name)))?;
@@ -162,13 +169,6 @@ pub(super) async fn pause(
     }
     let has_old_workers = plan.has_old_workers(ledger).await?;
     if args.json {
-        let waiting = waiting.iter().map(|(one, scheduled)| AffectedChannel {
-            channel: &one.channel,
-            rows: one.rows,
-            scheduled: *scheduled,
-            expire: one.expire,
-            messages: queues.waiting(&one.channel),
-        });
         terminal.print_json(&PauseOutput {
             part: part.as_str(),
             name,
@@ -176,7 +176,7 @@ pub(super) async fn pause(
             by: &args.operator.by,
             reason: &args.reason,
             paused: !args.dry_run,
-            waiting: waiting.collect(),
+            waiting,
             workers_of_earlier_versions: has_old_workers,
         })?;
         return Ok(DONE);
@@ -197,7 +197,7 @@ pub(super) async fn pause(
 
 fn render(
     plan: &PausePlan<'_>,
-    waiting: &[(WaitingCounts, usize)],
+    waiting: &[AffectedChannel],
     queues: &QueueDepths,
     replaced: Option<&Pause>,
 ) -> String {
@@ -209,8 +209,10 @@ fn render(
         ),
         None => ("until it is resumed".into(), "within the next hour".into()),
     };
-    let stopped: Vec<String> =
-        (waiting.iter().map(|(one, _)| format::name(&one.channel))).collect();
+    let stopped: Vec<String> = waiting
+        .iter()
+        .map(|one| format::name(&one.channel))
+        .collect();
     let mut lines = vec![match plan.part {
         PauseTarget::Channel if queues.is_without_broker() => {
             format!(
@@ -228,18 +230,24 @@ fn render(
             stopped.join(", ")
         ),
     }];
-    for (one, scheduled) in waiting {
+    for one in waiting {
         let mut counts = Vec::new();
         if one.rows > 0 {
             counts.push(format!("{} waiting in the ledger", capped(one.rows)));
         }
-        if *scheduled > 0 {
-            counts.push(format!("{} scheduled for later", capped(*scheduled)));
+        if one.scheduled > 0 {
+            counts.push(format!("{} scheduled for later", capped(one.scheduled)));
+        }
+        if one.in_doubt > 0 {
+            counts.push(format!(
+                "{} in doubt (not resent during the pause)",
+                capped(one.in_doubt)
+            ));
         }
         if one.expire > 0 {
             counts.push(format!("{} expiring {horizon}", capped(one.expire)));
         }
-        if let Some(messages @ 1..) = queues.waiting(&one.channel) {
+        if let Some(messages @ 1..) = one.messages {
             counts.push(format!("{} waiting in RabbitMQ", format::number(messages)));
         }
         if counts.is_empty() {

@@ -156,6 +156,29 @@ impl Condition {
             Self::HttpsReceipts => "`receipts.url` is an https:// URL".into(),
         }
     }
+
+    /// A clause that follows "left out because".
+    #[must_use]
+    pub fn describe_unmet(self) -> String {
+        match self {
+            Self::Email => "the channel sends SMS".into(),
+            Self::Resends => "the channel never resends in doubt".into(),
+            Self::NoSpare => "the channel has a spare".into(),
+            Self::Has(key) => Self::Lacks(key).describe(),
+            Self::Lacks(key) => Self::Has(key).describe(),
+            Self::NotOff(key) => format!("the file turns `{key}` off"),
+            Self::ShorterThan(key) => format!("it would not be shorter than `{key}`"),
+            Self::LongerThan(key) => format!("it would not be longer than `{key}`"),
+            Self::AtLeast(key) => format!("it would be shorter than `{key}`"),
+            Self::ProviderTakesIt => {
+                "each provider has its own `validity`, or does not support or advise that time"
+                    .into()
+            }
+            Self::ProviderLacksMime => "every provider can show the other recipients".into(),
+            Self::NoPermissionNeeded => "a provider needs a permission for it".into(),
+            Self::HttpsReceipts => "`receipts.url` is not an https:// URL".into(),
+        }
+    }
 }
 
 /// Reads `purpose`, and inserts its values into the section. `settings` has the file's keys, and gains the purpose's.

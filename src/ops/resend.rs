@@ -144,7 +144,12 @@ impl ResendCheck {
         let mut notification = without_content(row);
         if channel.latest_only && !self.is_list_unread {
             facts.overtaken = ledger
-                .has_newer_message(&notification, channel.doubt_stops_repeats())
+                .has_newer_message(
+                    &channel.name,
+                    &notification.to,
+                    notification.id,
+                    channel.doubt_stops_repeats(),
+                )
                 .await?;
         }
         let quota = channel

@@ -289,7 +289,7 @@ async fn decide_one(
         if terminal.is_interactive(json) {
             let history = ledger.history(row.id).await?;
             let requests = RequestList::read(ledger, &row).await?;
-            let details = details(&row, &requests);
+            let details = details(&row, &requests, &history);
             terminal.print(&render_details(&row, &requests, details, &history, None))?;
             for warning in warnings {
                 terminal.print(&format!("\n{warning}\n"))?;

@@ -72,14 +72,16 @@ impl Ledger {
     /// Whether `latest_only` stops any further request for a notification.
     pub async fn has_newer_message(
         &self,
-        of: &Notification,
+        channel: &str,
+        recipient: &str,
+        id: Uuid,
         doubt_stops_repeats: bool,
     ) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select is_overtaken($1, $2, $3, $4) as "found!""#,
-            &*of.channel,
-            self.list_key().await?.hash(&of.to),
-            of.id,
+            channel,
+            self.list_key().await?.hash(recipient),
+            id,
             doubt_stops_repeats,
         );
         self.fetch_one(query).await

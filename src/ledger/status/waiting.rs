@@ -43,6 +43,19 @@ impl Ledger {
         Ok(to_usize(self.fetch_one(query).await?))
     }
 
+    /// Counts a channel's notifications in doubt that the resolver has yet to settle, up to [`MAX_WAITING`].
+    pub(crate) async fn count_unresolved(&self, channel: &str) -> Result<usize, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "rows!" from (
+                select from entry where channel = $1 and due_at is not null and attempt > 0
+                    and (phase = 'sending' and (doubt_since is not null or due_at <= now())) is true
+                order by due_at limit $2) unresolved"#,
+            channel,
+            MAX_WAITING,
+        );
+        Ok(to_usize(self.fetch_one(query).await?))
+    }
+
     /// Counts the waiting notifications of each channel, and those that expire by `until`.
     pub async fn waiting(
         &self,

@@ -104,6 +104,9 @@ struct Circumstances {
     over_budget_until: Option<DateTime<Utc>>,
     /// It waits for the channel's send window.
     outside_send_window: bool,
+    /// `latest_only` stops any further request for it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    overtaken: bool,
     /// The commands that may still find a parked notification in a provider's log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reconcile: Vec<String>,
@@ -198,6 +201,7 @@ impl Explanation {
                 .filter(|entry| blocks(entry, category))
                 .find_map(|entry| entry.category.clone()),
             over_budget_until,
+            overtaken: entries.is_some() && is_overtaken(ledger, names, &row).await?,
             outside_send_window: waits_for_window(&row),
             reconcile: if requests.absence(&row).is_some() {
                 Vec::new()
@@ -217,7 +221,7 @@ impl Explanation {
 
     /// [`timeline::details`], an email's Message-ID, and an event's rule.
     pub(crate) fn details(&self) -> Vec<(&'static str, RichText)> {
-        let mut fields = timeline::details(&self.row, &self.requests);
+        let mut fields = timeline::details(&self.row, &self.requests, &self.history);
         let id = self.circumstances.message_id.clone();
         fields.extend(id.map(|id| ("Message-ID", id.into())));
         let rule = self.circumstances.rendered_by.as_ref().map(describe_rule);
@@ -251,6 +255,9 @@ impl Explanation {
                 "."
             ]
         }));
+        if all.overtaken {
+            remarks.push("A newer message to its recipient has overtaken it (`latest_only`), so no further request is made.".into());
+        }
         if all.outside_send_window {
             remarks.push("It is waiting for the channel's `send_window` to open.".into());
         }
@@ -325,6 +332,33 @@ async fn budget_delay(
     };
     let usage = ledger.budget_usages(&[(&row.channel, budget)]).await?[0];
     Ok((usage.is_exhausted && due < usage.resets_at).then_some(usage.resets_at))
+}
+
+/// Checks only a row that could otherwise get another request.
+async fn is_overtaken(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    row: &Row,
+) -> Result<bool, LedgerError> {
+    let is_open = matches!(
+        row.phase,
+        Phase::Queued | Phase::Sending | Phase::Parked | Phase::Failed
+    ) || row.has_failed_delivery();
+    let Some(channel) = names
+        .channels
+        .get(&row.channel)
+        .filter(|it| it.latest_only && is_open)
+    else {
+        return Ok(false);
+    };
+    ledger
+        .has_newer_message(
+            &row.channel,
+            &row.recipient,
+            row.id,
+            channel.doubt_stops_repeats(),
+        )
+        .await
 }
 
 /// Whether the send gate has postponed the row because the window was closed.

@@ -56,6 +56,13 @@ impl RequestList {
             .any(|it| it.outcome == RequestOutcome::Pending)
     }
 
+    /// A sentence about the delivery resend that is still to be made.
+    pub(super) fn describe_pending(&self) -> Option<String> {
+        let cause = self.0.iter().find_map(describe_wait).unwrap_or("a worker");
+        self.has_pending()
+            .then(|| format!("Its resend is waiting for {cause}."))
+    }
+
     /// Whether it says more than the row does.
     pub(crate) fn is_notable(&self) -> bool {
         self.0.len() > 1

@@ -24,10 +24,11 @@ pub(crate) fn status_lines(row: &Row, requests: &RequestList) -> Vec<RichText> {
         Phase::Sending => sending(row),
         Phase::Parked => parked(row, requests),
         Phase::Sent
-            if matches!(
-                row.delivery,
-                Some(Delivery::Undelivered | Delivery::Bounced)
-            ) =>
+            if row.has_failed_delivery()
+                || matches!(
+                    row.delivery,
+                    Some(Delivery::Undelivered | Delivery::Bounced)
+                ) =>
         {
             let proof = row.settled_by.as_deref().map_or("", format::proof);
             vec![
@@ -37,10 +38,12 @@ pub(crate) fn status_lines(row: &Row, requests: &RequestList) -> Vec<RichText> {
         }
         Phase::Sent => {
             let proof = row.settled_by.as_deref().map_or("", format::proof);
-            vec![
-                settled("Sent, confirmed", "."),
-                text!["Proof: ", proof, "."],
-            ]
+            let status = if requests.has_pending() {
+                "Not reported as delivered, although the provider accepted it"
+            } else {
+                "Sent, confirmed"
+            };
+            vec![settled(status, "."), text!["Proof: ", proof, "."]]
         }
         Phase::Failed => vec![settled(
             "Failed",
@@ -85,6 +88,7 @@ pub(crate) fn status_lines(row: &Row, requests: &RequestList) -> Vec<RichText> {
             doubt("It had been in doubt", row).unwrap_or_default(),
         ],
     };
+    lines.extend(requests.describe_pending().map(RichText::from));
     if let Some(absence) = requests.absence(row) {
         lines.insert(0, text!["Probably not sent: ", absence, "."]);
     }
@@ -286,7 +290,9 @@ pub(crate) fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
         "close",
         "To close it without sending it again, whether or not it was sent:",
     );
-    let can_resend = !row.content_erased && has_channel && !row.expired() && !row.behind;
+    let is_overtaken = explanation.circumstances.overtaken;
+    let can_resend =
+        !row.content_erased && has_channel && !row.expired() && !row.behind && !is_overtaken;
     match row.phase {
         Phase::Parked if can_resend => {
             let resend = "To send it again, even if that makes a duplicate:";
@@ -307,6 +313,10 @@ pub(crate) fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
             )]
         }
         Phase::Sending if !has_channel => vec![sent, close],
+        Phase::Sending if is_overtaken => {
+            let wait = "You can wait: the resolver closes it without sending it again.";
+            vec![advice(wait), sent, close]
+        }
         Phase::Sending if row.expired() => {
             let expired = "It has expired, so it is not sent again. If it is still needed, publish it under a new key.";
             vec![advice(expired), sent, close]

@@ -5,12 +5,17 @@ use serde::Serialize;
 
 use super::requests::RequestList;
 use crate::domain::evidence::receipt::Delivery;
+use crate::domain::stored_text::REPLACE_EVENT;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 
 /// Labelled fields, except the recipient, the send keys and the content.
-pub(crate) fn details(row: &Row, requests: &RequestList) -> Vec<(&'static str, RichText)> {
+pub(crate) fn details(
+    row: &Row,
+    requests: &RequestList,
+    history: &[HistoryEntry],
+) -> Vec<(&'static str, RichText)> {
     let at = |time| RichText::ago(time, row.now);
     let mut fields = vec![("accepted", at(row.accepted_at))];
     fields.extend((row.message_key.iter()).map(|key| ("message key", format::key(key).into())));
@@ -54,7 +59,15 @@ pub(crate) fn details(row: &Row, requests: &RequestList) -> Vec<(&'static str, R
     let attempt = format!("{} (also counts lookups and decisions)", row.attempt);
     fields.push(("attempt", attempt.into()));
     if let times @ 1.. = row.duplicates_maybe_sent() {
-        let duplicates = format!("{times} possible: sent again {}", requests.resend_reason());
+        let is_replacement = history.iter().any(|it| it.event == REPLACE_EVENT);
+        let mut causes = Vec::new();
+        if is_replacement {
+            causes.push("sent in place of another key with the same text".to_owned());
+        }
+        if times > u32::from(is_replacement) {
+            causes.push(format!("sent again {}", requests.resend_reason()));
+        }
+        let duplicates = format!("{times} possible: {}", causes.join(", and "));
         let absence = requests
             .absence(row)
             .map(|absence| text![", but ", absence]);

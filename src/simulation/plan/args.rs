@@ -91,6 +91,10 @@ pub struct PlanArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = LOSSES)]
     pub resend_within: Option<Duration>,
 
+    /// With at-least-once, the time to one more resend after an error response: the channel's resend.after_error
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = LOSSES)]
+    pub resend_after_error: Option<Duration>,
+
     /// How long a message may be sent; see the channel's setting of that name
     #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = LOSSES)]
     pub expires_after: Option<Duration>,
@@ -213,6 +217,7 @@ impl PlanArgs {
         self.max_possible_duplicates
             .get_or_insert(channel.resends.max);
         self.resend_within = self.resend_within.or(channel.resends.within);
+        self.resend_after_error = self.resend_after_error.or(channel.resends.after_error);
         self.expires_after = self.expires_after.or(channel.expires_after);
         self.act_after.get_or_insert(channel.lease);
         self.margin.get_or_insert(provider.request_timeout);
@@ -240,6 +245,9 @@ impl PlanArgs {
             tries: self.tries.unwrap_or(8),
             max_possible_duplicates: self.max_possible_duplicates.unwrap_or(Resends::DEFAULT.max),
             resend_within: self.resend_within,
+            resend_after_error: self
+                .resend_after_error
+                .filter(|_| self.max_possible_duplicates != Some(0)),
             expires_after: self.expires_after,
             is_quiet: false,
             act_after: self.act_after.unwrap_or(Duration::from_secs(60)),

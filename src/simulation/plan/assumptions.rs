@@ -4,6 +4,7 @@ use super::decision::MILLION;
 use super::predict::predict;
 use super::situation::Situation;
 use super::text::count;
+use crate::domain::evidence::capability::Lookup;
 use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::policy::Policy;
 use crate::section::values::format_duration;
@@ -43,11 +44,33 @@ pub(super) fn describe_assumptions(situation: &Situation) -> Vec<String> {
         }
         None => "No message expires while it is in doubt (--expires-after).".to_owned(),
     };
-    [describe_traffic(situation), deadline, Some(expiry)]
-        .into_iter()
-        .flatten()
-        .chain(GENERAL.map(str::to_owned))
-        .collect()
+    [
+        describe_traffic(situation),
+        deadline,
+        describe_quick_resend(situation),
+        Some(expiry),
+    ]
+    .into_iter()
+    .flatten()
+    .chain(GENERAL.map(str::to_owned))
+    .collect()
+}
+
+/// What changes if doubts come from error responses, which the loss rates do not tell from timeouts.
+fn describe_quick_resend(situation: &Situation) -> Option<String> {
+    let after = format_duration(situation.resend_after_error?);
+    let without_evidence = Situation {
+        lookup: Lookup::None,
+        max_possible_duplicates: situation.max_resends(),
+        ..*situation
+    };
+    let doubled = predict(MILLION, Policy::AtLeastOnce, &without_evidence).duplicates;
+    Some(format!(
+        "Each doubt counts as a timeout. After an error response such as a 502, at-least-once adds a resend after \
+         {after} (resend.after_error). If every doubt is of that kind, and no log shows a message so soon, it doubles \
+         {} per million.",
+        count(doubled.mean)
+    ))
 }
 
 /// What changes without later messages, if the log needs them to prove absence.

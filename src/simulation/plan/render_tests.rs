@@ -127,6 +127,13 @@ fn a_deadline_before_the_settle_time_counts_resends_and_saves_expiring_messages(
 }
 
 #[test]
+fn a_quick_resend_adds_a_copy_to_the_worst_case_and_its_duplicates_are_stated() {
+    let report = report("--look-up by-reference:15m,30d --resend-after-error 4s").to_string();
+    assert!(report.contains(r#""at_least_once":5"#), "{report}");
+    assert!(report.contains("it doubles 1,001 per million"), "{report}");
+}
+
+#[test]
 fn at_most_once_is_not_recommended_for_the_code_channels_of_init() {
     const CODES: &str = "--tries 20 --act-after 30s --resend-within 20s --expires-after 10m";
     for provider in catalogue() {

@@ -52,6 +52,9 @@ pub struct Situation {
     /// The channel's `resend.within`.
     #[serde(skip)]
     pub resend_within: Option<Duration>,
+    /// The channel's `resend.after_error`.
+    #[serde(skip)]
+    pub resend_after_error: Option<Duration>,
     /// The lifetime of a message.
     #[serde(skip)]
     pub expires_after: Option<Duration>,
@@ -83,6 +86,7 @@ impl Situation {
             trust_absence: AbsenceTrust::Checked,
             is_quiet: false,
             resend_within: None,
+            resend_after_error: None,
             expires_after: None,
         }
     }
@@ -112,8 +116,14 @@ impl Situation {
         match policy {
             _ if log_misleads => tries,
             Policy::AtMostOnce => 1,
-            Policy::AtLeastOnce => self.max_possible_duplicates.saturating_add(1).min(tries),
+            Policy::AtLeastOnce => self.max_resends().saturating_add(1).min(tries),
         }
+    }
+
+    /// Includes the quick resend.
+    pub(super) fn max_resends(&self) -> u32 {
+        self.max_possible_duplicates
+            .saturating_add(self.resend_after_error.is_some().into())
     }
 
     /// How long at-least-once waits for evidence before its first resend.

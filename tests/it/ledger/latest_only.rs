@@ -42,8 +42,9 @@ pub(super) async fn insert(ledger: &Ledger, terms: &ClaimTerms, new: &NewClaim) 
 }
 
 async fn is_overtaken(ledger: &Ledger, new: &NewClaim) -> bool {
+    let new = &new.notification;
     ledger
-        .has_newer_message(&new.notification, false)
+        .has_newer_message(&new.channel, &new.to, new.id, false)
         .await
         .unwrap()
 }

@@ -301,3 +301,16 @@ fn a_delivery_resend_that_sent_nothing_is_no_possible_duplicate() {
         }
     });
 }
+
+#[test]
+fn a_replacement_is_not_called_a_resend() {
+    on_a_fresh_ledger(async |h| {
+        let id = h.sent("repeat").await;
+        h.ledger.count_replacement(id).await.unwrap();
+        let (_, text) = h.explain(&["repeat"]).await;
+        assert!(
+            text.contains("1 possible: sent in place of") && !text.contains("sent again"),
+            "{text}"
+        );
+    });
+}

@@ -193,6 +193,8 @@ async fn rows_in_doubt_on_a_paused_channel_are_looked_up_but_not_replayed() {
     assert_eq!(looked_up.phase, Sent, "the log has it");
     let held = world.row("repeats", "a").await;
     assert_eq!((held.phase, held.sends), (Sending, 1));
+    let shown = pause(&world, &config, &["--channel", "repeats", "--dry-run"]).await;
+    assert!(shown.stdout.contains("repeats: 1 in doubt"), "{shown:?}");
     assert_eq!(
         world
             .sandbox

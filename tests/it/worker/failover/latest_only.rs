@@ -164,3 +164,25 @@ async fn only_a_sent_and_not_undelivered_message_of_its_channel_and_recipient_ov
         assert_eq!(is_overtaken(true).await, expected, "{statement}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_says_when_a_code_in_doubt_is_overtaken() {
+    let (world, _) = in_doubt(AtLeastOnce, Supports::Nothing).await;
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
+    let config = world
+        .config()
+        .channel(channel.setting("expires_after = '1h'\nlatest_only = true"));
+    let explain = async || world.nuncio(&config, &["explain", "old"]).await.stdout;
+    assert!(!explain().await.contains("overtaken"));
+    execute(
+        &world,
+        "update entry set accepted_at = accepted_at - interval '1 min'",
+    )
+    .await;
+    send_newer(&world, &config).await;
+    let text = explain().await;
+    assert!(
+        text.contains("has overtaken it") && !text.contains("parks it"),
+        "{text}"
+    );
+}

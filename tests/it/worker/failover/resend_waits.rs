@@ -148,6 +148,12 @@ async fn without_credit_resends_wait_until_the_provider_delivers_a_later_message
         shop.findings("resends_waiting").await,
         json!([["critical", "credit", 2]])
     );
+    let explained = shop.json("explain first").await.to_string();
+    assert!(
+        explained.contains("Not delivered")
+            && explained.contains("waiting for the provider's account"),
+        "{explained}"
+    );
 
     assert_eq!(shop.json("providers try sms").await["result"], "accepted");
     shop.wait_for_resend("probe", Accepted).await;
