@@ -7,11 +7,9 @@ use std::time::{Duration, Instant};
 use axum::http::{HeaderMap, StatusCode};
 
 use super::problem::Problem;
-use crate::config::intake::IntakeConfig;
+use crate::config::intake::{DevAccess, IntakeConfig};
 use crate::domain::limit::rate::Rate;
-use crate::http::auth::{
-    TokenHash, basic_token_hash, bearer_token_hash, hash_token, is_loopback_host,
-};
+use crate::http::auth::{TokenHash, basic_token_hash, bearer_token_hash, check_host, hash_token};
 use crate::lock::Mutex;
 
 /// All applications that may use the API.
@@ -19,6 +17,7 @@ pub(crate) struct Callers {
     by_token: HashMap<TokenHash, Arc<ApiCaller>>,
     /// Present if no token is required, which needs a loopback address.
     anonymous: Option<Arc<ApiCaller>>,
+    pub(crate) dev: Option<DevAccess>,
 }
 
 /// An authenticated application.
@@ -47,33 +46,50 @@ impl Callers {
             name: "anybody".into(),
             channels,
             suppressions: true,
-            list: config.tokens_optional,
+            list: config.dev.is_some(),
             limiter: None,
         };
         Self {
             anonymous: (!config.requires_token()).then(|| Arc::new(anonymous)),
             by_token,
+            dev: config.dev.clone(),
         }
     }
 
     /// The caller with this token. If none is required, any is valid.
     pub(crate) fn find(&self, token: &str) -> Option<Arc<ApiCaller>> {
         let known = self.by_token.get(&hash_token(token));
+        if known.is_none() {
+            self.warn_of_token("An SMTP login had an unknown token as its password. Production would refuse it with 535.");
+        }
         known.or(self.anonymous.as_ref()).cloned()
     }
 
+    /// A file without tokens takes any in production too.
+    fn warn_of_token(&self, text: &'static str) {
+        if let Some(dev) = self.dev.as_ref().filter(|_| !self.by_token.is_empty()) {
+            (dev.warn)(text);
+        }
+    }
+
     pub(super) fn authenticate(&self, headers: &HeaderMap) -> Result<Arc<ApiCaller>, Problem> {
-        let denied = |status, detail| Err(Problem::new(status, "unauthorized", detail));
+        let denied = |status, detail: &str| Err(Problem::new(status, "unauthorized", detail));
         let token = bearer_token_hash(headers).or_else(|| basic_token_hash(headers));
         if let Some(caller) = token.and_then(|hash| self.by_token.get(&hash)) {
             return Ok(caller.clone());
         }
         if let Some(anonymous) = &self.anonymous {
-            if is_loopback_host(headers) {
-                return Ok(anonymous.clone());
+            let serves_containers = self.dev.as_ref().is_some_and(|it| it.serves_containers);
+            if let Err(allowed) = check_host(headers, serves_containers) {
+                let detail = format!("without a configured token, the host must be {allowed}");
+                return denied(StatusCode::FORBIDDEN, &detail);
             }
-            let detail = "without a configured token, the host must be localhost or 127.0.0.1";
-            return denied(StatusCode::FORBIDDEN, detail);
+            if token.is_some() {
+                self.warn_of_token(
+                    "An HTTP request had an unknown token. Production would refuse it with 401.",
+                );
+            }
+            return Ok(anonymous.clone());
         }
         let detail = match token {
             Some(_) => "invalid token",

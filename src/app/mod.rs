@@ -30,7 +30,6 @@ use self::start::Listeners;
 use crate::broker::connection::BrokerError;
 use crate::broker::topology::Topology;
 use crate::config::Config;
-use crate::console::inbox::Inbox;
 use crate::http::probes::Health;
 use crate::http::server::BindError;
 use crate::ledger::{Ledger, LedgerError, LedgerSettings};
@@ -101,7 +100,6 @@ struct RunningProcess {
     client: Client,
     metrics: Arc<Metrics>,
     health: Arc<Health>,
-    inbox: Option<Arc<Inbox>>,
     /// The latest queue depths. Empty without the `worker` role.
     queues: watch::Sender<QueueDepths>,
     topology: Arc<Topology>,
@@ -143,16 +141,6 @@ pub async fn run(
     roles: &[Role],
     signal: CancellationToken,
 ) -> Result<ShutdownReport, StartError> {
-    run_with_inbox(config, roles, None, signal).await
-}
-
-/// Like [`run`]. With an `inbox`, the console also has the pages of `nuncio dev`.
-pub async fn run_with_inbox(
-    config: Config,
-    roles: &[Role],
-    inbox: Option<Arc<Inbox>>,
-    signal: CancellationToken,
-) -> Result<ShutdownReport, StartError> {
     let metrics = Arc::new(Metrics::new());
     let listeners = Listeners::bind(&config, roles, &metrics)?;
     counters::initialize(&metrics, &config);
@@ -165,7 +153,6 @@ pub async fn run_with_inbox(
         })?,
         client: Client::new()?,
         health,
-        inbox,
         topology: Arc::new(Topology::new(config.broker.clone())),
         alarm: watch::Sender::default(),
         database_failed_at: watch::Sender::default(),

@@ -242,7 +242,7 @@ impl RunningProcess {
     }
 
     fn start_console(&self, listener: ListeningSocket) -> Result<(), LedgerError> {
-        if let Some(console) = Console::new(&self.config, &self.client, self.inbox.clone())? {
+        if let Some(console) = Console::new(&self.config, &self.client, None)? {
             tracing::info!(address = %listener.address, "console listening");
             self.spawn_background(console.serve(listener, self.background_stop.clone()));
         }

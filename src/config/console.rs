@@ -23,6 +23,8 @@ pub struct ConsoleConfig {
     pub operators: Vec<OperatorConfig>,
     /// A reverse proxy that authenticates operators.
     pub proxy: Option<AuthProxyConfig>,
+    /// Without tokens, requests may name this machine as another container would. Only `nuncio dev` sets it.
+    pub serves_containers: bool,
 }
 
 /// An operator with a token.
@@ -97,6 +99,7 @@ pub(super) fn console(file: &mut Section<'_, '_>) -> Option<ConsoleConfig> {
     }
     section.finish();
     Some(ConsoleConfig {
+        serves_containers: false,
         listen,
         url,
         operators: people?,

@@ -26,14 +26,22 @@ pub struct IntakeConfig {
     pub callers: Vec<Caller>,
     /// Without tokens, the HTTP API refuses requests that came through a proxy. Earlier releases served them.
     pub local_only: bool,
-    /// A request without a configured token may do everything. Only `nuncio dev` sets it.
-    pub tokens_optional: bool,
+    pub dev: Option<DevAccess>,
+}
+
+/// In `nuncio dev`, a client without a configured token may do everything.
+#[derive(Clone)]
+pub struct DevAccess {
+    /// Requests may name this machine as another container would.
+    pub serves_containers: bool,
+    /// Reports credentials that production would refuse.
+    pub warn: Arc<dyn Fn(&'static str) + Send + Sync>,
 }
 
 impl IntakeConfig {
     #[must_use]
     pub fn requires_token(&self) -> bool {
-        !self.callers.is_empty() && !self.tokens_optional
+        !self.callers.is_empty() && self.dev.is_none()
     }
 }
 
@@ -86,7 +94,7 @@ pub(super) fn intake(
         smtp,
         callers: callers?,
         local_only: local_only.unwrap_or_default(),
-        tokens_optional: false,
+        dev: None,
     })
 }
 

@@ -123,13 +123,22 @@ impl TemporaryQueues {
         })
     }
 
-    async fn delete(&self) -> anyhow::Result<()> {
+    /// Deletes the queues with their messages. The next worker declares them again.
+    pub async fn delete_queues(&self) -> anyhow::Result<()> {
         let connection = connect(&self.broker, "nuncio dev").await?;
         let amqp = connection.create_channel().await?;
         for queue in &self.queues {
             amqp.queue_delete(queue.as_str().into(), QueueDeleteOptions::default())
                 .await?;
         }
+        close_connection(&connection).await;
+        Ok(())
+    }
+
+    async fn delete(&self) -> anyhow::Result<()> {
+        self.delete_queues().await?;
+        let connection = connect(&self.broker, "nuncio dev").await?;
+        let amqp = connection.create_channel().await?;
         for exchange in [dead_exchange(&self.broker), self.events_exchange()] {
             amqp.exchange_delete(exchange.into(), ExchangeDeleteOptions::default())
                 .await?;

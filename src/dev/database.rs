@@ -66,6 +66,21 @@ impl TemporaryDatabase {
     }
 }
 
+/// Deletes every row except the migrations, and the keys that the console has cached. `truncate` would recreate hundreds
+/// of files.
+pub(super) async fn empty(ledger: &Url) -> anyhow::Result<()> {
+    let statement = "do $$ declare name text; begin
+        for name in select tablename from pg_tables where schemaname = current_schema()
+            and tablename not in ('_sqlx_migrations', 'nuncio_migration', 'console_key', 'suppression_key')
+        loop
+            execute format('delete from %I', name);
+        end loop;
+    end $$";
+    execute(ledger, statement.to_owned())
+        .await
+        .map_err(|error| anyhow!("cannot empty the ledger: {error}"))
+}
+
 pub(super) fn without_password(url: &Url) -> Url {
     let mut url = without_parameter(url, "password");
     // Fails only for a URL that cannot have one.

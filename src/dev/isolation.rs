@@ -8,15 +8,16 @@ use url::Url;
 
 use super::adapter::unsubscribe_url;
 use super::broker::TemporaryQueues;
-use super::ports::Ports;
+use super::ports::{Ports, local};
 use super::providers::Sandboxes;
 use crate::config::console::ConsoleConfig;
-use crate::config::intake::IntakeConfig;
+use crate::config::intake::{DevAccess, IntakeConfig};
 use crate::config::smtp::SmtpConfig;
 use crate::config::{
     Broker, Channel, Config, ConfiguredNames, Database, EventsConfig, HttpConfig, LogConfig,
     LogFormat, ResolverConfig,
 };
+use crate::console::inbox::Inbox;
 
 /// Signs the events for `--webhook`. It is public, so that an application's development settings can have it.
 pub(super) const WEBHOOK_SECRET: &str = "whsec_bnVuY2lvLWRldi1ub3QtYS1zZWNyZXQh";
@@ -31,6 +32,8 @@ pub(super) struct LocalServices {
     pub sandboxes: Sandboxes,
     pub queues: Option<TemporaryQueues>,
     pub webhook: Option<Url>,
+    pub inbox: Arc<Inbox>,
+    pub ignores_send_windows: bool,
 }
 
 impl LocalServices {
@@ -94,6 +97,7 @@ impl LocalServices {
                 url: None,
                 operators: Vec::new(),
                 proxy: None,
+                serves_containers: self.ports.is_exposed(),
             }),
             outboxes: Vec::new(),
             alerts: Vec::new(),
@@ -120,7 +124,10 @@ impl LocalServices {
             ..original.clone()
         };
         if let Some(url) = &mut channel.settings.consent.unsubscribe_url {
-            *url = unsubscribe_url("https", self.ports.http).parse()?;
+            *url = unsubscribe_url("https", local(self.ports.http)).parse()?;
+        }
+        if self.ignores_send_windows {
+            channel.settings.limits.send_window = None;
         }
         if let Some(queues) = &self.queues {
             queues.assign(&mut channel, &file.broker.exchange);
@@ -129,6 +136,7 @@ impl LocalServices {
     }
 
     fn intake(&self, file: &Config) -> IntakeConfig {
+        let inbox = self.inbox.clone();
         IntakeConfig {
             listen: Some(self.ports.http),
             smtp: Some(SmtpConfig {
@@ -143,7 +151,10 @@ impl LocalServices {
                 .iter()
                 .flat_map(|it| it.callers.clone())
                 .collect(),
-            tokens_optional: true,
+            dev: Some(DevAccess {
+                serves_containers: self.ports.is_exposed(),
+                warn: Arc::new(move |text| inbox.warn(text)),
+            }),
             local_only: true,
         }
     }
@@ -174,7 +185,10 @@ impl LocalServices {
                 file.names.provider_names().join(", ")
             ),
             "database: temporary, without suppression.key".to_owned(),
-            "listeners: on 127.0.0.1, without TLS or shutdown_delay; no token is needed".to_owned(),
+            format!(
+                "listeners: on {}, without TLS or shutdown_delay; no token is needed",
+                self.ports.http.ip()
+            ),
             broker,
             events,
         ];
@@ -189,6 +203,9 @@ impl LocalServices {
                 .map(|name| format!("outbox.{name}: not read")),
         );
         lines.push("alerts: not posted".to_owned());
+        if self.ignores_send_windows {
+            lines.push("send_window: ignored".to_owned());
+        }
         if file
             .channels
             .iter()

@@ -6,11 +6,12 @@
 //! | `isolation` | derives the configuration that runs, which reaches nothing that the file names |
 //! | `providers`, `adapter` | the sandboxes, and the adapter that sends to them |
 //! | `database`, `postgres`, `broker`, `ports` | what is created at the start and removed at the end |
-//! | `worker` | runs [`crate::app`], so that it can be restarted |
+//! | `worker`, `console` | run [`crate::app`] and the console, so that each can be restarted |
 //! | `summary` | what is printed |
 
 mod adapter;
 mod broker;
+mod console;
 mod database;
 mod isolation;
 mod ports;
@@ -20,6 +21,7 @@ mod source;
 mod summary;
 mod worker;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
@@ -27,6 +29,7 @@ use url::Url;
 use uuid::Uuid;
 
 use self::broker::TemporaryQueues;
+use self::console::RunningConsole;
 use self::database::TemporaryDatabase;
 use self::isolation::LocalServices;
 use self::ports::Ports;
@@ -47,6 +50,9 @@ use crate::output::terminal::{print_result, print_stderr};
 /// Exit codes: 0 stopped; 1 could not start or clean up; 64 the configuration is invalid.
 #[derive(clap::Args)]
 pub struct DevArgs {
+    /// Listen on this address. 0.0.0.0, or the flag alone, serves other containers, and anyone else who can connect.
+    #[arg(long, value_name = "IP", default_value_t = ports::LOOPBACK, num_args = 0..=1, default_missing_value = "0.0.0.0")]
+    listen: IpAddr,
     /// Port of the HTTP API. For every port, 0 picks a free one.
     #[arg(long, value_name = "PORT", default_value_t = 8082)]
     http_port: u16,
@@ -65,6 +71,9 @@ pub struct DevArgs {
     /// Post events to this URL.
     #[arg(long, value_name = "URL", value_parser = webhook_url)]
     webhook: Option<Url>,
+    /// Send at any time of day, whatever a channel's send_window.
+    #[arg(long)]
+    ignore_send_windows: bool,
     /// Print the addresses as one line of JSON, whenever it is ready.
     #[arg(long)]
     json: bool,
@@ -88,6 +97,12 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     let file = source.load().await?;
     let ports = Ports::reserve(&args)?;
+    if ports.is_exposed() {
+        print_stderr(&format_args!(
+            "warning: listening on {} without authentication. Anyone who can connect can read the inbox and use the console.",
+            args.listen
+        ));
+    }
     let name = format!("nuncio-dev-{:08x}", Uuid::new_v4().as_fields().0);
     let queues = args.amqp_url.map(|url| TemporaryQueues::new(url, &name));
     let queues = queues.transpose()?;
@@ -97,16 +112,20 @@ pub async fn run(
         services: LocalServices {
             database: database.url.clone(),
             sandboxes: Sandboxes::new(inbox.clone(), ports.http),
+            inbox: inbox.clone(),
+            ignores_send_windows: args.ignore_send_windows,
             ports,
             queues,
             webhook: args.webhook,
         },
         source,
         inbox,
+        console: None,
         json: args.json,
         stop,
     };
     let served = session.serve(file).await;
+    drop(session.console);
     if session.stop.is_cancelled() {
         print_stderr(&"Stopped. Removing the ledger.");
     }
@@ -129,6 +148,7 @@ struct Session {
     source: ConfigSource,
     services: LocalServices,
     inbox: Arc<Inbox>,
+    console: Option<RunningConsole>,
     json: bool,
     stop: CancellationToken,
 }
@@ -142,6 +162,14 @@ impl Session {
             tokio::select! {
                 result = worker.ended() => return result,
                 () = self.source.changed() => {}
+                requests = self.inbox.next_resets() => {
+                    worker = self.reset(worker, &file).await?;
+                    for request in requests {
+                        // Its client may have left.
+                        let _ = request.send(());
+                    }
+                    continue;
+                }
             }
             let (changed, config) = match self.reload().await {
                 Ok(loaded) => loaded,
@@ -182,8 +210,25 @@ impl Session {
         Ok(config)
     }
 
-    async fn start(&self, config: Config) -> anyhow::Result<Worker> {
-        Worker::start(config, self.inbox.clone(), self.stop.child_token()).await
+    /// Starts a worker, and replaces the console.
+    async fn start(&mut self, config: Config) -> anyhow::Result<Worker> {
+        if let Some(console) = self.console.take() {
+            console.stop(&self.inbox).await?;
+        }
+        self.console = Some(RunningConsole::start(&config, self.inbox.clone())?);
+        Worker::start(config, self.stop.child_token()).await
+    }
+
+    /// Forgets everything. The worker is replaced, because it keeps circuit breakers and rates in memory.
+    async fn reset(&mut self, worker: Worker, file: &Config) -> anyhow::Result<Worker> {
+        worker.stop().await?;
+        self.services.sandboxes.clear();
+        database::empty(&self.services.database).await?;
+        if let Some(queues) = &self.services.queues {
+            queues.delete_queues().await?;
+        }
+        self.inbox.clear();
+        Worker::start(self.services.isolate(file)?, self.stop.child_token()).await
     }
 
     /// Prints the summary, unless it is the one already `shown`, and returns it.

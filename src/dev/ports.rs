@@ -1,11 +1,13 @@
-//! The loopback addresses, which stay the same when the worker restarts.
+//! The addresses, which stay the same when the worker restarts.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{anyhow, ensure};
 use tokio::net::TcpSocket;
 
 use super::DevArgs;
+
+pub(super) const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 pub(super) struct Ports {
     /// The API, the probes and receipts.
@@ -17,13 +19,22 @@ pub(super) struct Ports {
 }
 
 impl Ports {
+    /// Whether other machines can connect.
+    pub fn is_exposed(&self) -> bool {
+        !self.http.ip().is_loopback()
+    }
+
     pub fn reserve(args: &DevArgs) -> anyhow::Result<Self> {
         let mut reservations = Vec::new();
         let mut reserve = |flag: &str, port: u16| {
-            let (socket, address) = bind(port).map_err(|error| {
-                anyhow!(
-                    "cannot listen on 127.0.0.1:{port}: {error}. Choose another port with {flag}"
-                )
+            let (socket, address) = bind(args.listen, port).map_err(|error| {
+                let address = SocketAddr::new(args.listen, port);
+                let (part, flag) = if error.kind() == std::io::ErrorKind::AddrNotAvailable {
+                    ("address", "--listen")
+                } else {
+                    ("port", flag)
+                };
+                anyhow!("cannot listen on {address}: {error}. Choose another {part} with {flag}")
             })?;
             reservations.push(socket);
             anyhow::Ok(address)
@@ -46,11 +57,27 @@ impl Ports {
     }
 }
 
-/// Binds a port of 127.0.0.1, and returns the actual address.
-pub(super) fn bind(port: u16) -> std::io::Result<(TcpSocket, SocketAddr)> {
-    let socket = TcpSocket::new_v4()?;
+/// Where this machine reaches a listener.
+pub(super) fn local(mut address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        address.set_ip(if address.is_ipv4() {
+            LOOPBACK
+        } else {
+            Ipv6Addr::LOCALHOST.into()
+        });
+    }
+    address
+}
+
+/// Binds a port, and returns the actual address.
+pub(super) fn bind(ip: IpAddr, port: u16) -> std::io::Result<(TcpSocket, SocketAddr)> {
+    let socket = if ip.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
     socket.set_reuseaddr(true)?;
-    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    socket.bind((ip, port).into())?;
     let address = socket.local_addr()?;
     Ok((socket, address))
 }

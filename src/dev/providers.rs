@@ -47,7 +47,7 @@ impl Sandboxes {
     }
 
     pub fn receipts(&self) -> anyhow::Result<ReceiptsConfig> {
-        let url = format!("http://{}", self.listener).parse()?;
+        let url = format!("http://{}", ports::local(self.listener)).parse()?;
         Ok(ReceiptsConfig {
             listen: self.listener,
             url,
@@ -81,7 +81,7 @@ impl Sandboxes {
                 sends_mime: real.facts.sends_mime,
                 sandbox: sandbox.adapter.clone(),
                 send_url: sandbox.send_url.clone(),
-                listener: self.listener,
+                listener: ports::local(self.listener),
             }),
             private_copies: real.private_copies,
             lookup_rate: None,
@@ -89,6 +89,12 @@ impl Sandboxes {
             // The real one would rebuild the real adapter, for a replay or after a secret file has changed.
             template: Arc::default(),
         })
+    }
+
+    /// Stops the sandboxes. A reused key has the same send key, so their logs and late receipts would be false evidence.
+    pub fn clear(&mut self) {
+        self.running.clear();
+        self.inbox.set_providers(BTreeMap::new());
     }
 
     /// Gives these providers buttons in the inbox.
@@ -102,7 +108,7 @@ impl Sandboxes {
     }
 
     fn start(&self, name: &Arc<str>) -> anyhow::Result<RunningSandbox> {
-        let (socket, address) = ports::bind(0)?;
+        let (socket, address) = ports::bind(ports::LOOPBACK, 0)?;
         let webhook = Webhook {
             url: self.receipts()?.url_of(name),
             token: Uuid::new_v4().to_string(),
@@ -155,11 +161,12 @@ impl ProviderControl for EmbeddedSandbox {
 
 fn plan_for(fault: SimulatedFault) -> FaultPlan {
     let mut plan = FaultPlan::default();
+    let once = |fault| BTreeMap::from([("*".into(), vec![fault])]);
     match fault {
         SimulatedFault::None => {}
-        SimulatedFault::LoseResponse => {
-            plan.script = [("*".into(), vec![Fault::CutAfterAccept])].into()
-        }
+        SimulatedFault::LoseResponse => plan.script = once(Fault::CutAfterAccept),
+        SimulatedFault::Bounce => plan.script = once(Fault::Bounce),
+        SimulatedFault::InvalidRecipient => plan.script = once(Fault::BadNumber),
         SimulatedFault::Fail => plan.rates = [(Fault::Refuse503, 1.0)].into(),
         SimulatedFault::Undelivered => {
             plan.undelivered = Vec::from_iter("code=simulated".parse().ok())
@@ -172,7 +179,10 @@ fn plan_for(fault: SimulatedFault) -> FaultPlan {
 async fn no_stored_template_or_changed_secret_can_rebuild_the_real_adapter() {
     let real =
         settings::parse("[providers.p]\nkind = 'resend'\napi_key = 'env:KEY'").expect("valid");
-    let mut sandboxes = Sandboxes::new(Arc::default(), ports::bind(0).expect("a port").1);
+    let mut sandboxes = Sandboxes::new(
+        Arc::default(),
+        ports::bind(ports::LOOPBACK, 0).expect("a port").1,
+    );
     let replaced = sandboxes.replace(&real).expect("a sandbox");
     let rebuilds = |it: &Provider| {
         it.template

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::database::without_password;
 use super::isolation::{LocalServices, smtp_channel};
+use super::ports::local;
 use super::source::ConfigSource;
 use crate::check::rule_warnings;
 use crate::config::{Channel, Config, SampleResult};
@@ -41,7 +42,7 @@ pub(super) struct Summary {
 
 impl Summary {
     pub fn new(source: &ConfigSource, file: &Config, services: &LocalServices) -> Self {
-        let api = format!("http://{}", services.ports.http);
+        let api = format!("http://{}", local(services.ports.http));
         // The others concern sections that are overridden.
         let warnings = file
             .warnings
@@ -51,9 +52,9 @@ impl Summary {
             config: source.file().map(|path| path.display().to_string()),
             example: example(file, &api),
             api,
-            smtp: services.ports.smtp.to_string(),
+            smtp: local(services.ports.smtp).to_string(),
             smtp_channel: smtp_channel(file),
-            inbox: format!("http://{}/inbox", services.ports.console),
+            inbox: format!("http://{}/inbox", local(services.ports.console)),
             database: without_password(&services.database).into(),
             channels: file.names.channel_names(),
             overrides: services.describe_overrides(file),

@@ -1,6 +1,5 @@
-//! The roles of `nuncio run`, on a runtime of their own, so that no task survives a restart.
+//! The roles of `nuncio run` except the console, on a runtime of their own, so that no task survives a restart.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -11,7 +10,6 @@ use url::Url;
 
 use crate::app::{self, Role};
 use crate::config::Config;
-use crate::console::inbox::Inbox;
 use crate::provider::Request;
 use crate::provider::client::Client;
 
@@ -31,19 +29,18 @@ pub(super) struct Worker {
 
 impl Worker {
     /// Returns once it is ready, or has begun to stop.
-    pub async fn start(
-        config: Config,
-        inbox: Arc<Inbox>,
-        stop: CancellationToken,
-    ) -> anyhow::Result<Self> {
-        let readiness = Url::parse(&format!("http://{}/readyz", config.http.listen))?;
+    pub async fn start(config: Config, stop: CancellationToken) -> anyhow::Result<Self> {
+        let readiness = Url::parse(&format!(
+            "http://{}/readyz",
+            super::ports::local(config.http.listen)
+        ))?;
         let client = Client::new()?;
         let (sender, result) = oneshot::channel();
         // A failed start cancels its token, which must not look like a signal.
         let signal = stop.child_token();
         std::thread::Builder::new()
             .stack_size(STACK_BYTES)
-            .spawn(move || sender.send(run(config, inbox, signal)))?;
+            .spawn(move || sender.send(run(config, signal)))?;
         let ready = async {
             while !matches!(
                 client
@@ -80,14 +77,11 @@ impl Worker {
     }
 }
 
-fn run(config: Config, inbox: Arc<Inbox>, signal: CancellationToken) -> anyhow::Result<()> {
+fn run(config: Config, signal: CancellationToken) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
-    let report = runtime.block_on(app::run_with_inbox(
-        config,
-        Role::value_variants(),
-        Some(inbox),
-        signal,
-    ))?;
+    let mut roles = Role::value_variants().to_vec();
+    roles.retain(|role| *role != Role::Console);
+    let report = runtime.block_on(app::run(config, &roles, signal))?;
     ensure!(!report.panicked, "a task of the worker panicked");
     Ok(())
 }

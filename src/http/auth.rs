@@ -63,13 +63,31 @@ pub fn proxy_user<'h>(
 /// a web page could otherwise point its own domain at this machine and send requests as its visitor.
 #[must_use]
 pub fn is_loopback_host(headers: &HeaderMap) -> bool {
+    check_host(headers, false).is_ok()
+}
+
+/// Like [`is_loopback_host`]. With `serves_containers`, it also takes the hosts that no public domain can be.
+///
+/// # Errors
+/// A description of the hosts that it takes.
+pub fn check_host(headers: &HeaderMap, serves_containers: bool) -> Result<(), &'static str> {
     let host = headers.get(HOST).and_then(|host| host.to_str().ok());
     let url = host.and_then(|host| Url::parse(&format!("http://{host}/")).ok());
-    match url.as_ref().and_then(Url::host) {
+    let is_allowed = match url.as_ref().and_then(Url::host) {
+        Some(Host::Domain(name)) if serves_containers => {
+            !name.contains('.') || name == "host.docker.internal"
+        }
         Some(Host::Domain(name)) => name == "localhost",
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
+        Some(Host::Ipv4(address)) => serves_containers || address.is_loopback(),
+        Some(Host::Ipv6(address)) => serves_containers || address.is_loopback(),
         None => false,
+    };
+    if is_allowed {
+        Ok(())
+    } else if serves_containers {
+        Err("an IP address, a name without dots or host.docker.internal")
+    } else {
+        Err("localhost or 127.0.0.1")
     }
 }
 
@@ -132,6 +150,22 @@ mod tests {
                 "{credentials}"
             );
             assert_eq!(bearer_token_hash(&headers), None);
+        }
+    }
+
+    #[test]
+    fn containers_may_use_any_host_but_a_public_domain() {
+        for (host, expected) in [
+            ("192.0.2.7:8082", true),
+            ("[2001:db8::1]", true),
+            ("shop_nuncio-1:8082", true),
+            ("host.docker.internal:8082", true),
+            ("host.docker.internal.example", false),
+            ("shop.example", false),
+        ] {
+            let headers = HeaderMap::from_iter([(HOST, host.parse().expect("a header"))]);
+            assert_eq!(check_host(&headers, true).is_ok(), expected, "{host}");
+            assert!(!is_loopback_host(&headers), "{host}");
         }
     }
 

@@ -32,6 +32,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// job sends the email again. An idle connection delays shutdown by this much.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// In `nuncio dev`, where a pooled connection would delay every reset.
+const DEV_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// It has no reply, and so no code.
 const FAILED_HANDSHAKE: Refusal = Refusal {
     protocol: "smtp",
@@ -173,8 +176,13 @@ fn timer(server: &SmtpServer, limit: Duration) -> BoxFuture<'static, ()> {
 
 fn shutdown_timer(server: &SmtpServer) -> BoxFuture<'static, ()> {
     let stop = server.stop.clone();
+    let limit = if server.api.callers.dev.is_some() {
+        DEV_SHUTDOWN_TIMEOUT
+    } else {
+        SHUTDOWN_TIMEOUT
+    };
     // Twice this and a commit must fit into the grace period.
-    let limit = SHUTDOWN_TIMEOUT.min(server.config.shutdown_grace / 3);
+    let limit = limit.min(server.config.shutdown_grace / 3);
     Box::pin(async move {
         stop.cancelled().await;
         sleep(limit).await;

@@ -56,7 +56,11 @@ pub(super) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(super) fn new(server: &'a SmtpServer, is_loopback: bool, is_encrypted: bool) -> Self {
-        let intake = server.config.intake.as_ref().filter(|_| is_loopback);
+        let intake = server
+            .config
+            .intake
+            .as_ref()
+            .filter(|it| is_loopback || it.dev.is_some());
         let default = intake.and_then(|intake| intake.smtp.as_ref()?.channel.as_ref());
         let channel = server.email_channels().find(|it| Some(&it.name) == default);
         Self {
@@ -270,7 +274,18 @@ impl<'a> Session<'a> {
             .email_channels()
             .filter(|it| caller.channels.contains(&it.name));
         let allowed: Vec<&Arc<Channel>> = allowed.collect();
-        let Some(channel) = allowed.iter().find(|channel| *channel.name == *user) else {
+        let find = |name: &str| allowed.iter().find(|channel| *channel.name == *name);
+        let mut channel = find(user);
+        if let Some(dev) = &server.api.callers.dev
+            && !server.config.names.channels.contains_key(user)
+        {
+            (dev.warn)(
+                "An SMTP login had a user name that is no channel. Production would refuse it with 535.",
+            );
+            let default = self.channel.as_ref().and_then(|it| find(&it.name));
+            channel = default.or(allowed.first());
+        }
+        let Some(channel) = channel else {
             let names: Vec<&str> = allowed.iter().map(|channel| &*channel.name).collect();
             let name = &caller.name;
             return Err(format!(

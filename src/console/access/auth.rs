@@ -10,7 +10,7 @@ use super::csrf;
 use super::session::{COOKIE_NAME, SessionCookie};
 use crate::config::console::{ConsoleConfig, ConsoleRole, OperatorConfig as Account};
 use crate::console::render::page::ConsoleError;
-use crate::http::auth::{TokenHash, bearer_token_hash, hash_token, is_loopback_host, proxy_user};
+use crate::http::auth::{TokenHash, bearer_token_hash, check_host, hash_token, proxy_user};
 use crate::ops::operator;
 
 /// An authenticated user.
@@ -62,10 +62,12 @@ impl Authenticator {
             })
         };
         if self.is_open() {
-            if !is_loopback_host(headers) {
+            if let Err(allowed) = check_host(headers, self.0.serves_containers) {
                 return Err(ConsoleError::new(
                     StatusCode::FORBIDDEN,
-                    "No tokens are configured, so the console is only available as localhost or 127.0.0.1.",
+                    format!(
+                        "No tokens are configured, so the console is only available as {allowed}."
+                    ),
                 ));
             }
             // Decisions need a name; read-only access does not.

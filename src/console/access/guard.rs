@@ -71,7 +71,7 @@ pub async fn guard(
             Ok(Admission::User(found)) => {
                 parts.extensions.insert(found.clone());
                 user = Some(found);
-                let is_action = parts.method == Method::POST && path != "/find";
+                let is_action = !parts.method.is_safe() && path != "/find";
                 // What a browser sends when its user reloads the page.
                 if parts
                     .headers

@@ -3,11 +3,12 @@
 mod html;
 pub(super) mod pages;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, oneshot};
 use uuid::Uuid;
 
 use crate::lock::Mutex;
@@ -16,12 +17,16 @@ use crate::lock::Mutex;
 const MAX_MESSAGES: usize = 10_000;
 const MAX_BYTES: usize = 256 << 20;
 
-/// It outlives the console, which restarts with the worker.
+/// It outlives the console, which restarts when the configuration changes.
 #[derive(Default)]
 pub struct Inbox {
     messages: Mutex<MessageList>,
     providers: Mutex<BTreeMap<Arc<str>, Arc<dyn ProviderControl>>>,
     status: Mutex<ConfigStatus>,
+    warnings: Mutex<BTreeSet<&'static str>>,
+    /// The requests that wait for a reset.
+    resets: Mutex<Vec<oneshot::Sender<()>>>,
+    reset_requested: Notify,
 }
 
 #[derive(Default)]
@@ -86,14 +91,20 @@ pub enum SimulatedFault {
     Fail,
     /// Accept every message, and report it as undelivered.
     Undelivered,
+    /// Accept the next message, and report that its recipient does not exist.
+    Bounce,
+    /// Refuse the next message for its recipient.
+    InvalidRecipient,
 }
 
 impl SimulatedFault {
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 6] = [
         Self::None,
         Self::LoseResponse,
         Self::Fail,
         Self::Undelivered,
+        Self::Bounce,
+        Self::InvalidRecipient,
     ];
 
     const fn as_str(self) -> &'static str {
@@ -102,6 +113,8 @@ impl SimulatedFault {
             Self::LoseResponse => "lose_response",
             Self::Fail => "fail",
             Self::Undelivered => "undelivered",
+            Self::Bounce => "bounce",
+            Self::InvalidRecipient => "invalid_recipient",
         }
     }
 }
@@ -157,6 +170,33 @@ impl Inbox {
     /// Records why a changed configuration was not applied.
     pub fn set_error(&self, error: String) {
         self.status.lock().config_error = Some(error);
+    }
+
+    /// Logs a warning, and shows it until the next reset.
+    pub fn warn(&self, text: &'static str) {
+        if self.warnings.lock().insert(text) {
+            tracing::warn!("{text}");
+        }
+    }
+
+    pub fn clear(&self) {
+        *self.messages.lock() = MessageList::default();
+        self.warnings.lock().clear();
+    }
+
+    /// Waits for requests to reset. Send to each when that is complete, or drop it to refuse. Cancel safe.
+    pub async fn next_resets(&self) -> Vec<oneshot::Sender<()>> {
+        while self.resets.lock().is_empty() {
+            self.reset_requested.notified().await;
+        }
+        std::mem::take(&mut self.resets.lock())
+    }
+
+    fn request_reset(&self) -> oneshot::Receiver<()> {
+        let (request, done) = oneshot::channel();
+        self.resets.lock().push(request);
+        self.reset_requested.notify_one();
+        done
     }
 
     fn get(&self, id: usize) -> Option<Arc<InboxMessage>> {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
-use axum::http::HeaderMap;
+use axum::extract::{Path, Query, RawQuery, State};
 use axum::http::header::{
     CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_DNS_PREFETCH_CONTROL,
     X_FRAME_OPTIONS,
 };
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
@@ -36,7 +36,8 @@ const PAGE_SIZE: usize = 50;
 
 pub(in crate::console) fn routes(inbox: Arc<Inbox>) -> Router<Arc<Console>> {
     Router::new()
-        .route("/inbox", get(list))
+        .route("/inbox", get(list).delete(delete))
+        .route("/inbox/reset", post(reset_by_form))
         .route("/inbox/faults", post(set_fault))
         .route("/inbox/{id}", get(show))
         .route("/inbox/{id}/html", get(show_html))
@@ -60,6 +61,7 @@ struct InboxPage {
     /// The path of the page with older messages.
     next: Option<String>,
     dropped: usize,
+    warnings: Vec<&'static str>,
     providers: Vec<Value>,
     /// The CSRF token, with which a test sets faults.
     form: String,
@@ -103,6 +105,7 @@ async fn list(
         messages,
         next,
         dropped,
+        warnings: inbox.warnings.lock().iter().copied().collect(),
         providers: describe_providers(&console, &inbox),
         form: user.csrf_token,
         status: inbox.status.lock().clone(),
@@ -239,6 +242,37 @@ async fn download(
         ),
     ];
     Ok((headers, bytes).into_response())
+}
+
+/// Needs no CSRF token: a browser sends another site's `DELETE` only after a preflight, which the console refuses.
+async fn delete(
+    Extension(inbox): Extension<Arc<Inbox>>,
+    RawQuery(query): RawQuery,
+) -> Result<StatusCode, ConsoleError> {
+    if query.is_some_and(|it| !it.is_empty()) {
+        return Err(ConsoleError::bad_request(
+            "A reset forgets everything, so it takes no filter.",
+        ));
+    }
+    reset(&inbox).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn reset_by_form(
+    Extension(inbox): Extension<Arc<Inbox>>,
+    _: SubmittedForm,
+) -> Result<Response, ConsoleError> {
+    reset(&inbox).await?;
+    Ok(redirect("/inbox"))
+}
+
+async fn reset(inbox: &Inbox) -> Result<(), ConsoleError> {
+    inbox.request_reset().await.map_err(|_| {
+        ConsoleError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "nuncio dev is restarting or has stopped. See its terminal, and try again.",
+        )
+    })
 }
 
 /// Needs no operator's name, because it decides nothing about a notification.

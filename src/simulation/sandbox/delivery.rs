@@ -25,6 +25,21 @@ pub struct DeliveryFault {
 }
 
 impl DeliveryFault {
+    /// A hard bounce, or its counterpart for a number.
+    pub(super) fn unknown_recipient(to: &str) -> Self {
+        let (status, code) = if to.contains('@') {
+            (Delivery::Bounced, "5.1.1")
+        } else {
+            (Delivery::Undelivered, "30005")
+        };
+        Self {
+            recipients: String::new(),
+            share: 1.0,
+            status,
+            code: code.into(),
+        }
+    }
+
     /// Whether it affects a message to `to`. `drawn` is in 0.0..1.0.
     pub(super) fn affects(&self, to: &str, drawn: f64) -> bool {
         let matches = match self.recipients.starts_with('@') {

@@ -43,6 +43,8 @@ pub enum Fault {
     WrongLength,
     RetryAfterIn202,
     Twice,
+    Bounce,
+    BadNumber,
 }
 
 /// How a name becomes a fault.
@@ -58,7 +60,7 @@ const RETRY_AFTER: Option<Duration> = Some(Duration::from_secs(1));
 const RETRY_AFTER_DATE: Option<Duration> = Some(Duration::from_secs(2));
 
 /// How many kinds of faults there are, `ok` included.
-pub(super) const KINDS: usize = 30;
+pub(super) const KINDS: usize = 32;
 
 const TABLE: [(&str, FaultConstructor); KINDS] = [
     ("ok", FaultConstructor::Plain(Fault::Ok)),
@@ -121,6 +123,8 @@ const TABLE: [(&str, FaultConstructor); KINDS] = [
         FaultConstructor::Plain(Fault::RetryAfterIn202),
     ),
     ("twice", FaultConstructor::Plain(Fault::Twice)),
+    ("bounce", FaultConstructor::Plain(Fault::Bounce)),
+    ("bad_number", FaultConstructor::Plain(Fault::BadNumber)),
 ];
 
 impl FaultConstructor {

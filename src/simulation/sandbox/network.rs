@@ -67,6 +67,8 @@ impl NetworkFault {
             | Fault::NulInBody
             | Fault::Lying2xx
             | Fault::RetryAfterIn202
+            | Fault::Bounce
+            | Fault::BadNumber
             | Fault::Twice => Self::Open,
         }
     }

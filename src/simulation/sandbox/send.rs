@@ -170,21 +170,20 @@ impl Arrival {
         match self.message.to.as_str() {
             BAD_NUMBER => SendResponse::Refused(SendRefusal::BadNumber),
             OPTED_OUT => SendResponse::Refused(SendRefusal::OptedOut),
+            _ if self.fault == Fault::BadNumber => SendResponse::Refused(SendRefusal::BadNumber),
             _ if self.fault == Fault::Lying2xx => SendResponse::Accepted(self.sandbox.next()),
             _ => SendResponse::Accepted(self.accept()),
         }
     }
 
     fn accept(&self) -> u64 {
-        let lag = Some(self.plan.settings.receipt_lag_after_cut)
-            .filter(|_| self.fault == Fault::CutAfterAccept);
         let send = || {
             self.sandbox.accept(
                 &self.plan,
                 &self.name,
                 &self.message,
                 &self.body,
-                lag.unwrap_or_default(),
+                self.fault,
             )
         };
         let id = send();

@@ -9,7 +9,9 @@ use tokio::sync::Notify;
 
 use super::args::Settings;
 use super::counters::{Counters, Histogram};
+use super::delivery::DeliveryFault;
 use super::embedded::{SendObserver, SentCopy};
+use super::fault::Fault;
 use super::foreign::{ForeignMessages, ForeignSeries};
 use super::keys::Keys;
 use super::log::LogRecord;
@@ -112,7 +114,7 @@ impl Sandbox {
         name: &RecordKey,
         message: &SendBody,
         body: &[u8],
-        receipt_lag: Duration,
+        fault: Fault,
     ) -> u64 {
         let id = self.next();
         self.tally.sent.add();
@@ -127,7 +129,11 @@ impl Sandbox {
             from: message.sender().map(Arc::from),
             text_hash: message.text_hash(),
             segments: message.segments(),
-            failure: plan.delivery_fault(reference, &message.to),
+            failure: if fault == Fault::Bounce {
+                Some(DeliveryFault::unknown_recipient(&message.to).into())
+            } else {
+                plan.delivery_fault(reference, &message.to)
+            },
         };
         if let Some(SendObserver(observe)) = &self.observer {
             observe(SentCopy {
@@ -136,6 +142,11 @@ impl Sandbox {
                 body,
             });
         }
+        let receipt_lag = if fault == Fault::CutAfterAccept {
+            plan.settings.receipt_lag_after_cut
+        } else {
+            Duration::ZERO
+        };
         let receipt = self
             .receipts
             .is_enabled()

@@ -3,6 +3,7 @@
 mod inbox;
 mod isolation;
 mod lifecycle;
+mod test_suite;
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -10,7 +10,7 @@ use super::{Provider, message, request};
 
 /// For each fault that responds immediately: the status (0 for a cut) and the number of sends. Then, for a repeat with
 /// the same key: the status, whether it is a replay, and the total number of sends.
-const FAULTS: [(&str, u16, u64, u16, bool, u64); 26] = [
+const FAULTS: [(&str, u16, u64, u16, bool, u64); 28] = [
     ("ok", 202, 1, 202, true, 1),
     ("drop", 0, 0, 202, false, 1),
     ("cut_after_accept", 0, 1, 202, true, 1),
@@ -36,6 +36,8 @@ const FAULTS: [(&str, u16, u64, u16, bool, u64); 26] = [
     ("nul_in_body", 202, 1, 202, true, 1),
     ("lying_2xx", 202, 0, 202, true, 0),
     ("retry_after_in_202", 202, 1, 202, true, 1),
+    ("bounce", 202, 1, 202, true, 1),
+    ("bad_number", 400, 0, 400, true, 0),
     ("twice", 202, 2, 202, true, 2),
 ];
 
