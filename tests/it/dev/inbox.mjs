@@ -79,5 +79,9 @@ assert.deepEqual(requested, []);
 const [tab] = await Promise.all([context.waitForEvent("page"), email.getByRole("link", { name: "Log in" }).click()]);
 await tab.getByText("Logged in").waitFor();
 
+await page.goto(inbox);
+await page.getByRole("button", { name: "Reset" }).click();
+await page.getByText("No messages yet.").waitFor();
+
 await browser.close();
 site.close();
