@@ -1974,6 +1974,16 @@ CREATE TABLE public.lookup_failure (
 
 COMMENT ON TABLE public.lookup_failure IS 'How long look-ups have been failing, per provider and per notification in doubt.';
 
+CREATE TABLE public.lost_claim (
+    notification_id uuid NOT NULL,
+    process text NOT NULL,
+    at timestamp with time zone DEFAULT now() NOT NULL
+);
+
+ALTER TABLE ONLY public.lost_claim REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public.lost_claim IS 'Claims whose lease ended before their process recorded a result.';
+
 CREATE TABLE public.message_copy (
     notification_id uuid NOT NULL,
     message_id uuid NOT NULL,
@@ -3401,6 +3411,10 @@ CREATE INDEX incident_changed ON public.incident USING btree (changed_at);
 CREATE INDEX incident_ended ON public.incident USING btree (ended_at);
 
 CREATE INDEX incident_id ON public.incident USING btree (id);
+
+CREATE INDEX lost_claim_at ON public.lost_claim USING btree (at);
+
+CREATE INDEX lost_claim_of_process ON public.lost_claim USING btree (process);
 
 CREATE INDEX message_copy_key ON public.message_copy USING btree (message_key);
 

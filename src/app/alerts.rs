@@ -208,7 +208,12 @@ impl RunningProcess {
                 }))
             };
             for change in &changes.for_all {
-                push(change, change.at + MAX_ALERT_AGE);
+                // A chat gets the end of the outage once, from its incident, which has the counts.
+                let is_outage_end = change.event == FindingEvent::Ended
+                    && change.finding.key.code == DATABASE_UNREACHABLE;
+                if !is_outage_end || !alerts.queue.by_incident || alerts.is_pager() {
+                    push(change, change.at + MAX_ALERT_AGE);
+                }
             }
             for change in changes.for_pagers.iter().filter(|_| alerts.is_pager()) {
                 let is_repeat = change.event == FindingEvent::Began;

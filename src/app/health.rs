@@ -149,6 +149,11 @@ impl RunningProcess {
         let sources = status.sources(names, self.config.broker.is_enabled());
         let mut evaluation = status.evaluation(names, &findings, &sources);
         evaluation.database_failed_at = *self.database_failed_at.borrow();
+        for (channel, consumer) in &self.health.consumers {
+            let backlog = consumer.backlog.lock().zip(data.now);
+            let backlog = backlog.map(|((count, at), now)| (count.into(), now - at.elapsed()));
+            evaluation.backlogs.insert(channel.to_string(), backlog);
+        }
         ledger
             .record_findings(&evaluation)
             .await?

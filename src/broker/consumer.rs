@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lapin::Connection;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -12,7 +13,7 @@ use super::pool::ConnectionPool;
 use super::session::{ConsumeMode, ConsumerSession, SessionEnd};
 use super::status;
 use super::subscription::Subscription;
-use super::topology::Topology;
+use super::topology::{Topology, TopologyClient};
 use crate::config::Broker;
 use crate::domain::limit::rate::Rate;
 use crate::domain::send::breaker::Availability;
@@ -62,8 +63,10 @@ impl QueueConsumer {
         let mut one_by_one = 0;
         let mut dedicated = false;
         let mut declared = self.declared;
+        let mut was_interrupted = true;
         while self.wait_for_provider(Duration::MAX, &stop).await {
             if self.intake.ledger.is_unavailable() {
+                was_interrupted = true;
                 stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
                     .await;
                 continue;
@@ -75,7 +78,7 @@ impl QueueConsumer {
             let is_declared = declared
                 .take()
                 .is_some_and(|at| at.elapsed() < DECLARATION_TTL);
-            let opening = self.open(mode, &mut dedicated, is_declared);
+            let opening = self.open(mode, &mut dedicated, is_declared, was_interrupted);
             let Some(opened) = stop.run_until_cancelled(opening).await else {
                 break;
             };
@@ -86,6 +89,7 @@ impl QueueConsumer {
                     tracing::info!(channel = %name, queue = %self.lane.channel.queue, "reading");
                     let session = ConsumerSession::new(&self, subscription, mode, &stop);
                     let (end, acked) = session.run().await;
+                    was_interrupted = end == SessionEnd::LedgerUnavailable;
                     let is_planned = end.is_pause() || end == SessionEnd::Quiet;
                     if acked > 0 || is_planned {
                         reconnect.reset();
@@ -100,6 +104,7 @@ impl QueueConsumer {
                 }
                 Err(error) => {
                     self.set_attached(false);
+                    was_interrupted = true;
                     tracing::error!(channel = %name, %error, "cannot read the queue");
                 }
             }
@@ -227,12 +232,28 @@ impl QueueConsumer {
         u16::try_from(prefetch).map_or(max, |prefetch| prefetch.min(max))
     }
 
+    /// Records what the queue holds before it is read again, which an outage's incident counts as late.
+    async fn measure_backlog(&self, connection: &Connection) -> Result<(), BrokerError> {
+        let mut client = TopologyClient::new(connection);
+        match client.find_queue(&self.lane.channel.queue).await {
+            Ok(queue) if queue.message_count() > 0 => {
+                *self.state.backlog.lock() = Some((queue.message_count(), Instant::now()))
+            }
+            Err(error) if error.code().is_none() => return Err(error),
+            // Subscribing repairs or explains a refusal.
+            Ok(_) | Err(_) => {}
+        }
+        client.close().await;
+        Ok(())
+    }
+
     /// `dedicated` selects an unshared connection, and is set for the next attempt if this one fails.
     async fn open(
         &self,
         mode: ConsumeMode,
         dedicated: &mut bool,
         is_declared: bool,
+        was_interrupted: bool,
     ) -> Result<Subscription, BrokerError> {
         let (connections, channel) = (&self.connections, &self.lane.channel);
         let connection = match std::mem::take(dedicated) {
@@ -240,8 +261,13 @@ impl QueueConsumer {
             false => connections.get(self.index, &channel.name).await?,
         };
         let prefetch = self.prefetch(mode);
-        let opened =
-            Subscription::open(connection, &self.topology, channel, prefetch, is_declared).await;
+        let opening = async {
+            if was_interrupted {
+                self.measure_backlog(&connection).await?;
+            }
+            Subscription::open(connection, &self.topology, channel, prefetch, is_declared).await
+        };
+        let opened = opening.await;
         match &opened {
             // A dead connection can appear connected for minutes.
             Err(BrokerError::Timeout) => connections.invalidate(self.index).await,

@@ -6,6 +6,7 @@ use clap::Args;
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
 use crate::domain::health::FindingCode;
+use crate::domain::health::incident::cause::CauseKind;
 use crate::ledger::query::filter::Moment;
 use crate::ledger::{Ledger, LedgerError};
 use crate::ops::finding_history::{self, FindingHistory, PastFinding};
@@ -120,12 +121,15 @@ fn render_incident(incident: &IncidentView<PastFinding>) -> String {
     } else if incident.count_timed_out {
         messages = "  Its messages were not counted, because a query timed out.\n".into();
     }
+    if let Some(cause) = incident
+        .cause
+        .as_ref()
+        .filter(|it| it.kind == CauseKind::Template)
+    {
+        messages += &format!("  A template has {}.\n", cause.describe());
+    }
     if !incident.is_group {
-        let cause = incident
-            .cause
-            .as_ref()
-            .map(|cause| format!("  A template has {}.\n", cause.describe()));
-        return format!("{findings}{}{messages}\n", cause.unwrap_or_default());
+        return format!("{findings}{messages}\n");
     }
     let (level, title) = (incident.level.as_str().to_uppercase(), &incident.title);
     let period = period(incident.began_at, incident.ended_at, &incident.duration);

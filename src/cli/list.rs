@@ -14,6 +14,7 @@ use crate::cli::exit::{DONE, UNHEALTHY};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::domain::health::acknowledgement::Acknowledgement;
+use crate::domain::health::incident::fault::Fault;
 use crate::ledger::Ledger;
 use crate::ledger::status::backlog::Backlog;
 use crate::ledger::status::missing_template::MissingTemplate;
@@ -200,8 +201,9 @@ fn render(listing: &Listing, stuck: bool) -> String {
 
 fn render_incident(incident: &IncidentView<HealthFinding>) -> String {
     let findings = Vec::from_iter(incident.findings.iter().map(render_finding));
-    // The finding of a database or broker already names the cause.
-    if !incident.is_group || incident.cause.is_none() && findings.len() == 1 {
+    // The finding of a database, a broker or an intake already names the cause.
+    let is_intake = matches!(incident.fault, Some(Fault::Intake { .. }));
+    if !incident.is_group || is_intake || incident.cause.is_none() && findings.len() == 1 {
         return findings.join("\n");
     }
     let (level, title) = (incident.level.as_str().to_uppercase(), &incident.title);

@@ -30,6 +30,8 @@ pub struct ConsumerState {
     pub paused: AtomicBool,
     /// An operator has paused the channel.
     pub paused_by_operator: AtomicBool,
+    /// How many messages it last found in the queue after a start or an outage, and when.
+    pub(crate) backlog: Mutex<Option<(u32, Instant)>>,
 }
 
 /// The inputs of readiness. A process is ready if the ledger is writable and every consumer is attached. Unless it

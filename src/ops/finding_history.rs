@@ -148,7 +148,7 @@ async fn describe(
             at: change.at,
         });
         PastFinding {
-            title: record.key.title().to_owned(),
+            title: record.key.title_at(record.highest_level).to_owned(),
             duration: format::span(record.ended_at.unwrap_or(now) - record.began_at),
             changes: own.collect(),
             notifications: affected(&[&record]),

@@ -153,6 +153,7 @@ mod tests {
             stopped: false,
             died: seen > 15,
             lost_claims: 2,
+            schema_version: None,
             forwarded_at: None,
             now,
         }

@@ -188,7 +188,10 @@ pub(super) async fn run(
             dropped_from_quarantine: args.action.cancel.then_some(dropped),
             quarantined_for_others: args.action.cancel.then_some(plan.quarantined.shared.len()),
             closed_keys,
-            warning: (plan.resends_failed().then_some(FAILED_RESEND_WARNING))
+            warning: plan
+                .route_warning
+                .as_deref()
+                .or(plan.resends_failed().then_some(FAILED_RESEND_WARNING))
                 .or(plan.is_list_unread.then_some(LIST_UNREAD)),
             warnings,
             by_file: plan.file.as_ref().map(|file| FileCounts {

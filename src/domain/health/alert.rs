@@ -47,7 +47,7 @@ impl FindingChange {
     #[must_use]
     pub fn summary(&self) -> String {
         let finding = &self.finding;
-        let mut text = format!("{}: {}", self.label(), finding.key.title());
+        let mut text = format!("{}: {}", self.label(), finding.key.title_at(finding.level));
         let scope = finding.key.scope("`");
         if !scope.is_empty() {
             text += &format!(" ({scope})");
@@ -96,6 +96,16 @@ impl FindingKey {
             DATABASE_UNREACHABLE => "A process cannot write to the database",
             HEALTH_UNKNOWN => "A process cannot evaluate or record delivery health",
             code => FindingCode::from_name(code).map_or(code, |code| code.definition().title),
+        }
+    }
+
+    /// The title, for a finding at this level.
+    #[must_use]
+    pub fn title_at(&self, level: Level) -> &str {
+        if self.code == FindingCode::Budget.as_str() && level == Level::Critical {
+            "A channel has stopped, because its budget is exhausted"
+        } else {
+            self.title()
         }
     }
 

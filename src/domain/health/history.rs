@@ -10,8 +10,9 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::incident::ProviderState;
-use super::incident::cause::Cause;
+use super::acknowledgement::Acknowledgement;
+use super::incident::fault::FaultSign;
+use super::incident::{ProviderState, QueueBacklog};
 use super::{FindingCode, Level};
 use crate::domain::send::outcome::codes;
 
@@ -98,8 +99,13 @@ pub struct Evaluation {
     /// The sources that it has read.
     pub sources: BTreeSet<String>,
     pub providers: BTreeMap<String, ProviderState>,
-    /// Those that are not a provider's.
-    pub causes: BTreeMap<FindingKey, Cause>,
+    /// The routes, crashes and intakes that findings show, the most urgent first.
+    pub signs: Vec<FaultSign>,
+    /// A running process would end or widen their incidents, so none is opened.
+    pub has_older_process: bool,
+    pub acknowledgements: Vec<Acknowledgement>,
+    /// Each channel, with what its consumer last found in the queue after an interruption.
+    pub backlogs: BTreeMap<String, Option<QueueBacklog>>,
     /// When the process lost the database, if this is its first evaluation since.
     pub database_failed_at: Option<DateTime<Utc>>,
 }
@@ -229,19 +235,31 @@ impl FindingRecord {
             self.ended_at = Some(state.checked_at);
             return state.is_confirmed.then_some(FindingEvent::Expired);
         }
-        match seen {
-            Some(seen) => self.observe(seen, is_visible, now),
-            None if self.tracking.is_confirmed
-                && evaluation
-                    .findings
-                    .keys()
-                    .any(|key| self.key.is_continued_by(key)) =>
-            {
-                self.tracking.absent_since = None;
-                None
+        let successors = evaluation
+            .findings
+            .iter()
+            .filter(|(key, _)| self.key.is_continued_by(key));
+        match (
+            seen,
+            successors
+                .map(|(_, seen)| seen)
+                .min_by_key(|seen| seen.level),
+        ) {
+            (Some(seen), _) => self.observe(seen, is_visible, now),
+            (None, Some(successor)) if self.tracking.is_confirmed => {
+                let state = &mut self.tracking;
+                state.absent_since = None;
+                state
+                    .milder_since
+                    .take_if(|_| successor.level <= self.level);
+                state
+                    .milder_since
+                    .take_if(|since| is_visible && now - *since >= CLEAR_AFTER)?;
+                self.level = successor.level;
+                Some(FindingEvent::Downgraded)
             }
-            None if is_visible => self.miss(now),
-            None => None,
+            (None, _) if is_visible => self.miss(now),
+            (None, _) => None,
         }
     }
 

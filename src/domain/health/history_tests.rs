@@ -139,3 +139,12 @@ fn no_name_becomes_a_mention_a_link_or_markup() {
         change.summary()
     );
 }
+
+#[test]
+fn an_exhausted_budget_says_that_the_channel_has_stopped() {
+    for (steps, expected) in [("W0 W30", "is running out"), ("C0 C30", "has stopped")] {
+        let mut change = play(steps).remove(0);
+        change.finding.key.code = "budget".into();
+        assert!(change.summary().contains(expected), "{}", change.summary());
+    }
+}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use serde::Deserialize;
 
 use super::FindingCode::{
     self, Bounces, Complaints, Deferred, ReceiptsStopped, Refusals, Undelivered,
@@ -132,6 +133,18 @@ pub struct RateFinding<'a> {
     pub sample: Sample,
 }
 
+/// A recorded finding about a route. Its rule looks back to its first failure, for up to [`MAX_WINDOW`], so falling
+/// traffic cannot lower it.
+#[derive(Clone, Debug, Deserialize)]
+pub struct OpenRate {
+    pub code: String,
+    pub channel: Option<String>,
+    pub provider: String,
+    pub country: Option<String>,
+    pub level: Level,
+    pub since: DateTime<Utc>,
+}
+
 /// A country, a domain, or neither.
 type Destination<'a> = (Option<&'a str>, Option<&'a str>);
 
@@ -141,6 +154,7 @@ const ANYWHERE: Destination<'static> = (None, None);
 pub fn evaluate<'a>(
     cohorts: &'a [Cohort],
     acknowledgements: &[Acknowledgement],
+    open: &[OpenRate],
     now: DateTime<Utc>,
     posts_receipts: impl Fn(&str) -> bool,
 ) -> Vec<RateFinding<'a>> {
@@ -165,7 +179,11 @@ pub fn evaluate<'a>(
         for (channel, route) in group(account.iter().copied(), |one| one.channel.as_str()) {
             for code in [Undelivered, Deferred, Refusals] {
                 let route = unacknowledged(code, Some(channel), &route);
-                for (destination, sample) in judge_destinations(code, &route, now) {
+                let open = Vec::from_iter(open.iter().filter(|it| {
+                    (&*it.code, it.channel.as_deref(), &*it.provider)
+                        == (code.as_str(), Some(channel), provider)
+                }));
+                for (destination, sample) in judge_destinations(code, &route, &open, now) {
                     add(code, Some(channel), destination, sample);
                 }
             }
@@ -188,7 +206,7 @@ pub fn evaluate<'a>(
 
 /// Blames single domains, unless that would understate the rate of the account, which its provider judges.
 fn judge_bounces<'a>(account: &[&'a Cohort], now: DateTime<Utc>) -> Vec<(Destination<'a>, Sample)> {
-    let mut domains = judge_destinations(Bounces, account, now);
+    let mut domains = judge_destinations(Bounces, account, &[], now);
     domains.retain(|((_, domain), _)| domain.is_some());
     match judge(Bounces, account, now) {
         Some(all) if domains.iter().all(|(_, one)| one.level > all.level) => vec![(ANYWHERE, all)],
@@ -200,19 +218,29 @@ fn judge_bounces<'a>(account: &[&'a Cohort], now: DateTime<Utc>) -> Vec<(Destina
 fn judge_destinations<'a>(
     code: FindingCode,
     route: &[&'a Cohort],
+    open: &[&OpenRate],
     now: DateTime<Utc>,
 ) -> Vec<(Destination<'a>, Sample)> {
+    let open_in = |country| {
+        Vec::from_iter(
+            open.iter()
+                .copied()
+                .filter(|it| it.country.is_none() || it.country.as_deref() == country),
+        )
+    };
     let (mut affected, mut others) = (Vec::new(), Vec::new());
     let destinations = group(route.iter().copied(), |one| {
         (one.country.as_deref(), one.domain.as_deref())
     });
     for (destination, cohorts) in destinations {
-        match judge(code, &cohorts, now).filter(|_| destination != ANYWHERE) {
+        match judge_open(code, &cohorts, &open_in(destination.0), now)
+            .filter(|_| destination != ANYWHERE)
+        {
             Some(sample) => affected.push((destination, sample)),
             None => others.extend(cohorts),
         }
     }
-    let others = judge(code, &others, now);
+    let others = judge_open(code, &others, &open_in(None), now);
     if others.is_none() && affected.len() <= MAX_COUNTRIES {
         return affected;
     }
@@ -258,6 +286,16 @@ pub(super) fn with_receipts<'a>(account: &[&'a Cohort], now: DateTime<Utc>) -> V
 
 /// Applies the rules of a code, and then looks for a run of failures.
 pub(super) fn judge(code: FindingCode, cohorts: &[&Cohort], now: DateTime<Utc>) -> Option<Sample> {
+    judge_open(code, cohorts, &[], now)
+}
+
+/// [`judge`], for cohorts that have these open findings.
+fn judge_open(
+    code: FindingCode,
+    cohorts: &[&Cohort],
+    open: &[&OpenRate],
+    now: DateTime<Utc>,
+) -> Option<Sample> {
     let has_runs = matches!(code, Undelivered | Refusals | ReceiptsStopped);
     let start = now - if has_runs { LOOKBACK } else { MAX_WINDOW };
     let mut periods = Periods::new();
@@ -268,7 +306,7 @@ pub(super) fn judge(code: FindingCode, cohorts: &[&Cohort], now: DateTime<Utc>) 
     }
     let mut rules = RULES.iter().filter(|rule| rule.code == code);
     let newest_first = || periods.iter().rev().map(|(since, sums)| (*since, *sums));
-    match rules.find_map(|rule| rule.apply(&periods, now)) {
+    match rules.find_map(|rule| rule.apply(&periods, open, now)) {
         None if code == Undelivered => {
             failure_run::find(newest_first()).or_else(|| failure_run::find_share(newest_first()))
         }
@@ -285,11 +323,16 @@ impl RateRule {
     /// inconclusive. So earlier healthy traffic cannot hide an outage, and newer healthy traffic ends a finding.
     ///
     /// Providers judge bounces and complaints over long periods, so their sample is always the whole window.
-    fn apply(&self, periods: &Periods, now: DateTime<Utc>) -> Option<Sample> {
+    fn apply(&self, periods: &Periods, open: &[&OpenRate], now: DateTime<Utc>) -> Option<Sample> {
+        let start = open
+            .iter()
+            .filter(|it| it.level <= self.level)
+            .map(|it| it.since.max(now - MAX_WINDOW))
+            .fold(now - self.window, Ord::min);
         let is_cumulative = matches!(self.code, Bounces | Complaints);
         let (mut bad, mut good, mut total) = (0, 0, 0);
         let mut found = None;
-        for (&since, &(more_bad, more_good, more)) in periods.range(now - self.window..).rev() {
+        for (&since, &(more_bad, more_good, more)) in periods.range(start..).rev() {
             (bad, good, total) = (bad + more_bad, good + more_good, total + more);
             let reaches =
                 |count: u64, share: f64| count >= self.min_count && is_share(count, total, share);

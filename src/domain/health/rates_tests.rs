@@ -1,6 +1,6 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::rates::{Cohort, MAX_COUNTRIES, MAX_WINDOW, RULES, Rescues, evaluate};
+use super::rates::{Cohort, MAX_COUNTRIES, MAX_WINDOW, OpenRate, RULES, Rescues, evaluate};
 
 const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
@@ -26,7 +26,7 @@ fn reported(age: i64, country: &str, delivered: u64, undelivered: u64) -> Cohort
 }
 
 fn findings(cohorts: &[Cohort]) -> Vec<String> {
-    let found = evaluate(cohorts, &[], NOW, |_| true)
+    let found = evaluate(cohorts, &[], &[], NOW, |_| true)
         .into_iter()
         .map(|one| {
             let (code, sample) = (one.code.as_str(), one.sample);
@@ -94,6 +94,43 @@ fn a_finding_ends_when_newer_messages_arrive_or_its_window_has_passed() {
         ["warning undelivered FR 5000/5000"]
     );
     assert_healthy(&[outage(361)]);
+}
+
+#[test]
+fn an_open_finding_keeps_its_level_until_a_recovery_or_for_a_day() {
+    use super::Level::{Critical, Warning};
+    for code in ["undelivered", "refusals"] {
+        for (age, country, level, successes, is_critical) in [
+            (1440, "FR", Critical, 19, true),
+            (1441, "FR", Critical, 0, false),
+            (600, "FR", Critical, 20, false),
+            (600, "DE", Critical, 0, false),
+            (600, "FR", Warning, 0, false),
+        ] {
+            let failed = match code {
+                "refusals" => Cohort {
+                    refused: 43,
+                    ..sent(age, "FR", 0)
+                },
+                _ => reported(age, "FR", 0, 43),
+            };
+            let open = OpenRate {
+                code: code.into(),
+                channel: Some("sms".into()),
+                provider: "gateway".into(),
+                country: Some(country.into()),
+                level,
+                since: failed.start,
+            };
+            let cohorts = [failed, reported(300, "FR", successes, 0)];
+            let found = evaluate(&cohorts, &[], &[open], NOW, |_| true);
+            assert_eq!(
+                found.iter().any(|it| it.sample.level == Critical),
+                is_critical,
+                "{code} {age} {country} {successes}"
+            );
+        }
+    }
 }
 
 #[test]
@@ -165,7 +202,7 @@ fn missing_receipts_are_reported_only_for_routes_that_had_them() {
     let before = reported(70, "DE", 100, 0);
     let mut cohorts = vec![before.clone(), sent(30, "DE", 50), sent(30, "US", 900)];
     assert_eq!(findings(&cohorts), ["warning receipts_stopped all 50/50"]);
-    assert!(evaluate(&cohorts, &[], NOW, |_| false).is_empty());
+    assert!(evaluate(&cohorts, &[], &[], NOW, |_| false).is_empty());
     cohorts.push(reported(0, "DE", 20, 0));
     assert_healthy(&cohorts);
     assert_healthy(&[before.clone(), sent(30, "US", 900)]);

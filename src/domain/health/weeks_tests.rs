@@ -122,7 +122,7 @@ impl Shop {
             .iter()
             .flat_map(|hour| &hour.routes);
         let cohorts = Vec::from_iter(week.filter(|one| one.sent + one.refused > 0).cloned());
-        let rates = rates::evaluate(&cohorts, &[], time(now), |_| true);
+        let rates = rates::evaluate(&cohorts, &[], &[], time(now), |_| true);
         let mut codes = Vec::from_iter(rates.iter().map(|one| one.code));
         let receipts = ReceiptHistory {
             has_worked: true,

@@ -24,15 +24,21 @@ const MAILBOX_DOMAINS: &str = "\
 /// Where a recipient's route leads: to a country, a well-known mailbox domain, or [`OTHER`].
 #[must_use]
 pub fn of_route(recipient: &str) -> &'static str {
+    match recipient.rsplit_once('@') {
+        Some((_, domain)) => of_domain(domain),
+        None => country::of(recipient).unwrap_or(OTHER),
+    }
+}
+
+/// [`of_route`] for the addresses at a domain.
+#[must_use]
+pub fn of_domain(domain: &str) -> &'static str {
     static DOMAINS: LazyLock<Vec<&str>> = LazyLock::new(|| MAILBOX_DOMAINS.split(' ').collect());
-    let known = match recipient.rsplit_once('@') {
-        Some((_, domain)) => DOMAINS
-            .iter()
-            .copied()
-            .find(|known| known.eq_ignore_ascii_case(domain)),
-        None => country::of(recipient),
-    };
-    known.unwrap_or(OTHER)
+    DOMAINS
+        .iter()
+        .copied()
+        .find(|known| known.eq_ignore_ascii_case(domain))
+        .unwrap_or(OTHER)
 }
 
 /// A result of [`of_route`] in words.

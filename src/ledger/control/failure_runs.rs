@@ -19,6 +19,8 @@ pub struct FailureRun {
     pub accepted_at: Option<DateTime<Utc>>,
     /// When the first failed request began. `None` if a later one was accepted.
     pub since: Option<DateTime<Utc>>,
+    /// The same, whether or not one was.
+    pub began_at: Option<DateTime<Utc>>,
     /// When the latest began, and why it failed. Both outlast the run by a day.
     pub last_at: Option<DateTime<Utc>>,
     pub cause: Option<Cause>,
@@ -67,7 +69,7 @@ impl Ledger {
     pub async fn failure_runs(&self) -> Result<Vec<FailureRun>, LedgerError> {
         let query = sqlx::query!(
             r#"select provider, nullif(requested_at, '-infinity') as accepted_at,
-                case when is_recent and failing_since > requested_at then failing_since end as since,
+                case when is_recent and failing_since > requested_at then failing_since end as since, failing_since,
                 case when is_recent then failed_at end as last_at, case when is_recent then failure_cause end as cause,
                 failure_code, coalesce(cardinality(failed_ids), 0)::bigint as "messages!", now() as "now!",
                 (select refused_at from account_refusal r where r.provider = a.provider) as refused_at
@@ -81,6 +83,7 @@ impl Ledger {
                 provider: row.provider,
                 accepted_at: row.accepted_at,
                 since: row.since,
+                began_at: row.failing_since,
                 last_at: row.last_at,
                 cause: row
                     .cause

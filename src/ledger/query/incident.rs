@@ -7,9 +7,12 @@ use uuid::Uuid;
 
 use super::filter::Filter;
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
+use crate::domain::health::FindingCode;
 use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::effect::{AffectedMessage, Effect};
+use crate::domain::health::incident::fault::Fault;
 use crate::domain::phase::Phase;
+use crate::domain::recipient::destination;
 use crate::domain::send::failure::ATTEMPTS_EXHAUSTED;
 use crate::domain::stored_text::WINDOW_CLOSED;
 use crate::ledger::{Ledger, LedgerError};
@@ -21,7 +24,8 @@ pub(crate) const MAX_AFFECTED: usize = 100_000;
 const MAX_SCANNED: i64 = 500_000;
 
 impl Ledger {
-    /// The messages of an incident's channels that were due before it ended, and did not simply go out.
+    /// The messages of an incident's channels that were due before it ended, and did not simply go out. A route's are
+    /// limited to its provider and destination, and those of a crash are what the worker had in flight.
     pub async fn affected_messages(
         &self,
         incident: &Incident,
@@ -32,6 +36,15 @@ impl Ledger {
                 .values()
                 .map(|channel| channel.in_queue.unwrap_or_default())
         };
+        let (provider, to) = incident.route().unzip();
+        let process = match &incident.fault {
+            Some(Fault::Crash { process }) => Some(process),
+            Some(_) | None => None,
+        };
+        let has_deferrals = incident
+            .findings
+            .iter()
+            .any(|it| it.key.code == FindingCode::Deferred.as_str());
         let query = sqlx::query!(
             r#"with queued as materialized (
                 -- What RabbitMQ held is what the channel accepted next.
@@ -39,7 +52,7 @@ impl Ledger {
                 cross join lateral (select id from entry
                     where channel = name and accepted_at between at and at + interval '1 day'
                     order by accepted_at limit least(held, $6)) e
-             ), found as (
+             ), of_channels as (
                 table queued
                 union (select id from entry where channel = any($1) and due_at <= now() limit $6)
                 union (select id from entry where channel = any($1) and due_at is not null and attempt > 0 limit $6)
@@ -58,23 +71,38 @@ impl Ledger {
                 union (select id from (
                         select * from entry where accepted_at between $4 - interval '1 hour' and coalesce($5, now())
                         order by accepted_at desc limit $7) latest
-                    where channel = any($1) and phase = 'sent' and settled_at >= $4
-                        and (possible_duplicates > 0 or settled_at > greatest(accepted_at, send_at) + interval '1 minute')
+                    where channel = any($1) and (phase = 'sent' and settled_at >= $4
+                            and (possible_duplicates > 0 or settled_at > greatest(accepted_at, send_at) + interval '1 minute')
+                        or $12 and delivery_at >= $4
+                            and (delivery = 'forwarded' or delivery_at > greatest(accepted_at, send_at) + interval '1 minute'))
                     limit $6)
+             ), found as (
+                select id from of_channels where $10::text is null
+                union select notification_id from lost_claim where process = $10
              )
              select n.id as "id!", channel as "channel!", phase as "phase!: Phase", delivery as "delivery: Delivery",
+                case when $11::text is not null then recipient end as recipient,
                 array(select cause from provider_request where notification_id = n.id and cause is not null) as "causes!",
                 (phase = 'failed' and (select reason = $8 from notification_error(
-                    n.id, attempt, phase::text, settled_at, delivery::text, delivery_at))) is true as "is_exhausted!",
-                (queued.id is not null
+                    n.id, attempt, phase::text, settled_at, delivery::text, delivery_at))
+                    or phase = 'failed' and $11 is not null and exists (select from error_detail
+                        where notification_id = n.id and at = settled_at and cause in ('route', 'unclear'))
+                ) is true as "is_exhausted!",
+                (queued.id is not null or was_deferred
                     or least(settled_at, last_request_at) > greatest(accepted_at, send_at) + interval '1 minute')
                     is true as "is_late!",
-                exists (select from provider_request
+                was_deferred and (delivery = 'forwarded') is true or exists (select from provider_request
                     where notification_id = n.id and outcome = 'pending') as "is_resend_waiting!",
-                possible_duplicates > 0 as "has_possible_duplicates!"
+                possible_duplicates > 0 and possible_duplicates > (select count(*) from provider_request
+                    where notification_id = n.id and outcome = 'unknown' and absent_at > ended_at) as "has_possible_duplicates!"
              from found left join queued using (id)
              cross join lateral (select * from notification where id = found.id offset 0) n
-             where channel = any($1) and (queued.id is not null or greatest(accepted_at, send_at) <= coalesce($5, now()))
+             cross join lateral (select $12 and exists (select from error_detail
+                where notification_id = n.id and reason = 'deferred') as was_deferred) deferral
+             where channel = any($1) and (queued.id is not null or greatest(accepted_at, send_at) <= coalesce($5, now())
+                    or phase = 'expired' and expires_at between $4 and $5 or $10 is not null)
+                and ($11 is null or provider = $11
+                    or exists (select from provider_request where notification_id = n.id and provider = $11))
                 -- Neither a first request in flight nor a closed send window is an incident's effect.
                 and (phase <> 'sending' or doubt_since is not null or attempt > 1)
                 and (phase = 'queued' and strpos(last_text, $9) > 0) is not true"#,
@@ -87,11 +115,19 @@ impl Ledger {
             MAX_SCANNED,
             ATTEMPTS_EXHAUSTED,
             WINDOW_CLOSED,
+            process,
+            provider,
+            has_deferrals,
         );
         let messages = self
             .fetch_all(query)
             .await?
             .into_iter()
+            .filter(|row| {
+                to.flatten().is_none_or(|to| {
+                    row.recipient.as_deref().map(destination::of_route) == Some(to)
+                })
+            })
             .map(|row| AffectedMessage {
                 id: row.id,
                 channel: row.channel,

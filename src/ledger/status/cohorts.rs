@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
+use crate::domain::health::FindingCode;
 use crate::domain::health::acknowledgement::Acknowledgement;
 use crate::domain::health::failure_run::LOOKBACK;
-use crate::domain::health::rates::{Cohort, MAX_WINDOW, RECEIPT_GRACE, Rescues};
+use crate::domain::health::incident::fault::ROUTE_CODES;
+use crate::domain::health::rates::{Cohort, MAX_WINDOW, OpenRate, RECEIPT_GRACE, Rescues};
 use crate::domain::stats::period::{DAY, HOUR, Resolution, ceil, cover, floor};
 use crate::domain::stats::{REQUEST_PREFIX, RESCUE_PREFIX, Totals};
 use crate::ledger::stats::StatsQuery;
@@ -25,6 +27,7 @@ pub struct RecentCohorts {
     pub counted_until: Option<DateTime<Utc>>,
     /// In no particular order.
     pub cohorts: Vec<Cohort>,
+    pub open_rates: Vec<OpenRate>,
 }
 
 impl Ledger {
@@ -40,13 +43,29 @@ impl Ledger {
             .await?
             .coverage;
         let now = coverage.now;
-        let hours_since = sqlx::query_scalar!(
+        let codes = ROUTE_CODES.map(FindingCode::as_str);
+        let limits = sqlx::query!(
             "select max((select at from stats_rollup where seconds = 3600 and detail = level and at >= $1
-                order by at desc offset $2 limit 1)) from unnest('{1,4}'::int2[]) level",
+                    order by at desc offset $2 limit 1)) as hours_since,
+                (select json_agg(f)::text from (
+                    select code, channel, provider, country, coalesce(counted_since, began_at) as since,
+                        case when is_critical then 'critical' else 'warning' end as level
+                    from finding where ended_at is null and code = any($3) and provider is not null) f) as open_rates
+             from unnest('{1,4}'::int2[]) level",
             now - LOOKBACK,
             MAX_HOURLY_ROWS,
+            &codes as &[&str],
         );
-        let bounds = period_bounds(now, self.fetch_one(hours_since).await?, acknowledgements);
+        let limits = self.fetch_one(limits).await?;
+        let open_rates: Vec<OpenRate> = limits
+            .open_rates
+            .and_then(|json| serde_json::from_str(&json).ok())
+            .unwrap_or_default();
+        let splits = acknowledgements
+            .iter()
+            .map(|ack| ack.at)
+            .chain(open_rates.iter().map(|it| it.since));
+        let bounds = period_bounds(now, limits.hours_since, splits);
         let (starts, spans): (Vec<_>, Vec<_>) = std::iter::zip(&bounds, bounds.iter().skip(1))
             .flat_map(|(&start, &end)| cover(start, end).into_iter().map(move |span| (start, span)))
             .unzip();
@@ -110,24 +129,25 @@ impl Ledger {
             now,
             counted_until: coverage.as_of,
             cohorts: cohorts.collect(),
+            open_rates,
         })
     }
 }
 
 /// Where cohorts begin. Older ones are longer, which bounds their number: a minute after the last bound, five minutes
-/// for at least an hour, an hour back to `hours_since`, and then a day. None spans an acknowledgement.
+/// for at least an hour, an hour back to `hours_since`, and then a day. None spans one of `splits`: an
+/// acknowledgement, or a finding's first failure, which the healthy part of its hour would otherwise hide.
 fn period_bounds(
     now: DateTime<Utc>,
     hours_since: Option<DateTime<Utc>>,
-    acknowledgements: &[Acknowledgement],
+    splits: impl Iterator<Item = DateTime<Utc>>,
 ) -> BTreeSet<DateTime<Utc>> {
     let (first, last) = (
         now - LOOKBACK,
         floor(now - RECEIPT_GRACE - TimeDelta::minutes(5), 300),
     );
-    let mut bounds: BTreeSet<_> = acknowledgements
-        .iter()
-        .map(|ack| ceil(ack.at, Resolution::finest_at(ack.at, now).seconds))
+    let mut bounds: BTreeSet<_> = splits
+        .map(|at| ceil(at, Resolution::finest_at(at, now).seconds))
         .filter(|at| (first..last).contains(at))
         .collect();
     for (since, seconds) in [

@@ -110,6 +110,9 @@ impl Ledger {
                 select id from finding where coalesce(ended_at, checked_at) < now() - make_interval(secs => $1) limit $2
              ), incidents as (
                 delete from incident where ended_at < now() - make_interval(secs => $1)
+             ), crashes as (
+                delete from lost_claim l where at < now() - make_interval(secs => $1)
+                    and not exists (select from incident where record->'fault'->>'process' = l.process)
              ), changes as (
                 delete from finding_change where finding_id = any(array(table old))
              )

@@ -19,6 +19,8 @@ pub struct IntakeFailures {
     pub in_a_row: i64,
     /// When the first that either figure counts failed.
     pub since: DateTime<Utc>,
+    /// A notification was accepted after the last failure, which is a minute old.
+    pub is_repaired: bool,
     /// The rest is about the latest. It was refused if it is not in quarantine.
     pub is_quarantined: bool,
     pub reason: String,
@@ -76,13 +78,14 @@ impl Ledger {
                 where channel in (select channel from failed)
              )
              select channel as "channel!", recent as "recent!", a.count as "accepted!", in_a_row as "in_a_row!",
-                since as "since!", is_quarantined as "is_quarantined!", reason as "reason!", detail as "detail?"
+                since as "since!", in_a_row = 0 and at < now() - interval '1 minute' as "is_repaired!",
+                is_quarantined as "is_quarantined!", reason as "reason!", detail as "detail?"
              from accepted a, lateral (
                 select coalesce(sum(count) filter (where at > now() - interval '1 hour'), 0)::bigint as recent,
                     coalesce(sum(count) filter (where at > last_at), 0)::bigint as in_a_row, min(at) as since
                 from failed f where f.channel = a.channel and at > least(last_at, now() - interval '1 hour')
              ) counted, lateral (
-                select is_quarantined, reason, detail from failed f where f.channel = a.channel order by at desc limit 1
+                select at, is_quarantined, reason, detail from failed f where f.channel = a.channel order by at desc limit 1
              ) latest
              where since is not null"#,
             channels,

@@ -9,6 +9,7 @@ pub(crate) mod database;
 pub mod evidence;
 pub mod expiry;
 pub mod failed_requests;
+pub mod faults;
 pub mod findings;
 pub mod health;
 pub mod incidents;

@@ -76,6 +76,8 @@ pub struct ProcessRecord {
     pub died: bool,
     /// Claims whose lease ended before it recorded a result. The resolver settles them.
     pub lost_claims: i64,
+    /// The last migration that it knows, if it reports that.
+    pub schema_version: Option<i64>,
     /// When its API, without tokens, last served a request that came through a proxy.
     pub forwarded_at: Option<DateTime<Utc>>,
     /// The database's clock.
@@ -201,7 +203,7 @@ impl Ledger {
             r#"select host, pid, version, roles, started_at, seen_at,
                     stopped_at is not null as "stopped!",
                     stopped_at is null and seen_at < now() - make_interval(secs => $1) as "died!",
-                    lost_claims, forwarded_at, now() as "now!"
+                    lost_claims, schema_version, forwarded_at, now() as "now!"
                from process where seen_at >= now() - make_interval(secs => $2)
                order by host, started_at desc, pid"#,
             seconds(HEARTBEAT_TIMEOUT),

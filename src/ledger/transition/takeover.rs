@@ -109,7 +109,10 @@ impl Ledger {
                         doubt_cause = coalesce(n.doubt_cause, 'worker_lost'),
                         doubt_generation = coalesce(n.doubt_generation, n.generation)
                     from ended where n.id = ended.id
-                    returning n.owner
+                    returning n.id, n.owner
+                 ), lost as (
+                    insert into lost_claim (notification_id, process)
+                    select id, token_process(owner) from late where owner is not null
                  ), by_process as (
                     select token_process(owner) as process, count(*) as claims from late group by 1
                  ), held as (

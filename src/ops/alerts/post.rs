@@ -2,13 +2,11 @@
 
 use url::Url;
 
-use crate::domain::health::alert::plain_name;
 use crate::domain::health::history::{FindingChange, FindingEvent, FindingRecord, Tracking};
 use crate::domain::health::incident::{Incident, IncidentChange};
 use crate::domain::health::{FindingCode, Level};
 use crate::ops::incident::cost::IncidentCost;
-use crate::ops::incident::describe_outage;
-use crate::output::format;
+use crate::ops::incident::{describe_end, describe_fault};
 
 pub(crate) struct Post {
     /// The same for all posts about one incident.
@@ -45,37 +43,23 @@ impl Post {
                 tracking: Tracking::default(),
             },
         };
-        let mut parts = vec![
-            match (incident.failing_provider().map(plain_name), change.event) {
-                (None, _) => {
-                    let cause = incident
-                        .describe_cause()
-                        .map(|cause| format!(" Cause: {cause}."));
-                    as_finding.summary() + &cause.unwrap_or_default()
-                }
-                (Some(provider), FindingEvent::Ended) => {
-                    let span =
-                        format::span(incident.ended_at.unwrap_or(change.at) - incident.began_at);
-                    format!("{}: {provider} is back after {span}.", as_finding.label())
-                }
-                (Some(provider), FindingEvent::Expired) => {
-                    format!(
-                        "{}: {provider} has had no message for a day that shows a recovery.",
-                        as_finding.label()
-                    )
-                }
-                (Some(_), _) => format!(
-                    "{}: {}.",
-                    as_finding.label(),
-                    describe_outage(incident, change.at)
-                ),
-            },
-        ];
+        let sentence = if is_last {
+            describe_end(incident, change.event)
+        } else {
+            describe_fault(incident, change.at)
+        };
+        let mut parts = vec![match (sentence, incident.describe_cause()) {
+            (Some(sentence), _) => format!("{}: {sentence}.", as_finding.label()),
+            (None, Some(cause)) => format!("{} Cause: {cause}.", as_finding.summary()),
+            (None, None) => as_finding.summary(),
+        }];
         if is_last {
             parts.extend(cost.map(IncidentCost::describe));
             parts.extend(describe_remaining(incident));
         } else if incident.failing_provider().is_some() && incident.ended_at.is_none() {
             parts.extend(cost.map(IncidentCost::describe_waiting));
+        } else if incident.cause.is_some() && incident.ended_at.is_none() {
+            parts.extend(cost.map(IncidentCost::describe));
         }
         let link = console.map(|url| {
             format!(

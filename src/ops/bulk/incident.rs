@@ -5,16 +5,14 @@ use uuid::Uuid;
 use super::plan::{MAX_NOTIFICATIONS, rows};
 use super::{BulkPlan, BulkRequest};
 use crate::config::ConfiguredNames;
+use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::effect::Effect;
 use crate::domain::phase::Phase;
-use crate::domain::recipient::country;
 use crate::ledger::Ledger;
 use crate::ops::OpsError;
 use crate::ops::decision::{Decision, Declined};
 
 const RESENDABLE: [Phase; 2] = [Phase::Failed, Phase::Sent];
-
-const OTHER_COUNTRY: &str = "They are for another country than the incident's.";
 
 impl BulkPlan {
     /// Adds what certainly was not sent, or did not arrive for a cause that allows a resend. Counts the rest as refused.
@@ -30,12 +28,7 @@ impl BulkPlan {
             OpsError::Usage("there is no such incident: `nuncio findings` lists them".into())
         })?;
         let messages = ledger.affected_messages(&incident).await?;
-        // An incident that began on the whole channel may have narrowed to one country since.
-        let is_one_country = incident
-            .findings
-            .iter()
-            .all(|it| it.key.code != incident.key.code || it.key.country == incident.key.country);
-        let only_country = incident.key.country.as_deref().filter(|_| is_one_country);
+        self.route_warning = route_warning(ledger, &incident).await?;
         for effect in Effect::ALL
             .into_iter()
             .filter(|effect| only.is_none_or(|only| only == *effect))
@@ -49,12 +42,7 @@ impl BulkPlan {
                 self.skip(effect, ledger.count_rows(&filter, MAX_NOTIFICATIONS).await?);
             } else if has_phase {
                 for row in rows(ledger, &filter, &RESENDABLE).await? {
-                    if only_country.is_some_and(|code| country::of(&row.recipient) != Some(code)) {
-                        *self
-                            .refused
-                            .entry(Declined::new(OTHER_COUNTRY, &[]))
-                            .or_default() += 1;
-                    } else if row.expired() {
+                    if row.expired() {
                         self.skip(Effect::Expired, 1);
                     } else if row.behind {
                         self.skip(Effect::Overtaken, 1);
@@ -83,4 +71,19 @@ impl BulkPlan {
             *self.refused.entry(Declined::new(why, &[])).or_default() += count;
         }
     }
+}
+
+/// Warns until an incident's route has recovered, or its latest result is a success.
+async fn route_warning(ledger: &Ledger, incident: &Incident) -> Result<Option<String>, OpsError> {
+    let Some((provider, to)) = incident.route().filter(|_| incident.recovered_at.is_none()) else {
+        return Ok(None);
+    };
+    let results = ledger.route_results(provider, incident.began_at).await?;
+    let is_back = results
+        .iter()
+        .filter(|it| to.is_none_or(|to| to == it.destination))
+        .take_while(|it| it.failure.is_none())
+        .any(|it| it.disproves(&incident.key.code));
+    let subject = incident.subject().replace('`', "");
+    Ok((!is_back).then(|| format!("Warning: {subject} has delivered nothing since its last failure, so these may fail again.")))
 }

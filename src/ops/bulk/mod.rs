@@ -58,6 +58,8 @@ pub(crate) struct BulkPlan {
     pub refused: BTreeMap<Declined, usize>,
     /// The resends could not be checked against the suppression list.
     pub is_list_unread: bool,
+    /// For the resend of an incident whose route still fails.
+    pub route_warning: Option<String>,
     pub file: Option<ProofReport>,
     /// A description of the evidence that each provider offers, by provider.
     pub evidence: BTreeMap<String, String>,

@@ -39,6 +39,7 @@ pub(crate) async fn plan(
         quarantined: QuarantinedMatches::default(),
         refused: BTreeMap::new(),
         is_list_unread: false,
+        route_warning: None,
         file: None,
         evidence: BTreeMap::new(),
         about: describe(request),

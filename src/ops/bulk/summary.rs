@@ -153,6 +153,7 @@ impl BulkPlan {
                 "{count} that are already sent have no final receipt. They will not be resent if their delivery fails."
             ));
         }
+        parts.extend(self.route_warning.clone());
         parts.extend(self.quarantined.describe());
         parts.extend(self.is_list_unread.then(|| LIST_UNREAD.to_owned()));
         parts.join(" ").trim_start().to_owned()

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::effect::Effect;
+use crate::domain::health::incident::fault::Fault;
 use crate::ledger::query::incident::MAX_AFFECTED;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format::number;
@@ -23,6 +24,9 @@ pub(crate) struct IncidentCost {
     in_queue: u64,
     /// There were too many to count.
     is_partial: bool,
+    /// Producers may have had to hold messages back, which nuncio cannot tell from new ones.
+    #[serde(skip)]
+    was_intake_down: bool,
     /// The command that resends what failed, if anything did.
     pub resend: Option<String>,
 }
@@ -79,6 +83,7 @@ impl IncidentCost {
             waiting,
             in_queue,
             is_partial: messages.len() >= MAX_AFFECTED,
+            was_intake_down: matches!(incident.fault(), Some(Fault::Database | Fault::Broker)),
             resend: has_failures
                 .then(|| format!("nuncio resolve --incident {id} --resend --reason TEXT")),
         }))
@@ -126,7 +131,12 @@ impl IncidentCost {
                 (_, 1) => format!("1 {one}"),
                 (_, _) => format!("{} {many}", number(count)),
             });
-        self.sentence(parts.collect(), "No message was late or lost.")
+        let caveat = if self.was_intake_down {
+            " This omits what waited in your applications."
+        } else {
+            ""
+        };
+        self.sentence(parts.collect(), "No message was late or lost.") + caveat
     }
 
     fn sentence(&self, mut parts: Vec<String>, if_empty: &str) -> String {
@@ -193,6 +203,7 @@ mod tests {
                 waiting: BTreeMap::new(),
                 in_queue: 0,
                 is_partial: false,
+                was_intake_down: false,
                 resend: None,
             };
             assert_eq!(cost.describe(), expected);

@@ -11,10 +11,10 @@ use super::status::StatusSnapshot;
 use super::status::findings::HealthFinding;
 use crate::config::ConfiguredNames;
 use crate::domain::health::Level;
-use crate::domain::health::alert::plain_name;
-use crate::domain::health::history::FindingKey;
+use crate::domain::health::history::{FindingEvent, FindingKey};
 use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::cause::Cause;
+use crate::domain::health::incident::fault::Fault;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
 
@@ -27,6 +27,7 @@ pub(crate) struct IncidentView<F> {
     pub key: FindingKey,
     pub level: Level,
     pub title: String,
+    pub fault: Option<Fault>,
     pub cause: Option<Cause>,
     /// It can have several findings. Any other is shown as its finding.
     pub is_group: bool,
@@ -48,7 +49,8 @@ impl<F> IncidentView<F> {
             id: Some(incident.id).filter(|id| !id.is_nil()),
             key: incident.key.clone(),
             level: incident.highest_level,
-            title: title(incident, now),
+            title: title(incident, now).replace('`', ""),
+            fault: incident.fault(),
             cause: incident.cause.clone(),
             is_group: incident.is_group(),
             began_at: incident.began_at,
@@ -61,7 +63,8 @@ impl<F> IncidentView<F> {
     }
 }
 
-/// Groups the current `findings`, critical ones first. Includes a provider that has yet to prove its recovery.
+/// Groups the current `findings`, critical ones first. Includes a provider that has yet to prove its recovery. A finding
+/// that shows several faults is in each of their incidents.
 pub(crate) async fn current<F: From<HealthFinding>>(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -92,6 +95,21 @@ pub(crate) async fn current<F: From<HealthFinding>>(
             ..IncidentView::new(&incident, own.map(F::from).collect(), now)
         });
     }
+    for incident in incidents
+        .iter()
+        .filter(|it| it.failing_provider().is_none() && it.absent_since.is_none())
+    {
+        let own = findings
+            .iter()
+            .filter(|one| incident.findings.iter().any(|it| it.key == one.key()));
+        if let Some(first) = own.clone().next().filter(|_| incident.is_group()) {
+            views.push(IncidentView {
+                level: first.level.max(incident.level),
+                ..IncidentView::new(incident, own.cloned().map(F::from).collect(), now)
+            });
+        }
+    }
+    views.sort_by_key(|view| view.level);
     let unproven = incidents
         .iter()
         .filter(|it| it.failing_provider().is_some() && it.recovered_at.is_none());
@@ -103,24 +121,61 @@ pub(crate) async fn current<F: From<HealthFinding>>(
 }
 
 fn title(incident: &Incident, now: DateTime<Utc>) -> String {
-    let Some(provider) = incident.failing_provider().map(plain_name) else {
-        return incident.key.title().to_owned();
-    };
-    match (incident.ended_at, incident.recovered_at) {
-        (None, None) => describe_outage(incident, now),
-        (None, Some(at)) => format!("{provider} has been back since {}", minute(at, now)),
-        (Some(_), _) => incident.describe_cause().unwrap_or_default(),
+    let is_crash = matches!(incident.fault, Some(Fault::Crash { .. }));
+    match (describe_fault(incident, now), incident.recovered_at) {
+        (None, _) => incident.key.title_at(incident.highest_level).to_owned(),
+        (Some(_), _) if is_crash || incident.ended_at.is_some() => {
+            incident.describe_cause().unwrap_or_default()
+        }
+        (Some(_), Some(at)) => format!(
+            "{} has been back since {}",
+            incident.subject(),
+            minute(at, now)
+        ),
+        (Some(text), None) => text,
     }
 }
 
-/// "twilio has answered 502 since 14:59 UTC".
-pub(super) fn describe_outage(incident: &Incident, now: DateTime<Utc>) -> String {
-    let provider = plain_name(incident.failing_provider().unwrap_or_default());
-    let cause = incident.cause.clone().unwrap_or(Cause::UNKNOWN).describe();
-    format!(
-        "{provider} has {cause} since {}",
-        minute(incident.began_at, now)
-    )
+/// "twilio has answered 502 since 14:59 UTC". `None` if the title of its finding says as much.
+pub(super) fn describe_fault(incident: &Incident, now: DateTime<Utc>) -> Option<String> {
+    let began = minute(incident.began_at, now);
+    match incident.fault()? {
+        Fault::Provider { .. } | Fault::Route { .. } => {
+            let cause = incident.cause.clone().unwrap_or(Cause::UNKNOWN).describe();
+            let how = if incident.is_intermittent {
+                "intermittently "
+            } else {
+                ""
+            };
+            Some(format!(
+                "{} has {how}{cause} since {began}",
+                incident.subject()
+            ))
+        }
+        Fault::Crash { .. } => Some(format!("{} at {began}", incident.describe_cause()?)),
+        Fault::Intake { .. } | Fault::Database | Fault::Broker => None,
+    }
+}
+
+/// How a fault ended. `None` as above.
+pub(super) fn describe_end(incident: &Incident, event: FindingEvent) -> Option<String> {
+    let (subject, span) = (
+        incident.subject(),
+        format::span(incident.ended_at? - incident.began_at),
+    );
+    Some(match (incident.fault()?, event) {
+        (Fault::Provider { .. } | Fault::Route { .. }, FindingEvent::Expired) => {
+            format!("{subject} has had no message for a day that shows a recovery")
+        }
+        (Fault::Intake { .. }, _) | (_, FindingEvent::Expired) => return None,
+        (Fault::Crash { .. }, _) => {
+            format!("{}, and none is left to settle", incident.describe_cause()?)
+        }
+        (Fault::Route { .. }, _) if incident.recovered_at.is_none() => {
+            format!("the failure of {subject} was acknowledged after {span}")
+        }
+        (_, _) => format!("{subject} is back after {span}"),
+    })
 }
 
 fn minute(at: DateTime<Utc>, now: DateTime<Utc>) -> String {

@@ -6,8 +6,10 @@ use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode as Code;
 use crate::domain::health::catalogue::Input;
 use crate::domain::health::history::{Evaluation, FindingKey, Observation, Source};
-use crate::domain::health::incident::cause::Cause;
 use crate::domain::health::runs::STATS_STALE_AFTER;
+
+/// A process without this migration knows no incident of a route, a crash or an intake.
+const FAULTS_MIGRATION: i64 = 100;
 
 impl StatusSnapshot {
     /// The sources that this snapshot has read.
@@ -43,6 +45,17 @@ impl StatusSnapshot {
         let mut evaluation = Evaluation {
             sources: sources.iter().map(Source::to_string).collect(),
             providers: self.provider_states(names),
+            signs: self.fault_signs(names, findings),
+            has_older_process: self
+                .processes
+                .iter()
+                .any(|it| it.is_running() && it.schema_version < Some(FAULTS_MIGRATION)),
+            acknowledgements: self.health.acknowledgements.clone(),
+            backlogs: names
+                .channels
+                .keys()
+                .map(|name| (name.clone(), None))
+                .collect(),
             ..Evaluation::default()
         };
         let is_foreign = |channel| {
@@ -55,13 +68,6 @@ impl StatusSnapshot {
             {
                 continue;
             }
-            let key = finding.key();
-            evaluation.causes.extend(
-                finding
-                    .location
-                    .as_deref()
-                    .map(|at| (key.clone(), Cause::of_template(at))),
-            );
             let seen = Observation {
                 level: finding.level,
                 count: finding.count,
@@ -72,7 +78,7 @@ impl StatusSnapshot {
                     .map(Source::to_string)
                     .collect(),
             };
-            evaluation.add(key, seen);
+            evaluation.add(finding.key(), seen);
         }
         evaluation
     }

@@ -13,12 +13,35 @@ use crate::domain::health::incident::cause::Cause;
 use crate::domain::health::incident::{ChannelState, ProviderState};
 use crate::domain::health::{FindingCode, Level};
 use crate::ledger::control::failure_runs::{FailureRun, RUN_MESSAGES};
+use crate::output::format::number;
 use crate::output::rich_text::{RichText, text};
 
 /// Failures within a shorter time can be one hiccup. At three messages a minute, the third fails after 40 seconds.
 const MIN_RUN_SPAN: TimeDelta = TimeDelta::seconds(30);
 
+/// A provider fails intermittently once a fifth of its messages have failed in each of this many minutes, out of 15.
+/// A fault of a few seconds touches at most two.
+const MIN_FAILING_MINUTES: usize = 4;
+const MESSAGES_PER_FAILURE: u64 = 5;
+
+/// It has recovered after this long without a failure.
+const INTERMITTENT_FOR: TimeDelta = TimeDelta::minutes(2);
+
+/// The failures of a provider that also accepts requests, on the channels that have no other.
+struct IntermittentFailures {
+    since: DateTime<Utc>,
+    messages: u64,
+    late: u64,
+}
+
 impl Outages {
+    /// A provider's latest failures, if they may still be going on.
+    pub(super) fn recent_run(&self, provider: &str) -> Option<&FailureRun> {
+        self.runs
+            .iter()
+            .find(|run| run.provider == provider && run.last_at > Some(run.now - INTERMITTENT_FOR))
+    }
+
     /// The providers whose requests keep failing. With little traffic, their circuit breakers take minutes to trip.
     pub(super) fn lasting_runs(&self) -> impl Iterator<Item = &FailureRun> {
         self.runs.iter().filter(|run| {
@@ -64,7 +87,90 @@ impl StatusSnapshot {
                 ..HealthFinding::with_times(FindingCode::ProviderUnavailable, headline, details, command).rated(level)
             }
         });
-        findings.collect()
+        let intermittent = names
+            .providers
+            .keys()
+            .filter_map(|name| self.intermittent_finding(names, name));
+        findings.chain(intermittent).collect()
+    }
+
+    fn intermittent_finding(&self, names: &ConfiguredNames, name: &str) -> Option<HealthFinding> {
+        let (failures, run) = (
+            self.intermittent_failures(names, name)?,
+            self.outages.recent_run(name)?,
+        );
+        let cause = run.cause.clone().unwrap_or(Cause::UNKNOWN).describe();
+        let details = text![
+            format!("Provider {name} has intermittently {cause} since "),
+            RichText::since(failures.since, run.now),
+            format!(
+                ", for {} messages. It accepts other requests, and these channels have no spare.",
+                number(failures.messages)
+            ),
+        ];
+        let (headline, command) = (
+            format!("Many requests to {name} fail"),
+            "nuncio check".to_owned(),
+        );
+        let level = if failures.late >= RUN_MESSAGES as u64 {
+            Level::Critical
+        } else {
+            Level::Warning
+        };
+        Some(HealthFinding {
+            provider: Some(name.to_owned()),
+            since: Some(failures.since),
+            count: failures.messages,
+            total: failures.messages,
+            ..HealthFinding::with_times(
+                FindingCode::ProviderUnavailable,
+                headline,
+                details,
+                command,
+            )
+            .rated(level)
+        })
+    }
+
+    /// `None` also while the provider fails completely.
+    fn intermittent_failures(
+        &self,
+        names: &ConfiguredNames,
+        name: &str,
+    ) -> Option<IntermittentFailures> {
+        let run = self.outages.recent_run(name)?;
+        if self.outages.provider(name).is_some()
+            || self.outages.lasting_runs().any(|it| it.provider == name)
+        {
+            return None;
+        }
+        let is_own = |channel: &str| names.providers_of(channel) == [name];
+        // An outage that has just ended is one run, and so counts as one minute.
+        let until = run.began_at.min(self.health.counted_until)?;
+        let mut minutes = BTreeMap::<_, (u64, u64)>::new();
+        for failed in &self.faults.failed_minutes {
+            if is_own(&failed.channel) && failed.start <= until {
+                let (count, late) = minutes.entry(failed.start).or_default();
+                *count += failed.count.unsigned_abs();
+                *late += failed.late.unsigned_abs();
+            }
+        }
+        minutes.retain(|start, (count, _)| {
+            let cohorts = self
+                .health
+                .cohorts
+                .iter()
+                .filter(|it| it.start == *start && is_own(&it.channel));
+            *count * MESSAGES_PER_FAILURE >= cohorts.map(|it| it.sent).sum()
+        });
+        // A busy provider always has a recent failure.
+        let (since, last) = (*minutes.keys().next()?, *minutes.keys().next_back()?);
+        let is_current = run.now - last <= INTERMITTENT_FOR * 2;
+        (is_current && minutes.len() >= MIN_FAILING_MINUTES).then(|| IntermittentFailures {
+            since,
+            messages: minutes.values().map(|(count, _)| count).sum(),
+            late: minutes.values().map(|(_, late)| late).sum(),
+        })
     }
 
     pub(super) fn provider_states(
@@ -116,15 +222,22 @@ impl StatusSnapshot {
         // The run has the vendor's code, unless its failures preceded the trip.
         let unexplained = trip
             .filter(|trip| run.since.is_none() && run.last_at < Some(trip.since - MIN_RUN_SPAN));
+        let intermittent_since = self.intermittent_failures(names, name).map(|it| it.since);
         ProviderState {
             channels: channels.collect(),
-            failing_since: [run.since, trip.map(|it| it.since), avoided_since]
-                .into_iter()
-                .flatten()
-                .min(),
+            failing_since: [
+                run.since,
+                trip.map(|it| it.since),
+                avoided_since,
+                intermittent_since,
+            ]
+            .into_iter()
+            .flatten()
+            .min(),
             cause: unexplained
                 .map(|trip| Cause::of_trip(trip.cause, &trip.detail))
                 .or(run.cause),
+            is_intermittent: intermittent_since.is_some(),
             accepted_at: run.accepted_at,
             refused_at: run.refused_at,
         }
@@ -134,6 +247,49 @@ impl StatusSnapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::health::rates::Cohort;
+    use crate::ledger::status::faults::FailedMinute;
+
+    #[test]
+    fn intermittent_failures_take_four_minutes_and_are_critical_once_messages_are_late() {
+        let names = ConfiguredNames::of_sms(&[("sms", &["a"], "")]);
+        let ago = |minutes| DateTime::UNIX_EPOCH - TimeDelta::minutes(minutes);
+        // Ten messages fail in each of these minutes. `run` is the period of the latest unbroken failures.
+        for (minutes, sent, late, run, expected) in [
+            (0..4, 20, 1, (0, 0), Some(Level::Critical)),
+            (0..4, 50, 0, (0, 0), Some(Level::Warning)),
+            (0..4, 51, 1, (0, 0), None),
+            (0..3, 20, 9, (0, 0), None),
+            (0..9, 0, 9, (8, 0), None),
+            (2..9, 20, 9, (2, 2), None),
+            (5..9, 20, 9, (0, 0), None),
+        ] {
+            let mut status = StatusSnapshot::default();
+            status.health.counted_until = Some(ago(0));
+            status.outages.runs.push(FailureRun {
+                provider: "a".into(),
+                began_at: Some(ago(run.0)),
+                last_at: Some(ago(run.1)),
+                ..FailureRun::default()
+            });
+            for start in minutes.clone().map(ago) {
+                status.faults.failed_minutes.push(FailedMinute {
+                    channel: "sms".into(),
+                    start,
+                    count: 10,
+                    late,
+                });
+                status.health.cohorts.push(Cohort {
+                    channel: "sms".into(),
+                    start,
+                    sent,
+                    ..Cohort::default()
+                });
+            }
+            let level = status.failing_providers(&names).pop().map(|it| it.level);
+            assert_eq!(level, expected, "{minutes:?} {sent}");
+        }
+    }
 
     #[test]
     fn a_provider_is_failing_once_three_messages_have_failed_over_half_a_minute() {

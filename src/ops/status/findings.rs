@@ -170,9 +170,15 @@ impl StatusSnapshot {
                 .is_none_or(|of| of.receipts != ReceiptSupport::None)
         };
         let acknowledgements = &self.health.acknowledgements;
-        let rates = rates::evaluate(&self.health.cohorts, acknowledgements, now, posts_receipts);
+        let rates = rates::evaluate(
+            &self.health.cohorts,
+            acknowledgements,
+            &self.health.open_rates,
+            now,
+            posts_receipts,
+        );
         let mut all: Vec<_> = rates.iter().map(|one| rate(one, now)).collect();
-        all.extend(routes::findings(&self.health, names, &rates, now));
+        all.extend(routes::findings(&self.health, names, now));
         let channels = names.channels.keys();
         all.extend(channels.filter_map(|channel| self.backlog(names, channel, now)));
         let budgets = self.health.budgets.iter();

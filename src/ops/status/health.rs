@@ -16,7 +16,7 @@ use crate::domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
 use crate::domain::health::balance::ChannelOutcomes;
 use crate::domain::health::failure_run::LOOKBACK;
 use crate::domain::health::outbox::OutboxStatus;
-use crate::domain::health::rates::Cohort;
+use crate::domain::health::rates::{Cohort, OpenRate};
 use crate::domain::health::route::RouteProfiles;
 use crate::domain::health::runs::ReconciliationHistory;
 use crate::domain::health::silence::{SendHistory, Silence};
@@ -45,6 +45,7 @@ pub(crate) struct HealthData {
     /// The database's clock; `None` if this section was not loaded.
     pub now: Option<DateTime<Utc>>,
     pub cohorts: Vec<Cohort>,
+    pub open_rates: Vec<OpenRate>,
     /// When the cohorts were last updated; `None` if never.
     pub counted_until: Option<DateTime<Utc>>,
     pub routes: RouteProfiles,
@@ -147,6 +148,7 @@ impl HealthData {
             now: Some(recent.now),
             routes: ledger.route_profiles().await?,
             cohorts: recent.cohorts,
+            open_rates: recent.open_rates,
             counted_until: recent.counted_until,
             reconciliations,
             continuous: ledger.last_continuous_reconciliations().await?,

@@ -33,7 +33,7 @@ impl StatusSnapshot {
 fn failing(failures: &IntakeFailures) -> Option<HealthFinding> {
     let [recent, accepted, in_a_row] =
         [failures.recent, failures.accepted, failures.in_a_row].map(i64::unsigned_abs);
-    if !is_intake_failing(recent, accepted, in_a_row) {
+    if failures.is_repaired || !is_intake_failing(recent, accepted, in_a_row) {
         return None;
     }
     let (channel, count) = (&failures.channel, recent.max(in_a_row));

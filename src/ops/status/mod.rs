@@ -14,6 +14,7 @@ mod evaluation;
 mod evidence;
 mod exposure;
 mod failing;
+mod faults;
 pub(crate) mod findings;
 pub(crate) mod health;
 mod intake_failures;
@@ -34,6 +35,7 @@ mod stalls_tests;
 
 use chrono::TimeDelta;
 
+use self::faults::FaultData;
 use self::health::{HealthData, read_expiries};
 use self::outages::Outages;
 use self::queues::QueueDepths;
@@ -111,6 +113,8 @@ pub(crate) struct StatusSnapshot {
     quarantined_on: Option<String>,
     pub events: Vec<WaitingEvents>,
     pub health: HealthData,
+    /// Loaded with `Health`. Crashes need `Stuck` or `Channels` before that.
+    faults: FaultData,
     /// Loaded with `Health`.
     pub database: Option<DatabaseStatus>,
     /// Loaded with `Health`, and with `Blocked` if a channel is stopped.
@@ -181,6 +185,7 @@ impl StatusSnapshot {
                     self.expiries = read_expiries(ledger, names, &self.outages).await?;
                 }
                 self.health = HealthData::read(ledger, names, &self.outages).await?;
+                self.faults = self.read_faults(ledger, names).await?;
             }
         }
         Ok(())

@@ -8,33 +8,25 @@ use super::findings::{HealthFinding, percent, timestamp};
 use super::health::HealthData;
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
-use crate::domain::health::rates::{MAX_COUNTRIES, RateFinding};
+use crate::domain::health::rates::MAX_COUNTRIES;
 use crate::domain::health::route::trend::Episode;
 use crate::domain::recipient::destination::{self, OTHER};
 use crate::output::format::{self, number};
 
-/// Omits what `rates` already report for a channel, and what was acknowledged there.
+/// Omits what was acknowledged, on any channel.
 pub(super) fn findings(
     health: &HealthData,
     names: &ConfiguredNames,
-    rates: &[RateFinding<'_>],
     now: DateTime<Utc>,
 ) -> Vec<HealthFinding> {
     let mut by_provider = BTreeMap::<_, Vec<_>>::new();
     for (code, route, episode) in health.routes.incidents(now) {
         let (provider, destination) = (&*route.provider, &*route.destination);
-        let is_reported = rates.iter().any(|rate| {
-            (rate.code, rate.provider) == (code, provider)
-                && rate
-                    .country
-                    .or(rate.domain)
-                    .is_none_or(|it| it == destination)
-        });
         let is_acknowledged = health.acknowledgements.iter().any(|ack| {
             (ack.code, ack.provider.as_deref()) == (code, Some(provider))
                 && ack.next_minute() > episode.last_bad_at
         });
-        if names.providers.contains_key(&route.provider) && !is_reported && !is_acknowledged {
+        if names.providers.contains_key(&route.provider) && !is_acknowledged {
             by_provider
                 .entry((code, provider))
                 .or_default()

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::Run;
 use super::apply::WRITE_BATCH;
-use super::assign::Assignment;
+use super::assign::{Assignment, Basis};
 use super::judge::{Judgement, Presence};
 use super::scope::Scope;
 use crate::domain::evidence::controls::AbsenceTrust;
@@ -24,6 +24,8 @@ pub(super) struct Absences {
     absent: Vec<(Uuid, DateTime<Utc>)>,
     /// Those that a record may belong to.
     unclear: Vec<Uuid>,
+    /// Those of them that are unclear only for one message whose id the ledger lacks.
+    with_new_id: HashSet<Uuid>,
     /// The time of the latest control that is listed.
     last_control: Option<DateTime<Utc>>,
     /// The listing lacks a control, or has a record that may belong to any notification.
@@ -49,14 +51,31 @@ impl Absences {
                 .links
                 .iter()
                 .map(|it| it.record.provider_id.as_ref());
-            if assigned.is_ambiguous
-                || unexplained.contains(&*row.recipient.to_ascii_lowercase())
-                || !ids.all(|id| id.is_some_and(|id| known.remove(id)))
-            {
+            if assigned.is_ambiguous || unexplained.contains(&*row.recipient.to_ascii_lowercase()) {
                 self.unclear.push(row.id);
-            } else if !row.is_held && scope.excuse_for_row(row).is_none() {
-                self.absent.push((row.id, row.request_period().1));
+            } else if !ids.all(|id| id.is_some_and(|id| known.remove(id))) {
+                self.unclear.push(row.id);
+                self.with_new_id
+                    .extend((assigned.links.len() == 1).then_some(row.id));
+            } else {
+                self.add_absent(scope, row);
             }
+        }
+    }
+
+    /// Once a notification's only message has settled it and is on its request, the log lacks the other requests.
+    pub(super) fn add_written(&mut self, scope: &Scope, judged: &Judgement<'_>) {
+        let has_id = judged.proof.is_some_and(|it| {
+            it.basis != Basis::Interchangeable && it.record.provider_id.is_some()
+        });
+        if self.with_new_id.remove(&judged.row.id) && has_id && judged.requests.len() == 1 {
+            self.add_absent(scope, judged.row);
+        }
+    }
+
+    fn add_absent(&mut self, scope: &Scope, row: &ComparedRow) {
+        if !row.is_held && scope.excuse_for_row(row).is_none() {
+            self.absent.push((row.id, row.request_period().1));
         }
     }
 

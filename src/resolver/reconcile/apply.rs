@@ -88,6 +88,7 @@ impl Run<'_> {
             }
         }
         for judgement in &judgements {
+            absences.add_written(scope, judgement);
             tally.add_row(judgement);
         }
         for (record, excuse) in assignment.unassigned {

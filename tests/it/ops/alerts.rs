@@ -103,7 +103,7 @@ pub async fn wait_for_health(process: &mut Worker, is_expected: fn(&Value) -> bo
 }
 
 /// Moves the records into the past, under the lock that their writers take.
-async fn age(h: &Harness, minutes: i32) {
+pub async fn age(h: &Harness, minutes: i32) {
     let mut transaction = h.pool.begin().await.unwrap();
     sqlx::query("select pg_advisory_xact_lock(4850197)")
         .execute(&mut *transaction)
@@ -111,7 +111,8 @@ async fn age(h: &Harness, minutes: i32) {
         .unwrap();
     let update = "with incidents as (
         update incident set ended_at = ended_at - t, record = record || jsonb_build_object(
-            'began_at', (record->>'began_at')::timestamptz - t, 'recovered_at', (record->>'recovered_at')::timestamptz - t)
+            'began_at', (record->>'began_at')::timestamptz - t, 'recovered_at', (record->>'recovered_at')::timestamptz - t,
+            'absent_since', (record->>'absent_since')::timestamptz - t)
         from make_interval(mins => $1) t)
         update finding set began_at = began_at - t, checked_at = checked_at - t, milder_since = milder_since - t,
         absent_since = absent_since - t, ended_at = ended_at - t from make_interval(mins => $1) t";
@@ -253,7 +254,7 @@ async fn a_finding_is_logged_posted_and_remembered_once_for_all_processes() {
     for path in ["/", "/channels/sms", "/findings"] {
         let page = get(path).await.text;
         assert!(
-            page.contains("Messages are undelivered") && page.contains("findings?period=24h"),
+            page.contains("route to FR failed to deliver") && page.contains("findings?period=24h"),
             "{page}"
         );
     }

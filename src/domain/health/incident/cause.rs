@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::domain::evidence::receipt::{Receipt, ReceiptScope};
+use crate::domain::health::FindingCode;
 use crate::domain::send::breaker::{HealthSignal, TripCause, health_signal};
 use crate::domain::send::outcome::{Doubt, NotSent, Outcome, codes};
 use crate::domain::stored_text::{RECEIPT_DETAIL, RUN_DETAIL, response_code, response_status};
@@ -33,7 +34,7 @@ const ACCOUNT_WORDS: [(CauseKind, &[&str]); 3] = [
 ];
 
 codes! {
-    /// All but `Template` are a provider's.
+    /// `Template` and the four that follow are not a provider's.
     #[derive(Serialize, Deserialize)]
     #[serde(rename_all = "snake_case")]
     CauseKind {
@@ -53,6 +54,10 @@ codes! {
         /// A run of equal refusals.
         Refusals = "refusals",
         Template = "template",
+        Undelivered = "undelivered",
+        Refused = "refused",
+        Deferred = "deferred",
+        Crash = "crash",
         /// Also what another release has recorded.
         #[serde(other)]
         Unknown = "unknown",
@@ -70,7 +75,8 @@ pub struct Cause {
 impl Cause {
     pub const UNKNOWN: Self = Self::new(CauseKind::Unknown);
 
-    const fn new(kind: CauseKind) -> Self {
+    #[must_use]
+    pub const fn new(kind: CauseKind) -> Self {
         Self { kind, code: None }
     }
 
@@ -163,16 +169,27 @@ impl Cause {
         }
     }
 
-    /// Characters that could mention or mark up anything in a chat become `?`.
     #[must_use]
     pub fn of_template(location: &str) -> Self {
-        let code = location.replace(
-            |c: char| !c.is_ascii_alphanumeric() && !" ._-:/,".contains(c),
-            "?",
-        );
         Self {
             kind: CauseKind::Template,
-            code: Some(code),
+            code: Some(plain_code(location)),
+        }
+    }
+
+    /// For a finding that shows a failing route, with its commonest error code.
+    #[must_use]
+    pub fn of_route(finding: FindingCode, error_code: Option<&str>) -> Self {
+        let kind = if finding == FindingCode::Refusals {
+            CauseKind::Refused
+        } else if finding == FindingCode::Deferred {
+            CauseKind::Deferred
+        } else {
+            CauseKind::Undelivered
+        };
+        Self {
+            kind,
+            code: error_code.map(plain_code),
         }
     }
 
@@ -192,12 +209,24 @@ impl Cause {
             (CauseKind::Suspended, _) => "been out of credit or suspended",
             (CauseKind::Account, _) => "refused the account",
             (CauseKind::Refusals, _) => "refused every message",
+            (CauseKind::Undelivered, _) => "failed to deliver",
+            (CauseKind::Refused, _) => "refused messages",
+            (CauseKind::Deferred, _) => "deferred emails",
+            (CauseKind::Crash, _) => "died",
             (CauseKind::Status | CauseKind::Template | CauseKind::Unknown, _) => "been failing",
         };
         self.code
             .as_ref()
             .map_or_else(|| phrase.to_owned(), |code| format!("{phrase} ({code})"))
     }
+}
+
+/// Characters that could mention or mark up anything in a chat become `?`.
+fn plain_code(code: &str) -> String {
+    code.replace(
+        |c: char| !c.is_ascii_alphanumeric() && !" ._-:/,".contains(c),
+        "?",
+    )
 }
 
 fn account_kind(text: &str) -> CauseKind {

@@ -11,17 +11,17 @@ use crate::domain::send::outcome::codes;
 codes! {
     /// A message has at most one of these, except that it may also be a `Duplicate`.
     Effect {
-        /// Not sent yet, in doubt, or waiting for its delivery resend.
+        /// Not sent yet, in doubt, deferred, or waiting for its delivery resend.
         Waiting = "waiting",
         Late = "late",
         Expired = "expired",
-        /// It ran out of attempts, and certainly was not sent.
+        /// It certainly was not sent: it ran out of attempts, or a failing route refused it.
         Failed = "failed",
         /// Undelivered, with the cause *route* or *unclear*.
         Undelivered = "undelivered",
         Parked = "parked",
         Unconfirmed = "unconfirmed",
-        /// Sent, and resent after a request that may have arrived.
+        /// Sent, and resent after a request that may have arrived. One that a complete listing lacks has not.
         Duplicate = "duplicate",
         /// Refused by the provider, or undelivered for any other cause.
         Refused = "refused",

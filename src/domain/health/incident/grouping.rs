@@ -1,57 +1,19 @@
-//! Which findings belong together, and when their incidents begin and end.
+//! Which findings belong together, and when their incidents begin and change level.
 //!
 //! The decisions depend on the findings' records, not on their changes, because a process of an earlier release may
 //! have recorded those.
 
+use std::mem::discriminant;
+
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::{ChannelState, Incident, IncidentFinding, ProviderState};
+use super::fault::{Fault, FaultSign};
+use super::{Incident, IncidentFinding};
 use crate::domain::health::FindingCode::{self, *};
 use crate::domain::health::Level;
 use crate::domain::health::alert::DATABASE_UNREACHABLE;
-use crate::domain::health::history::{
-    CLEAR_AFTER, EXPIRE_AFTER, Evaluation, FindingEvent, FindingKey, FindingRecord,
-};
-
-/// What a provider explains if the finding names it, or else one of its channels.
-const OF_PROVIDER: &[FindingCode] = &[
-    ChannelFailing,
-    InDoubt,
-    Parked,
-    Retrying,
-    Overdue,
-    BacklogExpiring,
-    Unsent,
-    Silent,
-    ResendsWaiting,
-    ProviderAvoided,
-    Undelivered,
-    LateDelivery,
-    Refusals,
-    LookupsFailing,
-    CredentialsRejected,
-    AccountRestricted,
-    ReconcileStale,
-    ReconcileIncomplete,
-];
-
-const OF_DATABASE: &[FindingCode] = &[
-    NoWorker,
-    Overdue,
-    BacklogExpiring,
-    InDoubt,
-    Parked,
-    ResolverStalled,
-    Unsent,
-    StatsStale,
-    EventsLate,
-    OutboxDelayed,
-    OutboxUnreadable,
-    ReconcileStale,
-];
-
-const OF_BROKER: &[FindingCode] = &[NoWorker, Silent, EventsLate];
+use crate::domain::health::history::{Evaluation, FindingEvent, FindingKey, FindingRecord};
 
 /// The findings whose `since` is their first failure. That of the others is the start of a fixed period.
 const DATED: [FindingCode; 6] = [
@@ -62,17 +24,6 @@ const DATED: [FindingCode; 6] = [
     Deferred,
     Refusals,
 ];
-
-/// The findings that an incident with this code can absorb.
-pub(super) fn symptoms(code: &str) -> &'static [FindingCode] {
-    match FindingCode::from_name(code) {
-        Some(ProviderUnavailable) => OF_PROVIDER,
-        Some(DatabaseReadOnly) => OF_DATABASE,
-        Some(BrokerUnreachable | BrokerBlocked) => OF_BROKER,
-        None if code == DATABASE_UNREACHABLE => OF_DATABASE,
-        Some(_) | None => &[],
-    }
-}
 
 impl Evaluation {
     /// Updates the open `incidents` and adds new ones, after [`Evaluation::apply`] has updated the `records`.
@@ -87,18 +38,17 @@ impl Evaluation {
         for incident in incidents.iter_mut() {
             self.advance_incident(incident, records, now);
         }
+        let shown = self.shown_incidents(records);
         for record in records.iter() {
-            let is_grouped = incidents
-                .iter()
-                .any(|it| it.ended_at.is_none() && it.has_finding(record.id));
-            if record.tracking.is_confirmed
-                && self.findings.contains_key(&record.key)
-                && !is_grouped
-            {
-                self.adopt(incidents, record, records, now, new_id());
+            if record.tracking.is_confirmed && self.findings.contains_key(&record.key) {
+                self.adopt(incidents, record, &shown, now);
             }
         }
         for incident in incidents.iter_mut().filter(|it| it.ended_at.is_none()) {
+            if incident.id.is_nil() {
+                incident.id = new_id();
+            }
+            self.refresh(incident);
             let is_failing =
                 incident.failing_provider().is_some() && incident.recovered_at.is_none();
             let mut levels = Vec::new();
@@ -106,14 +56,9 @@ impl Evaluation {
                 if !incident.has_finding(record.id) {
                     continue;
                 }
-                levels.push(record.level);
+                levels.extend(self.level_for(incident, record));
                 if record.key == incident.key {
                     (incident.count, incident.total) = (record.count, record.total);
-                    incident.cause = self
-                        .causes
-                        .get(&record.key)
-                        .cloned()
-                        .or(incident.cause.take());
                 }
                 // A symptom that pauses has not ended: messages in doubt wait to be resent, or expire.
                 if is_failing && record.tracking.absent_since.is_some() {
@@ -131,13 +76,14 @@ impl Evaluation {
     pub fn preview(&self, mut incidents: Vec<Incident>, now: DateTime<Utc>) -> Vec<Incident> {
         let mut records = Vec::new();
         self.apply(&mut records, now, Uuid::nil);
+        let shown = self.shown_incidents(&records);
         for record in &records {
             if !incidents
                 .iter()
                 .flat_map(|it| &it.findings)
                 .any(|it| it.key == record.key)
             {
-                self.adopt(&mut incidents, record, &records, now, Uuid::nil());
+                self.adopt(&mut incidents, record, &shown, now);
             }
         }
         incidents
@@ -165,217 +111,206 @@ impl Evaluation {
         }
     }
 
-    fn advance_incident(
-        &self,
-        incident: &mut Incident,
-        records: &[FindingRecord],
-        now: DateTime<Utc>,
-    ) {
-        let end = if incident.is_outage() {
-            self.advance_outage(incident, records, now)
-        } else {
-            match records.iter().find(|record| record.key == incident.key) {
-                Some(record) if record.ended_at == record.tracking.absent_since => {
-                    record.ended_at.map(|at| (FindingEvent::Ended, at))
-                }
-                Some(record) => record.ended_at.map(|at| (FindingEvent::Expired, at)),
-                // The records omit the codes of later releases.
-                None => {
-                    FindingCode::from_name(&incident.key.code).map(|_| (FindingEvent::Ended, now))
-                }
-            }
-        };
-        let Some((event, at)) = end else {
-            return;
-        };
-        incident.ended_at = Some(at);
-        let remaining = records
+    /// The incidents that the findings would open. A symptom can be confirmed before the finding that shows its cause.
+    fn shown_incidents(&self, records: &[FindingRecord]) -> Vec<Incident> {
+        let mut shown = Vec::new();
+        for record in records
             .iter()
-            .filter(|it| incident.has_finding(it.id) && self.findings.contains_key(&it.key));
-        incident.remaining = remaining.map(|record| record.key.clone()).collect();
-        if !incident.changes.is_empty() {
-            incident.record(event, now);
+            .filter(|it| self.findings.contains_key(&it.key))
+        {
+            let signs = self.signs_of(&record.key);
+            shown.extend(signs.iter().map(|sign| self.open(record, Some(sign))));
         }
+        shown
     }
 
-    /// Returns the outage's end, if it has come.
-    fn advance_outage(
-        &self,
-        incident: &mut Incident,
-        records: &[FindingRecord],
-        now: DateTime<Utc>,
-    ) -> Option<(FindingEvent, DateTime<Utc>)> {
-        let provider = self.provider_of(&incident.key);
-        if let Some(provider) = provider {
-            incident.update(provider);
-        }
-        let mut present = records
-            .iter()
-            .filter(|it| it.ended_at.is_none() && it.tracking.absent_since.is_none());
-        if present.any(|record| self.root_of(&record.key).as_ref() == Some(&incident.key)) {
-            (incident.absent_since, incident.recovered_at) = (None, None);
-            return None;
-        }
-        let (absent_since, began_at) = (
-            *incident.absent_since.get_or_insert(now),
-            Some(incident.began_at),
-        );
-        if provider.is_some_and(|it| {
-            it.failing_since.is_none() && it.accepted_at > began_at && it.refused_at < began_at
-        }) {
-            incident.recovered_at.get_or_insert(now);
-        } else if provider.is_some_and(|it| it.failing_since.is_some()) {
-            incident.recovered_at = None;
-        }
-        match incident.recovered_at {
-            Some(at) => (now - at >= CLEAR_AFTER).then_some((FindingEvent::Ended, at)),
-            None => (now - absent_since >= EXPIRE_AFTER)
-                .then_some((FindingEvent::Expired, absent_since)),
-        }
-    }
-
-    /// Adds a finding to the open incident that explains it, or else opens one with this `id`.
+    /// Adds a finding to the incidents of the faults that it shows, or else to one that explains it, or else to its own.
     fn adopt(
         &self,
         incidents: &mut Vec<Incident>,
         record: &FindingRecord,
-        records: &[FindingRecord],
+        shown: &[Incident],
         now: DateTime<Utc>,
-        id: Uuid,
     ) {
-        let finding = IncidentFinding {
-            id: record.id,
-            key: record.key.clone(),
-        };
-        let explains = |incident: &Incident| self.explains(incident, &record.key, record.began_at);
-        if let Some(open) = incidents
-            .iter_mut()
-            .find(|it| it.ended_at.is_none() && explains(it))
-        {
-            open.findings.push(finding);
-            return;
-        }
-        // A symptom can be confirmed before the finding that shows its cause.
-        let mut incident = records
+        let finding = IncidentFinding::from(record);
+        let open = incidents.iter().filter(|it| it.ended_at.is_none());
+        let unopened = shown
             .iter()
-            .filter(|root| self.findings.contains_key(&root.key))
-            .filter_map(|root| Some(self.open(id, self.root_of(&root.key)?, root, record.level)))
-            .filter(|new| {
-                !incidents
-                    .iter()
-                    .any(|it| it.ended_at.is_none() && it.key == new.key)
-            })
-            .find(explains)
-            .unwrap_or_else(|| self.open(id, record.key.clone(), record, record.level));
-        // Or even before that appears. The new incident then continues the symptom's, as it does that of a finding which
-        // has spread.
-        let earlier = incidents.iter().position(|it| {
-            let has_spread =
-                it.key.is_continued_by(&incident.key) && !self.findings.contains_key(&it.key);
-            it.ended_at.is_none()
-                && !it.is_group()
-                && (has_spread || self.explains(&incident, &it.key, it.began_at))
-        });
-        let mut event = FindingEvent::Began;
-        if let Some(earlier) = earlier.map(|index| incidents.remove(index)) {
-            if incident.level < earlier.level && !earlier.changes.is_empty() {
-                event = FindingEvent::Escalated;
+            .filter(|new| !open.clone().any(|it| it.covers(new)));
+        let explanation = open
+            .clone()
+            .chain(unopened)
+            .filter(|it| it.explains(&record.key, record.began_at))
+            .min_by_key(|it| it.failing_provider().is_none())
+            .cloned();
+        let signs = self.signs_of(&record.key);
+        for sign in &signs {
+            // A failing provider explains its routes.
+            let is_explained = explanation.is_some() && matches!(sign.fault, Fault::Route { .. });
+            if !sign.is_pending && !is_explained {
+                self.merge(incidents, self.open(record, Some(sign)), record, now);
             }
-            let level = incident.level.min(earlier.level);
-            incident.began_at = incident.began_at.min(earlier.began_at);
-            (incident.level, incident.highest_level) = (level, level.min(earlier.highest_level));
-            (incident.id, incident.findings, incident.changes) =
-                (earlier.id, earlier.findings, earlier.changes);
         }
-        incident.findings.push(finding);
-        // The post about an incident's end has covered the warnings that remain. A database outage has no such post.
-        let is_covered = incidents
+        if !incidents
             .iter()
-            .any(|it| it.has_finding(record.id) && !it.changes.is_empty());
-        if record.level == Level::Critical || !is_covered {
-            incident.record(event, now);
+            .any(|it| it.ended_at.is_none() && it.findings.contains(&finding))
+            && let Some(incident) =
+                explanation.or_else(|| signs.is_empty().then(|| self.open(record, None)))
+        {
+            self.merge(incidents, incident, record, now);
         }
-        incidents.push(incident);
     }
 
-    fn open(&self, id: Uuid, key: FindingKey, first: &FindingRecord, level: Level) -> Incident {
-        let code = FindingCode::from_name(&first.key.code);
-        let is_dated =
-            code.is_some_and(|code| DATED.contains(&code)) || self.causes.contains_key(&key);
-        let since = first.tracking.counted_since.filter(|_| is_dated);
-        let mut incident = Incident::new(
-            id,
-            key,
-            level,
-            since.unwrap_or(first.began_at).min(first.began_at),
-        );
-        let Some(provider) = self.provider_of(&incident.key) else {
-            return incident;
+    /// Adds a finding to the open incident that covers `new`, or else opens that.
+    fn merge(
+        &self,
+        incidents: &mut Vec<Incident>,
+        mut new: Incident,
+        record: &FindingRecord,
+        now: DateTime<Utc>,
+    ) {
+        let finding = IncidentFinding::from(record);
+        if let Some(open) = incidents
+            .iter_mut()
+            .find(|it| it.ended_at.is_none() && it.covers(&new))
+        {
+            if !open.findings.contains(&finding) {
+                open.findings.push(finding);
+                // A quiet channel may have failed first, and show it last.
+                if matches!(new.fault, Some(Fault::Route { .. })) {
+                    open.began_at = open.began_at.min(new.began_at);
+                }
+            }
+            return;
+        }
+        new.level = self.level_for(&new, record).unwrap_or(record.level);
+        new.highest_level = new.level;
+        let is_crash = matches!(new.fault, Some(Fault::Crash { .. }));
+        let earlier = incidents
+            .iter()
+            .position(|it| !is_crash && self.is_continued_by(it, &new));
+        let mut event = FindingEvent::Began;
+        if let Some(earlier) = earlier.map(|index| incidents.remove(index)) {
+            if new.level < earlier.level && !earlier.changes.is_empty() {
+                event = FindingEvent::Escalated;
+            }
+            let level = new.level.min(earlier.level);
+            new.began_at = new.began_at.min(earlier.began_at);
+            (new.level, new.highest_level) = (level, level.min(earlier.highest_level));
+            (new.id, new.findings, new.changes) = (earlier.id, earlier.findings, earlier.changes);
+        }
+        if !new.findings.contains(&finding) {
+            new.findings.push(finding);
+        }
+        // The post about an incident's end has covered the warnings that remain.
+        let is_covered = incidents
+            .iter()
+            .any(|it| it.ended_at.is_some() && it.has_finding(record.id) && !it.changes.is_empty());
+        if new.level == Level::Critical || is_crash || !is_covered {
+            new.record(event, now);
+        }
+        incidents.push(new);
+    }
+
+    /// Whether `earlier` has spread to `new`, or was a symptom that appeared before its cause.
+    fn is_continued_by(&self, earlier: &Incident, new: &Incident) -> bool {
+        let key = &earlier.key;
+        let has_spread = match earlier.fault() {
+            None => {
+                key.is_continued_by(&new.key) && !self.findings.contains_key(key)
+                    || self.signs_of(key).iter().any(|sign| new.is_shown_by(sign))
+            }
+            Some(Fault::Route { .. }) => new.covers(earlier),
+            Some(_) => return false,
         };
-        if incident.is_outage() {
+        earlier.ended_at.is_none() && (has_spread || new.explains(key, earlier.began_at))
+    }
+
+    /// The incident that a finding begins, without an id. With a `sign` it is that of a fault.
+    fn open(&self, first: &FindingRecord, sign: Option<&FaultSign>) -> Incident {
+        let code = FindingCode::from_name(&first.key.code);
+        let is_dated = code.is_some_and(|code| DATED.contains(&code));
+        let since = sign
+            .and_then(|sign| sign.since)
+            .or(first.tracking.counted_since.filter(|_| is_dated));
+        let key = sign.map_or_else(|| first.key.clone(), FaultSign::incident_key);
+        let mut incident = Incident::new(
+            Uuid::nil(),
+            key,
+            first.level,
+            since.unwrap_or(first.began_at),
+        );
+        incident.fault = sign.map(|sign| sign.fault.clone());
+        if let Some(provider) = incident
+            .failing_provider()
+            .and_then(|name| self.providers.get(name))
+        {
             incident.began_at = incident
                 .began_at
                 .min(provider.failing_since.unwrap_or(first.began_at));
             incident.cause.clone_from(&provider.cause);
-            incident.update(provider);
-        } else if code == Some(Undelivered) {
-            let channels = first
-                .key
-                .channel
-                .as_ref()
-                .map_or_else(|| provider.channels.keys().collect(), |name| vec![name]);
-            incident.channels = channels
-                .into_iter()
-                .map(|name| (name.clone(), ChannelState::default()))
-                .collect();
         }
+        self.refresh(&mut incident);
         incident
     }
 
-    /// Whether an incident explains a finding that appeared at this time.
-    fn explains(&self, incident: &Incident, key: &FindingKey, appeared_at: DateTime<Utc>) -> bool {
-        let is_symptom = symptoms(&incident.key.code)
-            .iter()
-            .any(|code| code.as_str() == key.code);
-        let is_in_scope =
-            incident
-                .failing_provider()
-                .is_none_or(|failing| match (&key.provider, &key.channel) {
-                    (Some(provider), _) => provider == failing,
-                    (None, channel) => channel
-                        .as_ref()
-                        .is_some_and(|name| incident.channels.contains_key(name)),
-                });
-        incident.key == *key
-            || self.root_of(key).as_ref() == Some(&incident.key)
-            || is_symptom && is_in_scope && appeared_at >= incident.began_at
+    /// Updates an incident's cause, and the channels whose messages it counts.
+    fn refresh(&self, incident: &mut Incident) {
+        if let Some(provider) = incident
+            .failing_provider()
+            .and_then(|name| self.providers.get(name))
+        {
+            incident.update(provider);
+        } else if matches!(incident.fault(), Some(Fault::Database | Fault::Broker)) {
+            incident.add_backlogs(&self.backlogs);
+        }
+        // The most urgent finding comes first, and its cause wins.
+        for sign in self.signs.iter().rev() {
+            // Beside an older process, the finding's own incident stands in for that of a route or an intake.
+            let is_own = incident.key == sign.finding && !incident.is_group();
+            if incident.is_shown_by(sign) || is_own && !matches!(sign.fault, Fault::Crash { .. }) {
+                incident.add_sign(sign);
+            }
+        }
     }
 
-    /// The key of the incident that a finding shows, if that can absorb others.
-    fn root_of(&self, key: &FindingKey) -> Option<FindingKey> {
-        let provider = match (FindingCode::from_name(&key.code)?, &key.channel) {
-            // `resends_waiting` names a provider only if receipts blame its account.
-            (ProviderUnavailable | ResendsWaiting, _) | (ProviderAvoided, None) => {
-                key.provider.as_ref()?
-            }
-            (ChannelFailing, Some(channel)) => {
-                let mut providers = self.providers.iter();
-                providers
-                    .find(|(_, it)| {
-                        it.failing_since.is_some() && it.channels.contains_key(channel)
-                    })?
-                    .0
-            }
-            (_, _) => return (!symptoms(&key.code).is_empty()).then(|| key.clone()),
+    /// The level that a finding gives one of its incidents. `None` if it is gone, or now shows only other faults of that kind.
+    fn level_for(&self, incident: &Incident, record: &FindingRecord) -> Option<Level> {
+        let Some(fault) = incident.fault() else {
+            return Some(record.level);
         };
-        Some(FindingKey {
-            code: ProviderUnavailable.to_string(),
-            provider: Some(provider.clone()),
-            ..FindingKey::default()
-        })
+        // The most urgent level sorts first.
+        let level = self.findings.get(&record.key)?.level.max(record.level);
+        let mut signs = self.signs_of(&record.key);
+        signs.retain(|sign| discriminant(&sign.fault) == discriminant(&fault));
+        let own = signs.iter().filter(|sign| fault.covers(&sign.fault));
+        own.map(|sign| level.max(sign.max_level))
+            .min()
+            .or(signs.is_empty().then_some(level))
     }
 
-    fn provider_of(&self, key: &FindingKey) -> Option<&ProviderState> {
-        self.providers.get(key.provider.as_ref()?)
+    /// The faults that a finding shows, as far as every running process knows their kind.
+    pub(super) fn signs_of(&self, key: &FindingKey) -> Vec<FaultSign> {
+        let failing = self.providers.iter().find(|(_, it)| {
+            key.code == ChannelFailing.as_str()
+                && it.failing_since.is_some()
+                && key
+                    .channel
+                    .as_ref()
+                    .is_some_and(|name| it.channels.contains_key(name))
+        });
+        let failing = failing.map(|(name, _)| Fault::Provider {
+            provider: name.clone(),
+        });
+        self.signs
+            .iter()
+            .filter(|sign| sign.finding == *key && !self.has_older_process)
+            .cloned()
+            .chain(
+                Fault::of_key(key)
+                    .or(failing)
+                    .map(|fault| FaultSign::new(fault, key.clone())),
+            )
+            .collect()
     }
 }

@@ -1,22 +1,31 @@
-//! Groups findings by their cause. A failing provider, database or broker absorbs the findings that it explains, and any
-//! other finding is an incident of its own. [`grouping`] has the rules.
+//! Groups findings by their cause. The incident of a [`Fault`] has the findings that show it or that it explains, counts
+//! its messages, and ends with a recovery. Any other finding is an incident of its own. [`grouping`] has the rules.
 
 pub mod cause;
 pub mod effect;
+pub mod fault;
 pub mod grouping;
+mod recovery;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::cause::Cause;
-use super::alert::{DATABASE_UNREACHABLE, plain_name};
-use super::history::{FindingEvent, FindingKey};
+use self::cause::{Cause, CauseKind};
+use self::fault::{Fault, FaultSign};
+use super::alert::plain_name;
+use super::history::{FindingEvent, FindingKey, FindingRecord};
 use super::{FindingCode, Level};
+
+/// A consumer has subscribed again this long after the database or the broker is back.
+const RESUBSCRIBED_WITHIN: TimeDelta = TimeDelta::minutes(1);
+
+/// How many messages a queue held, and when.
+pub type QueueBacklog = (u64, DateTime<Utc>);
 
 /// Findings with one cause, from the first failure to the recovery. It is stored as JSON, so fields may only be added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,15 +33,22 @@ pub struct Incident {
     pub id: Uuid,
     /// The finding that stands for its cause. For a provider that is `provider_unavailable`, whichever showed it.
     pub key: FindingKey,
+    /// 0.6.0 neither writes nor keeps this, so read it with [`Incident::fault`].
+    pub fault: Option<Fault>,
     pub cause: Option<Cause>,
+    /// Its provider also accepts requests.
+    #[serde(default)]
+    pub is_intermittent: bool,
     pub level: Level,
     pub highest_level: Level,
-    /// Those of the finding with its key.
+    /// Those of the finding with its key. A crash counts the messages that were in flight.
     pub count: u64,
     pub total: u64,
     pub began_at: DateTime<Utc>,
     pub ended_at: Option<DateTime<Utc>>,
-    /// For an outage: since when no finding has shown it, and since when it is known to be over.
+    /// A route's latest failure.
+    pub failed_at: Option<DateTime<Utc>>,
+    /// For a fault: since when no finding has shown it, and since when it is known to be over.
     pub absent_since: Option<DateTime<Utc>>,
     pub recovered_at: Option<DateTime<Utc>>,
     /// The channels whose messages it affects. Empty if it does not count messages.
@@ -50,6 +66,15 @@ pub struct IncidentFinding {
     pub key: FindingKey,
 }
 
+impl From<&FindingRecord> for IncidentFinding {
+    fn from(record: &FindingRecord) -> Self {
+        Self {
+            id: record.id,
+            key: record.key.clone(),
+        }
+    }
+}
+
 /// An event, with the levels that followed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IncidentChange {
@@ -65,7 +90,7 @@ pub struct ChannelState {
     /// It has no healthy provider.
     pub is_stopped: bool,
     /// How many messages RabbitMQ last held while it was stopped, and when. They reach the ledger only afterwards.
-    pub in_queue: Option<(u64, DateTime<Utc>)>,
+    pub in_queue: Option<QueueBacklog>,
 }
 
 /// What an evaluation knows about a provider.
@@ -77,6 +102,7 @@ pub struct ProviderState {
     pub failing_since: Option<DateTime<Utc>>,
     /// That of its latest failure.
     pub cause: Option<Cause>,
+    pub is_intermittent: bool,
     pub accepted_at: Option<DateTime<Utc>>,
     /// When a receipt last blamed the account, if nothing sent later was delivered.
     pub refused_at: Option<DateTime<Utc>>,
@@ -89,13 +115,16 @@ impl Incident {
         Self {
             id,
             key,
+            fault: None,
             cause: None,
+            is_intermittent: false,
             level,
             highest_level: level,
             count: 0,
             total: 0,
             began_at,
             ended_at: None,
+            failed_at: None,
             absent_since: None,
             recovered_at: None,
             channels: BTreeMap::new(),
@@ -105,20 +134,52 @@ impl Incident {
         }
     }
 
-    /// "twilio answered 502", or "a template failed at …".
+    /// `None` if it only follows one finding.
+    #[must_use]
+    pub fn fault(&self) -> Option<Fault> {
+        self.fault.clone().or_else(|| Fault::of_key(&self.key))
+    }
+
+    /// The provider and the destination to which its messages are limited. Beside 0.6.0, only its key names them.
+    #[must_use]
+    pub fn route(&self) -> Option<(&str, Option<&str>)> {
+        match &self.fault {
+            Some(Fault::Route {
+                provider,
+                destination,
+            }) => Some((provider, destination.as_deref())),
+            _ if self.is_group() => None,
+            _ => Some((self.key.provider.as_deref()?, self.key.country.as_deref())),
+        }
+    }
+
+    /// What has failed, as the subject of a sentence.
+    #[must_use]
+    pub fn subject(&self) -> String {
+        match (self.fault(), &self.key.provider) {
+            (Some(fault), _) => fault.subject(),
+            (None, Some(provider)) => plain_name(provider),
+            (None, None) => "a template".to_owned(),
+        }
+    }
+
+    /// "twilio answered 502", or "a worker died with 32 messages in flight".
     #[must_use]
     pub fn describe_cause(&self) -> Option<String> {
-        let (subject, cause) = match self.failing_provider() {
-            Some(provider) => (
-                plain_name(provider),
-                self.cause.clone().unwrap_or(Cause::UNKNOWN),
-            ),
-            None => ("a template".to_owned(), self.cause.clone()?),
-        };
-        Some(format!(
-            "{subject} {}",
+        let cause = self
+            .cause
+            .clone()
+            .or(self.failing_provider().map(|_| Cause::UNKNOWN))?;
+        let text = format!(
+            "{} {}",
+            self.subject(),
             cause.describe().replacen("been ", "was ", 1)
-        ))
+        );
+        Some(match (cause.kind, self.count) {
+            (CauseKind::Crash, 1) => format!("{text} with 1 message in flight"),
+            (CauseKind::Crash, count) => format!("{text} with {count} messages in flight"),
+            (_, _) => text,
+        })
     }
 
     /// The provider, if this is its outage.
@@ -133,12 +194,42 @@ impl Incident {
     /// Whether it can absorb other findings.
     #[must_use]
     pub fn is_group(&self) -> bool {
-        self.is_outage() || !grouping::symptoms(&self.key.code).is_empty()
+        self.fault().is_some()
     }
 
-    /// Whether a recovery ends it, rather than the end of a finding.
-    fn is_outage(&self) -> bool {
-        self.failing_provider().is_some() || self.key.code == DATABASE_UNREACHABLE
+    fn is_shown_by(&self, sign: &FaultSign) -> bool {
+        self.fault().is_some_and(|fault| fault.covers(&sign.fault))
+    }
+
+    /// Whether it makes the other incident unnecessary.
+    fn covers(&self, other: &Self) -> bool {
+        match (self.fault(), other.fault()) {
+            (Some(fault), Some(other)) => fault.covers(&other),
+            (fault, other_fault) => fault == other_fault && self.key == other.key,
+        }
+    }
+
+    /// Whether a finding that appeared at this time is one of its symptoms.
+    fn explains(&self, key: &FindingKey, appeared_at: DateTime<Utc>) -> bool {
+        let Some(fault) = self.fault() else {
+            return false;
+        };
+        let overlaps =
+            |a: &Option<String>, b: &Option<String>| a.is_none() || b.is_none() || a == b;
+        let is_in_scope = match (fault.provider(), &key.provider) {
+            (Some(own), Some(named)) => own == named && overlaps(&self.key.country, &key.country),
+            (Some(_), None) => key
+                .channel
+                .as_ref()
+                .is_some_and(|name| self.channels.contains_key(name)),
+            (None, _) => overlaps(&self.key.channel, &key.channel),
+        };
+        is_in_scope
+            && appeared_at >= self.began_at
+            && fault
+                .symptoms()
+                .iter()
+                .any(|code| code.as_str() == key.code)
     }
 
     #[must_use]
@@ -172,14 +263,14 @@ impl Incident {
         });
     }
 
-    /// An outage keeps its highest level: its backlog comes and goes, and must not page each time.
+    /// A fault keeps its highest level: its backlog comes and goes, and must not page each time.
     fn set_level(&mut self, level: Level, now: DateTime<Utc>) {
         // The most urgent level sorts first.
         let event = if level < self.level && self.changes.is_empty() {
             FindingEvent::Began
         } else if level < self.level {
             FindingEvent::Escalated
-        } else if level > self.level && !self.is_outage() {
+        } else if level > self.level && !self.is_group() {
             FindingEvent::Downgraded
         } else {
             return;
@@ -188,9 +279,37 @@ impl Incident {
         self.record(event, now);
     }
 
+    fn add_sign(&mut self, sign: &FaultSign) {
+        self.cause = sign.cause.clone().or(self.cause.take());
+        self.count = self.count.max(sign.count);
+        self.failed_at = self.failed_at.max(sign.failed_at);
+        for name in &sign.channels {
+            self.channels.entry(name.clone()).or_default();
+        }
+    }
+
+    /// Keeps the longest queue that a consumer found after this outage.
+    fn add_backlogs(&mut self, backlogs: &BTreeMap<String, Option<QueueBacklog>>) {
+        // The claims that waited for the database are stored before the queue is measured, and are in it too.
+        let start = (self.fault() == Some(Fault::Database)).then_some(self.began_at);
+        for (name, backlog) in backlogs {
+            let backlog = backlog.filter(|(_, at)| {
+                *at >= self.began_at
+                    && self
+                        .recovered_at
+                        .is_none_or(|end| *at <= end + RESUBSCRIBED_WITHIN)
+            });
+            let known = &mut self.channels.entry(name.clone()).or_default().in_queue;
+            if backlog.map(|(count, _)| count) > known.map(|(count, _)| count) {
+                *known = backlog.map(|(count, at)| (count, start.unwrap_or(at)));
+            }
+        }
+    }
+
     fn update(&mut self, provider: &ProviderState) {
         if provider.failing_since.is_some() && provider.cause.is_some() {
             self.cause.clone_from(&provider.cause);
+            self.is_intermittent = provider.is_intermittent;
         }
         for (name, new) in &provider.channels {
             let old = self.channels.entry(name.clone()).or_default();

@@ -2,10 +2,10 @@
 
 use chrono::TimeDelta;
 
-use super::cause::CauseKind;
 use super::effect::{AffectedMessage, Effect};
 use super::*;
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
+use crate::domain::health::acknowledgement::Acknowledgement;
 use crate::domain::health::history::{Evaluation, Observation};
 use crate::domain::phase::Phase;
 use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
@@ -13,18 +13,46 @@ use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
 /// Each word is a finding, as `CODE/CHANNEL/PROVIDER` with `!` if it is critical, or a fact: `failing`, `accepted` and
-/// `blamed` about `twilio`, which serves `sms`, or `database`.
+/// `blamed` about `twilio`, which serves `sms`, `database`, `older` or `acknowledged`. `>NAME` says that the last
+/// finding shows that route (`*` is all of them) or crash, with `?` while it is pending.
 fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
     let (mut evaluation, mut twilio) = (Evaluation::default(), ProviderState::default());
     twilio
         .channels
         .insert("sms".into(), ChannelState::default());
+    let mut last = FindingKey::default();
     for word in words.split_whitespace() {
         match word {
             "failing" => twilio.failing_since = Some(START + TimeDelta::minutes(10)),
             "accepted" => twilio.accepted_at = Some(now),
             "blamed" => twilio.refused_at = Some(now),
             "database" => evaluation.database_failed_at = Some(START),
+            "older" => evaluation.has_older_process = true,
+            "acknowledged" => evaluation.acknowledgements.push(Acknowledgement {
+                code: FindingCode::Undelivered,
+                channel: None,
+                provider: Some("twilio".into()),
+                headline: String::new(),
+                at: now,
+                by: String::new(),
+                reason: String::new(),
+            }),
+            _ if word.starts_with('>') => {
+                let name = word.trim_matches(['>', '?']).to_owned();
+                let fault = match &*last.code {
+                    "undelivered" => Fault::Route {
+                        provider: "twilio".into(),
+                        destination: Some(name).filter(|it| it != "*"),
+                    },
+                    "quarantined" => Fault::Intake { channel: name },
+                    _ => Fault::Crash { process: name },
+                };
+                evaluation.signs.push(FaultSign {
+                    is_pending: word.ends_with('?'),
+                    failed_at: Some(START),
+                    ..FaultSign::new(fault, last.clone())
+                });
+            }
             _ => {
                 let mut parts = word.trim_end_matches('!').split('/').map(str::to_owned);
                 let mut next = || parts.next().filter(|part| !part.is_empty());
@@ -34,6 +62,7 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
                     provider: next(),
                     ..FindingKey::default()
                 };
+                last.clone_from(&key);
                 let level = if word.ends_with('!') {
                     Level::Critical
                 } else {
@@ -234,7 +263,7 @@ fn the_database_and_the_broker_absorb_what_follows_them() {
             (6, "overdue/sms! stats_stale"),
             (8, ""),
         ],
-        &["database_unreachable from 0, with 2:"],
+        &["database_unreachable from 0, with 2: ended critical 10"],
     );
     check(
         &[
@@ -247,14 +276,97 @@ fn the_database_and_the_broker_absorb_what_follows_them() {
 }
 
 #[test]
-fn a_warning_that_outlasts_a_database_outage_is_posted() {
+fn a_warning_that_outlasts_a_database_outage_is_named_by_its_end() {
     check(
         &[(5, "database parked/sms"), (6, "parked/sms")],
         &[
-            "database_unreachable from 0, with 1:",
-            "parked from 5, with 1: began warning 10",
+            "database_unreachable from 0, with 1: ended critical 10",
+            "parked from 5, with 1:",
         ],
     );
+}
+
+const FRANCE: &str = "undelivered/sms/twilio! >FR";
+
+#[test]
+fn a_route_has_one_incident_that_stays_critical_and_can_widen() {
+    let all = format!("{FRANCE} undelivered/codes/twilio! >FR late_delivery//twilio");
+    check(
+        &[(1, &all), (9, "undelivered/sms/twilio >FR"), (30, "")],
+        &["undelivered from 1, with 3: began critical 2, ended critical 35"],
+    );
+    check(
+        &[(1, FRANCE), (5, "undelivered/sms/twilio! >*"), (9, FRANCE)],
+        &["undelivered from 1, with 1: began critical 2, began critical 5"],
+    );
+    check(
+        &[
+            (1, "undelivered/mail/twilio! >web.de >gmail.com"),
+            (9, "undelivered/mail/twilio! >web.de"),
+        ],
+        &[
+            "undelivered from 1, with 1: began critical 2, ended critical 14",
+            "undelivered from 1, with 1: began critical 2",
+        ],
+    );
+    check(
+        &[(11, &format!("{FRANCE} {DOWN}"))],
+        &["provider_unavailable from 10, with 2: began critical 12"],
+    );
+    let (incidents, _) = play(&[(1, &format!("older {all}"))], 5);
+    assert_eq!(
+        Vec::from_iter(incidents.iter().map(Incident::is_group)),
+        [false; 3]
+    );
+}
+
+#[test]
+fn neither_an_acknowledgement_nor_a_day_proves_that_a_route_has_recovered() {
+    for (end, event, is_proven) in [
+        ((9, ""), FindingEvent::Ended, true),
+        ((9, "acknowledged"), FindingEvent::Ended, false),
+        ((1440, ""), FindingEvent::Expired, false),
+    ] {
+        let incident = play(&[(1, FRANCE), end], 1500).0.remove(0);
+        assert_eq!(
+            (incident.changes[1].event, incident.recovered_at.is_some()),
+            (event, is_proven)
+        );
+    }
+}
+
+#[test]
+fn a_crash_is_silent_while_pending_and_lasts_while_its_messages_are_parked() {
+    check(&[(1, "in_doubt/sms >a?"), (5, "")], &[]);
+    check(
+        &[
+            (1, "in_doubt/sms >a?"),
+            (6, "in_doubt/sms >a"),
+            (31, "parked/sms >a"),
+            (40, "parked/sms >a >b"),
+            (50, "parked/sms >b"),
+        ],
+        &[
+            "in_doubt from 1, with 2: began warning 6, ended warning 55",
+            "in_doubt from 31, with 1: began warning 40",
+        ],
+    );
+}
+
+#[test]
+fn a_repaired_intake_ends_and_its_quarantine_is_not_posted_again() {
+    check(
+        &[(1, "quarantined/sms! >sms"), (10, "quarantined")],
+        &[
+            "quarantined from 1, with 2: began critical 2, ended critical 15",
+            "quarantined from 10, with 1:",
+        ],
+    );
+    // Beside an older process, it only stops paging.
+    let incident = play(&[(1, "quarantined/sms!"), (10, "quarantined")], 15)
+        .0
+        .remove(0);
+    assert_eq!(incident.level, Level::Warning);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Incidents: their posts, their pages and their resends.
 
+mod partial;
 mod posts;
+mod processes;
 pub mod resend;
 mod shop;

@@ -8,7 +8,7 @@ use crate::harness::HttpClient;
 const CONSOLE: &str = "url = 'https://nuncio.example.com/'";
 const REVOKED: Option<(u16, u32)> = Some((401, 20003));
 
-async fn break_template(shop: &mut Shop) {
+pub async fn break_template(shop: &mut Shop) {
     for id in 1..=5 {
         assert_ne!(
             shop.post(

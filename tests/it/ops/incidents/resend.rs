@@ -227,14 +227,17 @@ fn an_incident_of_one_country_resends_only_its_failures() {
         let mut ids = Vec::new();
         for to in ["+491711234567", "+442079460018"] {
             let id = h.accept(notification("sms", to)).await;
-            h.set(id, "recipient = key, phase = 'failed', settled_at = now()")
-                .await;
+            h.set(
+                id,
+                "recipient = key, provider = 'sms', phase = 'failed', settled_at = now()",
+            )
+            .await;
             ids.push(id);
         }
         let id = record_outage(&h).await.to_string();
         let setup = r#"
             insert into error_detail select id, attempt, phase, settled_at, 'attempts_exhausted' from entry;
-            update incident set record = record || '{"key": {"code": "undelivered", "country": "DE"}}'"#;
+            update incident set record = record - 'fault' || '{"key": {"code": "undelivered", "provider": "sms", "country": "DE"}}'"#;
         sqlx::raw_sql(setup).execute(&h.pool).await.unwrap();
         h.resolve(&["--incident", &id, "--resend", "--yes", "--expect", "1"])
             .await;

@@ -26,6 +26,10 @@ const AGE: &str = "
     update closed_provider set closed_since = closed_since - T, opens_at = opens_at - T, probe_ends_at = null;
     update account_refusal set refused_at = refused_at - T;
     update receipt_code set at = at - T;
+    update acceptance set at = at - T;
+    update failed_request set first_at = first_at - T, last_at = last_at - T;
+    update provider_request set requested_at = requested_at - T, ended_at = ended_at - T, recorded_at = recorded_at - T;
+    update finding set counted_since = counted_since - T;
     update finding set began_at = began_at - T, milder_since = milder_since - T, absent_since = absent_since - T;
     update finding_change set alert_due_at = alert_due_at - T;
     update incident set alert_due_at = alert_due_at - T, record = record || jsonb_build_object(
@@ -37,6 +41,7 @@ pub struct Shop {
     chat: Chat,
     /// Twilio's status and error code, while it fails.
     fault: Arc<Mutex<Option<(u16, u32)>>>,
+    received: Arc<Mutex<Vec<String>>>,
     process: Option<Worker>,
 }
 
@@ -45,8 +50,9 @@ impl Shop {
     pub async fn open(alerts: &str, console: &str) -> Self {
         let (world, chat) = tokio::join!(World::new(), Chat::serve());
         let fault = Arc::<Mutex<Option<(u16, u32)>>>::default();
-        let current = fault.clone();
-        let respond = move |method: Method| async move {
+        let received = Arc::<Mutex<Vec<String>>>::default();
+        let (current, recipients) = (fault.clone(), received.clone());
+        let respond = move |method: Method, form: String| async move {
             let (status, body) = match *current.lock().unwrap() {
                 Some((status, code)) => {
                     (status, json!({ "code": code, "message": "Ask @channel" }))
@@ -57,6 +63,12 @@ impl Shop {
                     json!({ "sid": format!("SM{}", Uuid::new_v4().simple()) }),
                 ),
             };
+            let to = url::form_urlencoded::parse(form.as_bytes())
+                .filter(|(name, _)| name == "To" && status == 201);
+            recipients
+                .lock()
+                .unwrap()
+                .extend(to.map(|(_, to)| to.into_owned()));
             (StatusCode::from_u16(status).unwrap(), Json(body))
         };
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -81,6 +93,7 @@ impl Shop {
             config,
             chat,
             fault,
+            received,
             process: None,
         };
         shop.start().await;
@@ -89,6 +102,11 @@ impl Shop {
 
     pub fn fail(&self, fault: Option<(u16, u32)>) {
         *self.fault.lock().unwrap() = fault;
+    }
+
+    /// The recipients of the messages that Twilio has accepted.
+    pub fn received(&self) -> Vec<String> {
+        self.received.lock().unwrap().clone()
     }
 
     /// Starts a process, and waits for its first evaluation.
@@ -123,13 +141,7 @@ impl Shop {
     }
 
     pub async fn wait_for(&self, condition: &str) {
-        wait_until(condition, async || {
-            let query = sqlx::query_scalar::<_, Option<bool>>(AssertSqlSafe(format!(
-                "select ({condition})"
-            )));
-            (query.fetch_one(&self.world.database.pool).await.unwrap() == Some(true)).then_some(())
-        })
-        .await;
+        wait_for(&self.world, condition).await;
     }
 
     pub async fn wait_for_log(&mut self, text: &str) -> String {
@@ -207,6 +219,15 @@ impl Shop {
         assert_eq!(exit.code, Some(0), "{exit:?}");
         exit.stdout
     }
+}
+
+pub async fn wait_for(world: &World, condition: &str) {
+    wait_until(condition, async || {
+        let query =
+            sqlx::query_scalar::<_, Option<bool>>(AssertSqlSafe(format!("select ({condition})")));
+        (query.fetch_one(&world.database.pool).await.unwrap() == Some(true)).then_some(())
+    })
+    .await;
 }
 
 /// One post a line, without times, ids and paths.

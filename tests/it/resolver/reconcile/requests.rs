@@ -18,6 +18,8 @@ use super::{count, reconcile, send};
 use crate::harness::{
     Channel, Config, HttpClient, Sandbox, Supports, Worker, World, recipient, wait_until,
 };
+use crate::ops::health::harness;
+use crate::ops::incidents::resend::record_outage;
 use crate::receipts::phases::receipt;
 
 /// A channel that resends once, after a second.
@@ -435,4 +437,67 @@ async fn forgetting_a_recipient_drops_the_pending_resend() {
     .await;
     assert_eq!(count(&shop.world, pending).await, 0);
     assert_eq!(count(&shop.world, "entry where last_text is null").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_incident_counts_no_duplicate_that_a_complete_listing_lacks() {
+    use Fault::{CutAfterAccept, Drop};
+    let shop = Shop::new(codes(Supports::FuzzyLookup), false).await;
+    let (world, log_lag) = (&shop.world, Some(Duration::from_secs(3600)));
+    let scripts = [
+        ("once", [Drop, Fault::Ok]),
+        ("twice", [CutAfterAccept, Fault::Ok]),
+        ("parked", [CutAfterAccept, Drop]),
+    ];
+    let script = scripts
+        .map(|(key, faults)| (World::reference("sms", key).to_string(), faults.to_vec()))
+        .into();
+    world
+        .sandbox
+        .plan(FaultPlan {
+            log_lag,
+            script,
+            ..FaultPlan::default()
+        })
+        .await;
+    send(
+        world,
+        &shop.config,
+        "worker,resolver",
+        &scripts.map(|(key, _)| key),
+    )
+    .await;
+    world.sandbox.plan(FaultPlan::default()).await;
+    super::age_requests(world).await;
+    send(
+        world,
+        &shop.config,
+        "worker",
+        &["once", "twice", "parked", "control"],
+    )
+    .await;
+    let id = record_outage(&harness(world)).await;
+    let list = format!("list --incident {id}:duplicate");
+    assert_eq!(
+        shop.select(&list, "/rows", &["key"]).await,
+        json!([["once"], ["twice"]])
+    );
+
+    shop.wait_for("entry where key = 'control' and accepted_at < now() - interval '2 s'")
+        .await;
+    let (_, report) = reconcile(world, &shop.config, &[]).await;
+    assert_eq!(
+        shop.select(&list, "/rows", &["key"]).await,
+        json!([["twice"]]),
+        "{report}"
+    );
+    assert_eq!(world.sandbox.counts().await.values().sum::<u64>(), 4 + 1);
+    assert_eq!(
+        count(
+            world,
+            "entry where phase = 'sent' and possible_duplicates = 1"
+        )
+        .await,
+        3
+    );
 }

@@ -1,0 +1,157 @@
+//! The details of crashes, failing routes and intermittent failures. A healthy process reads none of them.
+
+use chrono::{DateTime, Utc};
+
+use crate::domain::health::FindingCode;
+use crate::domain::recipient::destination;
+use crate::ledger::{Ledger, LedgerError};
+
+/// Of a provider's undelivered, refused and latest messages, this many each are read.
+const MAX_RESULTS: i64 = 500;
+
+/// What a dead process had in flight on one channel and provider.
+#[derive(Clone, Debug, Default)]
+pub struct LostClaims {
+    pub process: String,
+    pub channel: String,
+    pub provider: String,
+    /// When its first lease was found expired.
+    pub at: DateTime<Utc>,
+    pub count: i64,
+    /// Those of them that the crash still leaves in doubt, and parked.
+    pub in_doubt: i64,
+    pub parked: i64,
+}
+
+/// What became of a recent request.
+#[derive(Clone, Debug, Default)]
+pub struct RouteResult {
+    pub provider: String,
+    pub channel: String,
+    /// See [`destination::of_route`].
+    pub destination: &'static str,
+    pub at: DateTime<Utc>,
+    /// The finding that counts its failure. `None` if it was accepted and has not failed.
+    pub failure: Option<FindingCode>,
+    pub error_code: Option<String>,
+    pub is_delivered: bool,
+}
+
+/// A channel's messages whose first request failed in one minute.
+#[derive(Clone, Debug, Default)]
+pub struct FailedMinute {
+    pub channel: String,
+    pub start: DateTime<Utc>,
+    pub count: i64,
+    /// Those of the first 20 that have waited over a minute.
+    pub late: i64,
+}
+
+impl RouteResult {
+    /// Whether it shows that its route was free of this kind of failure.
+    #[must_use]
+    pub fn disproves(&self, code: &str) -> bool {
+        self.is_delivered || self.failure.is_none() && code == FindingCode::Refusals.as_str()
+    }
+}
+
+impl Ledger {
+    /// The crashes of the last hour, and those with an open incident, oldest first.
+    pub async fn lost_claims(&self) -> Result<Vec<LostClaims>, LedgerError> {
+        let query = sqlx::query_as!(
+            LostClaims,
+            r#"with crashed as (
+                -- A process that was only cut off has had a heartbeat since. Its row outlasts that by an hour.
+                select process from lost_claim l where at > now() - interval '1 hour'
+                    and not exists (select from process p where p.id = l.process and p.seen_at > l.at)
+                union select record->'fault'->>'process' from incident where ended_at is null
+             )
+             select process as "process!", channel as "channel!", provider as "provider!",
+                min(min(at)) over (partition by process) as "at!", count(distinct id) as "count!",
+                count(*) filter (where is_left and phase = 'sending') as "in_doubt!",
+                count(*) filter (where is_left and phase = 'parked') as "parked!"
+             from crashed join lost_claim l using (process) cross join lateral (
+                select id, channel, provider, phase, doubt_cause = 'worker_lost' and doubt_since <= l.at as is_left
+                from entry where id = l.notification_id offset 0) e
+             group by 1, 2, 3 order by 4, 1"#
+        );
+        self.fetch_all(query).await
+    }
+
+    /// A provider's latest failures and other results since a time, newest first.
+    pub async fn route_results(
+        &self,
+        provider: &str,
+        since: DateTime<Utc>,
+    ) -> Result<Vec<RouteResult>, LedgerError> {
+        let query = sqlx::query!(
+            r#"with found as (
+                (select notification_id as id from receipt_code
+                    where delivery = 'undelivered' and provider = $1 and at >= $2 order by at desc limit $3)
+                union (select id from entry
+                    where phase = 'failed' and phase <> 'sent' and provider = $1 and settled_at >= $2
+                    order by settled_at desc limit $3)
+                union (select id from (
+                        select id, provider from entry where accepted_at >= $2 order by accepted_at desc limit 20 * $3) latest
+                    where provider = $1 limit $3)
+             )
+             select n.channel as "channel!", recipient as "recipient!", r.at as "at!", r.status, r.code
+             from found cross join lateral (select * from notification where id = found.id offset 0) n
+             cross join lateral (
+                -- After a resend, only the records have each provider's result.
+                select ended_at as at, delivery as status, error_code as code from provider_request
+                where notification_id = n.id and provider = $1 and delivery in ('undelivered', 'delivered')
+                union all
+                select n.settled_at, coalesce(e.reason, n.delivery::text), e.code
+                from (select) one left join notification_error(
+                    n.id, n.attempt, n.phase::text, n.settled_at, n.delivery::text, n.delivery_at) e on true
+                where n.provider = $1 and (n.phase = 'sent' or e.reason = 'refused') and not exists (
+                    select from provider_request where notification_id = n.id and sends in (0, n.sends)
+                        and delivery in ('undelivered', 'delivered'))) r
+             where r.at >= $2 order by r.at desc"#,
+            provider,
+            since,
+            MAX_RESULTS,
+        );
+        let results = self
+            .fetch_all(query)
+            .await?
+            .into_iter()
+            .map(|row| RouteResult {
+                provider: provider.to_owned(),
+                channel: row.channel,
+                destination: destination::of_route(&row.recipient),
+                at: row.at,
+                failure: match row.status.as_deref() {
+                    Some("refused") => Some(FindingCode::Refusals),
+                    status => status.and_then(FindingCode::from_name),
+                },
+                error_code: row.code,
+                is_delivered: row.status.as_deref() == Some("delivered"),
+            });
+        Ok(results.collect())
+    }
+
+    /// Those of the last 15 minutes in which requests of these channels failed.
+    pub async fn failed_minutes(
+        &self,
+        channels: &[String],
+    ) -> Result<Vec<FailedMinute>, LedgerError> {
+        let query = sqlx::query_as!(
+            FailedMinute,
+            r#"select name as "channel!", start as "start!", cardinality(ids)::bigint as "count!",
+                (select count(*) from entry where id = any(ids[:20])
+                    and coalesce(settled_at, now()) > greatest(accepted_at, send_at) + interval '1 minute') as "late!"
+             from unnest($1::text[]) name,
+                generate_series(date_trunc('minute', now()) - interval '14 minutes', now(), '1 minute') start,
+                lateral (select array(select notification_id from failed_request
+                    where channel = name and first_at >= start and first_at < start + interval '1 minute'
+                        -- That trips the circuit breaker, or is a message's own fault.
+                        and reason <> 'account_refused'
+                    order by first_at limit 20000) as ids offset 0) failed
+             where ids <> '{}'"#,
+            channels,
+        );
+        self.fetch_all(query).await
+    }
+}

@@ -1,0 +1,165 @@
+//! Faults that leave other messages alone: one country, half of the requests, and one template.
+
+use serde_json::{Value, json};
+
+use super::posts::break_template;
+use super::shop::{Shop, stable};
+
+const SLACK: &str = "format = 'slack'\nlevel = 'critical'";
+
+/// Sends to these French numbers, and reports this status.
+async fn text_france(shop: &mut Shop, channel: &str, numbers: std::ops::Range<u32>, status: &str) {
+    let code = if status == "delivered" { "" } else { "30008" };
+    for number in numbers {
+        let to = format!("+3361234{number:04}");
+        shop.post(channel, json!({ "key": to, "to": to, "text": "Hello" }))
+            .await;
+        shop.report(channel, &to, status, code).await;
+    }
+}
+
+async fn open_incidents(shop: &Shop) -> Vec<Value> {
+    let stuck: Value = serde_json::from_str(&shop.nuncio("list --stuck --json").await).unwrap();
+    stuck["incidents"].as_array().unwrap().clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_country_is_one_incident_across_channels_and_outlasts_the_night() {
+    let mut shop = Shop::open(SLACK, "").await;
+    text_france(&mut shop, "codes", 100..125, "delivered").await;
+    shop.pass(2, "").await;
+    text_france(&mut shop, "orders", 0..3, "undelivered").await;
+    shop.pass(2, "").await;
+    text_france(&mut shop, "codes", 3..23, "undelivered").await;
+    shop.send("orders", "elsewhere").await;
+    shop.report("orders", "elsewhere", "undelivered", "30008")
+        .await;
+    shop.posts(1).await;
+
+    // The restarts have cut the route's sample short.
+    shop.pass(8 * 60, "delete from route_profile").await;
+    let incident = open_incidents(&shop).await.remove(0);
+    assert_eq!(incident["level"], "critical", "{incident}");
+    let resend = format!(
+        "resolve --incident {} --resend --reason fixed --by ann",
+        incident["id"].as_str().unwrap()
+    );
+    let (preview, warning) = (
+        format!("{resend} --dry-run"),
+        "route to FR has delivered nothing",
+    );
+    assert!(shop.nuncio(&preview).await.contains(warning));
+    text_france(&mut shop, "codes", 200..220, "delivered").await;
+    assert!(!shop.nuncio(&preview).await.contains(warning));
+    insta::assert_snapshot!(stable(&shop.posts(2).await), @r#"
+    {"text":"nuncio CRITICAL: twilio's route to `FR` has failed to deliver (30008) since TIME UTC. 23 messages were not delivered. Next: `nuncio list --stuck`"}
+    {"text":"nuncio RESOLVED: twilio's route to `FR` is back after 8 h TIME. 23 messages were not delivered. Next: `nuncio findings`"}
+    "#);
+
+    let before = shop.received().len();
+    shop.nuncio(&format!("{resend} --yes --expect 23")).await;
+    shop.world.wait_until_terminal(before).await;
+    let mut resent = shop.received().split_off(before);
+    resent.sort();
+    assert_eq!(
+        resent,
+        Vec::from_iter((0..23).map(|number| format!("+3361234{number:04}")))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beside_an_older_process_a_finding_stays_an_incident_of_its_own() {
+    let mut shop = Shop::open(SLACK, "").await;
+    let older =
+        "insert into process (id, host, pid, version, roles, started_at, seen_at, schema_version)
+        values ('older', 'web-1', 1, '0.6.0', 'console', now(), now() + interval '1 hour', 96)";
+    shop.pass(0, older).await;
+    break_template(&mut shop).await;
+    shop.posts(1).await;
+    let before = open_incidents(&shop).await.remove(0);
+    shop.pass(
+        0,
+        "update process set stopped_at = now() where id = 'older'",
+    )
+    .await;
+    let after = open_incidents(&shop).await.remove(0);
+    assert_eq!(
+        json!([before["fault"], after["fault"]["kind"], after["id"]]),
+        json!([null, "intake", before["id"]])
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provider_that_fails_half_of_its_requests_pages_once_messages_are_late() {
+    let mut shop = Shop::open(SLACK, "").await;
+    for minute in 1..=4 {
+        shop.fail(Some((502, 0)));
+        shop.send("orders", &format!("bad/{minute}")).await;
+        shop.wait_for(&format!("select count(*) = {minute} from failed_request"))
+            .await;
+        shop.wait_for("select failing_since > requested_at from last_acceptance")
+            .await;
+        shop.fail(None);
+        let key = format!("good/{minute}");
+        shop.send("orders", &key).await;
+        shop.report("orders", &key, "delivered", "").await;
+        // However slow the test is, the latest failure is recent.
+        shop.pass(
+            1,
+            "update last_acceptance set failed_at = now() + interval '3 min'",
+        )
+        .await;
+    }
+    shop.pass(
+        0,
+        "update finding set began_at = began_at - interval '1 min'",
+    )
+    .await;
+    shop.wait_for("exists (select from incident where record->>'level' = 'critical')")
+        .await;
+    let began = stable(&shop.posts(1).await[..1]);
+    assert!(
+        began.contains("CRITICAL: twilio has intermittently answered 502 since"),
+        "{began}"
+    );
+    shop.pass(6, "").await;
+    shop.world.wait_until_terminal(8).await;
+    assert_eq!(shop.received().len(), 4 + 4);
+    let ended = stable(&shop.posts(2).await[1..]);
+    assert!(
+        ended.contains("twilio is back after TIME. 4 messages were sent late"),
+        "{ended}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repaired_template_ends_its_incident_and_leaves_a_warning() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    break_template(&mut shop).await;
+    shop.posts(1).await;
+    shop.config.whole = shop
+        .config
+        .whole
+        .take()
+        .map(|file| file.replace("event.typo", "event.id"));
+    let age = "update intake_refusal set messages = (
+        select jsonb_object_agg(key, value::timestamptz - interval '40 min') from jsonb_each_text(messages))";
+    shop.pass(6, age).await;
+    assert_eq!(open_incidents(&shop).await[0]["level"], "critical");
+    assert_eq!(
+        shop.post("events", json!({ "id": 6, "time": chrono::Utc::now() }))
+            .await,
+        202
+    );
+    shop.world.wait_until_terminal(1).await;
+    shop.pass(0, "").await;
+    shop.pass(5, "").await;
+    shop.wait_for("exists (select from incident where ended_at is not null)")
+        .await;
+    let ended = stable(&shop.posts(2).await[1..]);
+    assert!(
+        ended.contains("RESOLVED: Messages were refused at intake") && !ended.contains('\n'),
+        "{ended}"
+    );
+    assert_eq!(open_incidents(&shop).await[0]["level"], "warning");
+}
