@@ -1680,12 +1680,15 @@ ALTER TABLE public.decision ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
 CREATE TABLE public.decision_provider (
     decision_id bigint NOT NULL,
     provider text NOT NULL,
-    quarantine_ids bigint[]
+    quarantine_ids bigint[],
+    resend_search text
 );
 
 ALTER TABLE ONLY public.decision_provider REPLICA IDENTITY FULL;
 
 COMMENT ON TABLE public.decision_provider IS 'The provider whose export a bulk decision is based on.';
+
+COMMENT ON COLUMN public.decision_provider.resend_search IS 'The filter of a bulk cancel as JSON, until it has searched for resends. Holds no recipient.';
 
 CREATE TABLE public.erasure (
     at timestamp with time zone DEFAULT now() NOT NULL,

@@ -107,6 +107,10 @@ fn render(decision: &BulkDecision) -> String {
     text += &format!("\n  {}\n  Reason: {}\n", decision.about, decision.reason);
     if left > 0 {
         text += &format!("  {left} pending. Resume with: nuncio decisions --continue {id}\n");
+    } else if decision.resend_search.is_some() {
+        text += &format!(
+            "  Its search for resends is pending. Resume with: nuncio decisions --continue {id}\n"
+        );
     }
     text
 }

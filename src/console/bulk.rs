@@ -234,8 +234,11 @@ pub(super) async fn confirm(
     AuthorizedForm(form): AuthorizedForm,
 ) -> Result<Response, ConsoleError> {
     let decision = console.decision(id).await?;
-    let expected = form.get("expect").and_then(|count| count.parse().ok());
-    if expected != Some(decision.total) {
+    let expected: Option<u32> = form.get("expect").and_then(|count| count.parse().ok());
+    // A confirmed cancel grows by the resends that it finds.
+    let is_repeat =
+        decision.confirmed_at.is_some() && expected.is_some_and(|it| it < decision.total);
+    if expected != Some(decision.total) && !is_repeat {
         let total = decision.total;
         return Err(ConsoleError::bad_request(format!(
             "This decision applies to {total} notifications: confirm that number with expect. Nothing was changed."
@@ -312,7 +315,8 @@ impl Console {
         };
         let page = ConsolePage::new("decision", format!("Decision {id}"), page);
         let is_recent = |at| decision.now - at < MAX_REFRESH_AGE;
-        let is_running = decision.left() > 0 && decision.confirmed_at.is_some_and(is_recent);
+        let is_running =
+            decision.ended_at.is_none() && decision.confirmed_at.is_some_and(is_recent);
         Ok(if is_running { page.in_progress() } else { page })
     }
 }

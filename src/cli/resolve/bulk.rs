@@ -95,6 +95,9 @@ pub(super) async fn run(
         )
         .await?;
     }
+    if json && dry_run {
+        Box::pin(plan.find_future_resends(ledger)).await?;
+    }
     let has_items = plan.has_effect();
     let is_empty = !has_items && plan.refused.is_empty() && plan.quarantined.shared.is_empty();
     if is_empty {
@@ -165,15 +168,18 @@ pub(super) async fn run(
             }));
         }
     }
-    let mut stopped: HashSet<Uuid> = plan.future_resends.iter().map(|it| it.row.id).collect();
-    skipped.retain(|item| !stopped.remove(&item.id));
-    let stopped = u32::try_from(stopped.len()).unwrap_or(u32::MAX);
-    let stopped = if decision.is_some() || dry_run {
-        stopped
-    } else {
-        0
+    // The decision's other items are future resends.
+    let planned: HashSet<Uuid> = plan.changes.iter().map(|it| it.row.id).collect();
+    skipped.retain(|item| planned.contains(&item.id));
+    let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    let changed = decision.map_or(0, |_| {
+        count(plan.changes.len().saturating_sub(skipped.len()))
+    });
+    let stopped = match decision {
+        Some(decision) => decision.done.saturating_sub(changed),
+        None if dry_run => count(plan.future_resends.len()),
+        None => 0,
     };
-    let changed = decision.map_or(0, |decision| decision.done.saturating_sub(stopped));
     let dropped = decision.map_or(0, |decision| decision.dropped_from_quarantine);
     if json {
         terminal.print_json(&BulkReport {
@@ -219,7 +225,8 @@ pub(super) async fn run(
                 "Nothing was changed. To stop {what}, give --yes --expect 0.\n"
             ))?;
         }
-        if plan.items().count() >= bulk::MAX_NOTIFICATIONS as usize && stopped > 0 {
+        let total = decision.map_or(count(plan.items().count()), |it| it.total);
+        if total >= bulk::MAX_NOTIFICATIONS && stopped > 0 {
             terminal
                 .print("Older sent notifications may still be resent: repeat this command.\n")?;
         }

@@ -15,6 +15,8 @@ codes! {
     /// Its name is used in the ledger, the metrics and on the command line.
     #[derive(sqlx::Type)]
     #[sqlx(type_name = "delivery", rename_all = "lowercase")]
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     Delivery {
         /// The provider has it.
         Accepted = "accepted",

@@ -168,6 +168,8 @@ codes! {
 
 codes! {
     /// Why an attempt's effect is not known.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     Doubt {
         /// No complete response within the request timeout.
         Timeout = "timeout",

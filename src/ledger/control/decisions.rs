@@ -57,6 +57,18 @@ pub struct DecisionItem {
     pub provider_id: Option<String>,
 }
 
+/// A bulk decision to store. See [`BulkDecision`] for its fields.
+pub struct NewDecision<'a> {
+    pub by: &'a str,
+    pub reason: &'a str,
+    pub about: &'a str,
+    /// The provider whose export it is based on.
+    pub provider: Option<&'a str>,
+    pub items: &'a [DecisionItem],
+    pub quarantine_ids: &'a [i64],
+    pub resend_search: Option<String>,
+}
+
 /// A bulk decision and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct BulkDecision {
@@ -78,6 +90,9 @@ pub struct BulkDecision {
     pub quarantine_ids: Vec<i64>,
     /// How many of those are dropped.
     pub dropped_from_quarantine: u32,
+    /// For a cancel that has yet to search for resends: that search, as JSON. Its result adds to `total`.
+    #[serde(skip)]
+    pub resend_search: Option<String>,
     /// When the operator confirmed it.
     pub confirmed_at: Option<DateTime<Utc>>,
     /// When the last item was processed.
@@ -114,15 +129,8 @@ impl BulkDecision {
 impl Ledger {
     /// Stores a decision and returns its id. Nothing changes until it is [confirmed](Ledger::confirm_decision) and
     /// applied, so a decision that was stored despite an error is harmless.
-    pub async fn store_decision(
-        &self,
-        by: &str,
-        reason: &str,
-        about: &str,
-        provider: Option<&str>,
-        each: &[DecisionItem],
-        quarantine_ids: &[i64],
-    ) -> Result<i64, LedgerError> {
+    pub async fn store_decision(&self, decision: &NewDecision<'_>) -> Result<i64, LedgerError> {
+        let each = decision.items;
         let number = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
         let ids: Vec<Uuid> = each.iter().map(|one| one.id).collect();
         let phases: Vec<&str> = each.iter().map(|one| &*one.phase).collect();
@@ -148,14 +156,15 @@ impl Ledger {
                 -- An id is used again after a restore.
                 delete from decision_provider where decision_id = (select id from written)
             ), attributed as (
-                insert into decision_provider (decision_id, provider, quarantine_ids)
-                select id, coalesce($11::text, ''), $12::bigint[] from written where $11 is not null or cardinality($12) > 0
+                insert into decision_provider (decision_id, provider, quarantine_ids, resend_search)
+                select id, coalesce($11::text, ''), $12::bigint[], $13::text from written
+                where $11 is not null or cardinality($12) > 0 or $13 is not null
             )
             select id from written
             "#,
-            by,
-            reason,
-            about,
+            decision.by,
+            decision.reason,
+            decision.about,
             &ids,
             &phases as &[&str],
             &attempts,
@@ -163,10 +172,34 @@ impl Ledger {
             &actions as &[&str],
             &proofs as &[Option<&str>],
             &provider_ids as &[Option<&str>],
-            provider,
-            quarantine_ids,
+            decision.provider,
+            decision.quarantine_ids,
+            decision.resend_search,
         );
         self.fetch_one(query).await
+    }
+
+    /// Adds the sent notifications that a cancel's search has found to its items. Only the first call has an effect.
+    pub async fn finish_resend_search(&self, id: i64, found: &[Uuid]) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "with finished as (
+                update decision_provider set resend_search = null where decision_id = $1 and resend_search is not null
+                returning 1
+             ), added as (
+                -- A cancel compares neither the attempt nor the sends.
+                insert into decided (decision_id, place, notification_id, phase, attempt, sends, action)
+                select $1, (select total from decision where id = $1) + row_number() over (), id, 'sent', 0, 0, 'cancel'
+                from (select unnest($2::uuid[]) except select notification_id from decided where decision_id = $1) new(id)
+                where exists (table finished)
+                returning 1
+             )
+             update decision set total = total + (select count(*) from added), ended_at = null
+             where id = $1 and exists (table added)",
+            id,
+            found,
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 
     /// The provider whose export a decision is based on.
@@ -197,7 +230,7 @@ impl Ledger {
     ) -> Result<Vec<BulkDecision>, LedgerError> {
         let query = sqlx::query!(
             r#"select id, at, actor, reason, about, total, done, moved, refused, confirmed_at, ended_at, now() as "now!",
-                    quarantine_ids as "quarantine_ids?",
+                    quarantine_ids as "quarantine_ids?", resend_search as "resend_search?",
                     (select count(*)::int from quarantine q where q.id = any(quarantine_ids) and q.state = 'dropped') as "dropped!"
                from decision left join decision_provider on decision_id = id
                where id = $1 or ($1 is null and confirmed_at is not null)
@@ -219,7 +252,8 @@ impl Ledger {
             quarantine_ids: row.quarantine_ids.unwrap_or_default(),
             dropped_from_quarantine: count(row.dropped),
             confirmed_at: row.confirmed_at,
-            ended_at: row.ended_at,
+            ended_at: row.ended_at.filter(|_| row.resend_search.is_none()),
+            resend_search: row.resend_search,
             now: row.now,
         });
         Ok(decisions.collect())

@@ -17,7 +17,7 @@ use crate::domain::send::outcome::{Doubt, codes};
 use crate::ledger::seconds;
 
 /// An absolute or relative time. Queries resolve relative times with the database's clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Moment {
     At(DateTime<Utc>),
     /// This long ago.
@@ -79,11 +79,15 @@ impl Subset {
 
 /// Selects notifications, quarantined messages or messages in a queue. All given conditions must hold, and the default
 /// selects everything. `ops::filter` says which conditions operators can set, and what each applies to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+///
+/// Only a bulk cancel serializes it, for its search for resends. That needs none of the skipped fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct Filter {
     /// One of these notifications.
     pub ids: Option<Vec<Uuid>>,
     /// Affected by this incident, in this way.
+    #[serde(skip)]
     pub incident: Option<(Uuid, Option<Effect>)>,
     /// Also rows that only cancel further copies of a message.
     pub with_markers: bool,
@@ -92,8 +96,10 @@ pub struct Filter {
     /// Parked, past its lease, or in doubt for five minutes. Sorts the oldest doubt first.
     pub stuck: bool,
     /// In one of these phases.
+    #[serde(skip)]
     pub phases: Vec<Phase>,
     /// In this part of those phases.
+    #[serde(skip)]
     pub subset: Option<Subset>,
     /// For [`Subset::Lost`]: the channels on which a send limit causes a loss.
     pub lossy_limits: Vec<String>,
@@ -123,6 +129,7 @@ pub struct Filter {
     /// Sent, or else final, at or after this time, which is when statistics count it.
     pub ended_since: Option<Moment>,
     /// To this recipient, in canonical form. Case-insensitive.
+    #[serde(skip)]
     pub to: Option<String>,
     pub stream: Option<String>,
     /// With all of these names and values in its metadata.

@@ -6,13 +6,15 @@ use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::BulkPlan;
 use super::evidence::earlier_providers;
+use super::{BulkPlan, resends};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::bulk_action::BulkAction;
-use crate::ledger::control::decisions::{Action, BulkDecision, DecisionItem, ItemResult};
+use crate::ledger::control::decisions::{
+    Action, BulkDecision, DecisionItem, ItemResult, NewDecision,
+};
 use crate::ledger::query::row::Row;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::resend::OperatorResend;
@@ -40,16 +42,19 @@ pub(crate) async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsEr
             provider_id: change.provider_id.clone(),
         });
     let items: Vec<DecisionItem> = items.collect();
-    let provider = plan.file.as_ref().map(|file| &*file.provider);
-    let id = ledger.store_decision(
-        &plan.by,
-        &plan.reason,
-        &plan.about,
-        provider,
-        &items,
-        &plan.quarantined.ids,
-    );
-    Ok(id.await?)
+    let decision = NewDecision {
+        by: &plan.by,
+        reason: &plan.reason,
+        about: &plan.about,
+        provider: plan.file.as_ref().map(|file| &*file.provider),
+        items: &items,
+        quarantine_ids: &plan.quarantined.ids,
+        resend_search: plan
+            .resend_search
+            .as_ref()
+            .map(|it| serde_json::json!(it).to_string()),
+    };
+    Ok(ledger.store_decision(&decision).await?)
 }
 
 /// Confirms a stored decision and changes each of its notifications that is still as it was shown. Completed items are
@@ -84,17 +89,12 @@ pub(crate) async fn apply(
         )
         .await?;
     }
-    let mut done = u64::from(stored.total - stored.left());
-    loop {
-        let page = ledger.pending_items(id, PAGE_SIZE).await?;
-        if page.is_empty() {
-            break;
+    applier.apply_pending(&stored, progress).await?;
+    if let Some(search) = &stored.resend_search {
+        Box::pin(resends::extend_decision(ledger, id, search)).await?;
+        if let Some(extended) = ledger.decisions(Some(id), 1).await?.pop() {
+            applier.apply_pending(&extended, progress).await?;
         }
-        ledger
-            .record_item_results(id, &applier.apply_page(&page).await?)
-            .await?;
-        done += page.len() as u64;
-        progress(done, u64::from(stored.total));
     }
     Ok(ledger.decisions(Some(id), 1).await?.pop())
 }
@@ -112,6 +112,26 @@ struct Applier<'a> {
 type ItemOutcome = (u32, ItemResult, Option<String>);
 
 impl Applier<'_> {
+    async fn apply_pending(
+        &self,
+        decision: &BulkDecision,
+        progress: &mut (dyn FnMut(u64, u64) + Send),
+    ) -> Result<(), OpsError> {
+        let mut done = u64::from(decision.total - decision.left());
+        loop {
+            let page = self.ledger.pending_items(decision.id, PAGE_SIZE).await?;
+            if page.is_empty() {
+                return Ok(());
+            }
+            let results = self.apply_page(&page).await?;
+            self.ledger
+                .record_item_results(decision.id, &results)
+                .await?;
+            done += page.len() as u64;
+            progress(done, u64::from(decision.total));
+        }
+    }
+
     async fn apply_page(&self, page: &[DecisionItem]) -> Result<Vec<ItemOutcome>, OpsError> {
         if page.iter().all(|item| item.action == Action::LiftBounces) {
             return self.lift_bounces(page).await;

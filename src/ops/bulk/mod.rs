@@ -10,6 +10,7 @@ mod listing;
 mod plan;
 mod proof_file;
 mod proof_plan;
+mod resends;
 mod summary;
 
 use std::collections::BTreeMap;
@@ -52,6 +53,8 @@ pub(crate) struct BulkPlan {
     pub changes: Vec<PlannedChange>,
     /// For a cancel: sent notifications that have no delivery resend yet, and must get none. `--expect` does not count them.
     pub future_resends: Vec<PlannedChange>,
+    /// Takes the place of `future_resends`, which are then found after the changes are applied.
+    pub resend_search: Option<resends::ResendSearch>,
     /// For a cancel, which the caller fills. `--expect` does not count them either.
     pub quarantined: QuarantinedMatches,
     /// Matching notifications that are skipped, counted by reason.

@@ -36,6 +36,7 @@ pub(crate) async fn plan(
     let mut plan = BulkPlan {
         changes: Vec::new(),
         future_resends: Vec::new(),
+        resend_search: None,
         quarantined: QuarantinedMatches::default(),
         refused: BTreeMap::new(),
         is_list_unread: false,
@@ -71,7 +72,7 @@ pub(crate) async fn plan(
                 plan.add(names, request, row, decision.clone());
             }
             if cancels_resends {
-                plan.add_resendable(ledger, filter).await?;
+                plan.add_resends(ledger, filter).await?;
             }
         }
         (BulkAction::ByFile(file), _) => {
@@ -132,37 +133,6 @@ impl BulkPlan {
             }),
             Err(why) => *self.refused.entry(why).or_default() += 1,
         }
-    }
-
-    /// Adds the matching notifications that are sent, and whose delivery resend waits or may follow. Of very many it
-    /// takes the newest, since their number must not prevent a cancel.
-    async fn add_resendable(&mut self, ledger: &Ledger, filter: &Filter) -> Result<(), OpsError> {
-        if !ledger
-            .has_resending_channel(filter.channel.as_deref())
-            .await?
-        {
-            return Ok(());
-        }
-        let filter = Filter {
-            phases: vec![Phase::Sent],
-            subset: filter.subset.or(Some(Subset::Resendable)),
-            ..filter.clone()
-        };
-        for row in ledger.rows(&filter, MAX_NOTIFICATIONS).await? {
-            self.now = row.now;
-            let list = if row.resend.is_waiting {
-                &mut self.changes
-            } else {
-                &mut self.future_resends
-            };
-            list.push(PlannedChange {
-                row,
-                action: Action::Cancel,
-                proof: None,
-                provider_id: None,
-            });
-        }
-        Ok(())
     }
 
     /// Counts as refused the resends that the gate would stop, and those whose suppression has another cause.

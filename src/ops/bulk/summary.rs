@@ -154,6 +154,9 @@ impl BulkPlan {
             ));
         }
         parts.extend(self.route_warning.clone());
+        if self.resend_search.is_some() {
+            parts.push("Matching notifications that are already sent will not be resent if their delivery fails.".to_owned());
+        }
         parts.extend(self.quarantined.describe());
         parts.extend(self.is_list_unread.then(|| LIST_UNREAD.to_owned()));
         parts.join(" ").trim_start().to_owned()

@@ -237,6 +237,65 @@ async fn a_bulk_cancel_stops_the_future_resends_of_sent_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_bulk_cancel_stops_queued_messages_before_a_search_for_resends_that_can_be_resumed() {
+    let shop = Shop::start("").await;
+    let publisher = shop.world.publisher(&shop.config).await;
+    for index in [0, 1] {
+        let (key, to) = (format!("queued/{index}"), american(index));
+        shop.send(&format!("sent/{index}"), &to).await;
+        let message =
+            json!({"key": key, "to": to, "text": "Hi", "send_at": "2999-01-01T00:00:00Z"});
+        publisher.json("sms", &message).await;
+        shop.world
+            .wait_for_row("queued", "sms", &key, |_| true)
+            .await;
+    }
+    let cancel = |index| {
+        format!(
+            "cancel --channel sms --to {} --reason wrong --by ann --yes --expect 1",
+            american(index)
+        )
+    };
+
+    execute(
+        &shop.world,
+        "alter table decided add constraint interrupt check (phase <> 'sent')",
+    )
+    .await;
+    let line = cancel(0);
+    let exit = shop
+        .world
+        .nuncio(&shop.config, &Vec::from_iter(line.split(' ')))
+        .await;
+    assert!(
+        exit.stderr.contains("Completed changes are kept"),
+        "{exit:?}"
+    );
+    let decision = &shop.json("decisions").await[0];
+    assert_eq!(
+        json!([decision["done"], decision["ended_at"]]),
+        json!([1, null])
+    );
+
+    execute(&shop.world, "alter table decided drop constraint interrupt").await;
+    shop.send("corrected", &american(0)).await;
+    let resumed = shop
+        .json(&format!("decisions --continue {}", decision["id"]))
+        .await;
+    assert!(resumed[0]["ended_at"].is_string(), "{resumed}");
+    let pinned =
+        sqlx::query_scalar("select key from entry join pinned_resend on notification_id = id");
+    let pinned: Vec<String> = pinned.fetch_all(&shop.world.database.pool).await.unwrap();
+    assert_eq!(pinned, ["sent/0"]);
+
+    for (flag, changed) in [(" --dry-run", 0), ("", 1)] {
+        let report = shop.json(&(cancel(1) + flag)).await;
+        let counts = json!([report["fit"], report["changed"], report["stopped_resends"]]);
+        assert_eq!(counts, json!([1, changed, 1]), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn of_rejected_requests_only_a_post_interrupts_the_receipts() {
     let mut shop = Shop::start("resend.undelivered_after = \"5m\"").await;
     let url = receipts_url(&mut shop.worker)
