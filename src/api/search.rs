@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chrono::{DateTime, TimeDelta, Utc};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -62,7 +62,9 @@ impl Searches {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct SearchBody {
-    to: Option<String>,
+    /// `Some(None)` is an explicit null.
+    #[serde(deserialize_with = "present")]
+    to: Option<Option<String>>,
     channel: Option<String>,
     /// One or an array.
     phase: Value,
@@ -74,6 +76,10 @@ struct SearchBody {
     until: Option<String>,
     limit: Option<u32>,
     cursor: Option<String>,
+}
+
+fn present<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(json).map(Some)
 }
 
 #[derive(Serialize)]
@@ -191,6 +197,11 @@ impl SearchBody {
         names: &ConfiguredNames,
         now: DateTime<Utc>,
     ) -> Result<(Filter, DateTime<Utc>), Problem> {
+        // The page of a user without an address must not show everybody's notifications.
+        if self.to == Some(None) && self.key_prefix.is_none() && self.metadata.is_empty() {
+            let detail = "to is null: give a recipient, key_prefix or metadata, or omit to in order to list all recipients";
+            return Err(Problem::bad_field("to", detail));
+        }
         let mut filter = Filter {
             channel: self.channel,
             channels: Some(names.channel_names()),
@@ -216,7 +227,7 @@ impl SearchBody {
                 set.map_err(|why| Problem::bad_field(name, format!("{name}: {why}")))?;
             }
         }
-        if let Some(to) = self.to {
+        if let Some(to) = self.to.flatten() {
             let to =
                 Regions::select(None, filter.channel.as_deref(), names).search(&to, "the channel");
             filter.to =
@@ -330,6 +341,14 @@ mod tests {
             ),
             (json!({ "cursor": "2" }), Some("cursor")),
             (json!({ "to": "" }), Some("to")),
+            (json!({ "to": null }), Some("to")),
+            (
+                json!({ "to": null, "channel": "sms", "key_prefix": null, "metadata": {} }),
+                Some("to"),
+            ),
+            (json!({ "to": null, "key_prefix": "order/" }), None),
+            (json!({ "to": null, "metadata": { "customer": 7 } }), None),
+            (json!({ "key_prefix": null, "phase": [] }), None),
             (json!({ "key_prefix": "" }), Some("key_prefix")),
             (json!({ "phase": ["sent", "gone"] }), Some("phase")),
             (json!({ "delivery": 1 }), Some("delivery")),

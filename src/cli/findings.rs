@@ -75,9 +75,8 @@ async fn count_messages(
 }
 
 fn is_timeout(error: &LedgerError) -> bool {
-    // 57014: `statement_timeout`; 55P03: `lock_timeout`
-    matches!(error, LedgerError::Timeout)
-        || matches!(error.sqlstate().as_deref(), Some("57014" | "55P03"))
+    // 55P03: `lock_timeout`
+    error.is_timeout() || error.sqlstate().as_deref() == Some("55P03")
 }
 
 fn render(history: &FindingHistory) -> String {

@@ -67,6 +67,12 @@ pub enum LedgerError {
         "the index {0} was not built: {1}; workers continue without it; run `nuncio migrate` to retry"
     )]
     IndexBuild(&'static str, sqlx::Error),
+    /// A search timed out, and would have used one of these indexes.
+    #[error("the search timed out: shorten its period, or build the optional index {}: see docs/operations/scaling.md", .indexes.join(" or "))]
+    SearchTimeout {
+        error: Box<LedgerError>,
+        indexes: Vec<&'static str>,
+    },
     /// The error of a statement that served several callers.
     #[error(transparent)]
     Batch(Arc<LedgerError>),
@@ -96,6 +102,12 @@ impl LedgerError {
             && (error.as_database_error().is_none() || has_sqlstate(error, &TRANSIENT))
     }
 
+    /// Whether a statement ran out of time, here or at the server.
+    pub(crate) fn is_timeout(&self) -> bool {
+        // 57014: `statement_timeout`
+        matches!(self.original(), Self::Timeout) || self.sqlstate().as_deref() == Some("57014")
+    }
+
     /// Whether the schema is missing or too old for this version.
     #[must_use]
     pub fn is_schema_missing(&self) -> bool {
@@ -123,6 +135,9 @@ impl LedgerError {
     }
 
     fn original(&self) -> &Self {
+        if let Self::SearchTimeout { error, .. } = self {
+            return error;
+        }
         if let Self::Batch(error) = self {
             return error;
         }

@@ -138,10 +138,34 @@ impl Ledger {
         limit: u32,
     ) -> Result<Vec<T>, LedgerError> {
         let resolved = Box::pin(self.resolve_incident(filter)).await?;
-        let filter = &*resolved;
+        let mut indexes = resolved.optional_indexes();
+        indexes.retain(|_| resolved.ids.is_none() && !resolved.stuck);
+        let mut valid = Vec::new();
+        if !indexes.is_empty() {
+            valid = self.valid_indexes(&indexes).await?;
+            indexes.retain(|name| !valid.iter().any(|index| index == name));
+        }
+        match self.search_with(&resolved, &valid, limit).await {
+            Err(error) if error.is_timeout() && !indexes.is_empty() => {
+                Err(LedgerError::SearchTimeout {
+                    error: error.into(),
+                    indexes,
+                })
+            }
+            result => result,
+        }
+    }
+
+    /// `valid` has those of the filter's optional indexes that exist.
+    async fn search_with<T: Projection>(
+        &self,
+        filter: &Filter,
+        valid: &[String],
+        limit: u32,
+    ) -> Result<Vec<T>, LedgerError> {
         if filter.ids.is_none()
             && !filter.stuck
-            && let Some(ids) = self.by_details(filter).await?
+            && let Some(ids) = self.by_details(filter, valid).await?
         {
             let selection = Filter {
                 ids: Some(ids),
@@ -226,18 +250,17 @@ impl Ledger {
     }
 
     /// Candidates from an index for one condition. `None` if no index applies, or there are too many.
-    async fn by_details(&self, filter: &Filter) -> Result<Option<Vec<Uuid>>, LedgerError> {
+    async fn by_details(
+        &self,
+        filter: &Filter,
+        valid: &[String],
+    ) -> Result<Option<Vec<Uuid>>, LedgerError> {
         if let (Some(Subset::Due), Some(channel)) = (filter.subset, &filter.channel) {
             return self.due_ids(channel).await;
         }
         if filter.subset == Some(Subset::ResendWaiting) {
             return self.pending_resends(None).await.map(Some);
         }
-        let needed = filter.optional_indexes();
-        if needed.is_empty() {
-            return Ok(None);
-        }
-        let valid = self.valid_indexes(&needed).await?;
         let has = |name: &str| valid.iter().any(|index| index == name);
         let time = (filter.since, filter.until);
         let details = IndexedConditions {
