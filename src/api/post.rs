@@ -23,7 +23,7 @@ use super::problem::Problem;
 use super::refusals::Problems;
 use super::request_body::{self, ParsedBody, PostedMessage};
 use super::{Api, BATCH, headers, wait};
-use crate::domain::message::copies::rank;
+use crate::domain::message::copies::{DroppedRecipient, rank};
 use crate::intake::batch::{IngestResult, Ingested};
 use crate::intake::progress::SliceProgress;
 use crate::intake::submit::SubmitError;
@@ -57,6 +57,8 @@ struct AcceptedNotification {
     /// Only for a message with several recipients: every copy, including the first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     copies: Vec<AcceptedCopy>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dropped_recipients: Vec<DroppedRecipient>,
     /// Only in the response to an array.
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<u16>,
@@ -317,6 +319,7 @@ fn accepted(taken: &Ingested, statuses: &HashMap<Uuid, SubmissionStatus>) -> Mes
         failure: None,
         statuses: statuses.collect(),
         copies: copies.collect(),
+        dropped_recipients: taken.dropped.clone(),
         status: None,
     })
 }

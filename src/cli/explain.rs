@@ -16,6 +16,7 @@ use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::control::pauses::PauseTarget;
 use crate::ledger::query::row::{HistoryEntry, Row};
+use crate::ledger::status::intake_refusals::DROPPED_EVENT;
 use crate::ops::applications::{COPIES_MAY_BE_LOST, count_phases, may_lack_copies, representative};
 use crate::ops::explain::elsewhere::{Elsewhere, ElsewhereJson};
 use crate::ops::explain::requests::RequestList;
@@ -178,11 +179,16 @@ async fn summarize_messages(ledger: &Ledger, rows: &mut Vec<Row>) -> Result<Vec<
         let phase = status.phase;
         let copies: Vec<Row> = rows.extract_if(.., |row| is_copy(row)).collect();
         let rule = ledger.content_origin(copies[0].id).await?.rendered_by;
-        let rule = rule.map_or(String::new(), |it| {
+        let mut origin = rule.map_or(String::new(), |it| {
             format!("  rule  {}\n", describe_rule(&it))
         });
+        for line in ledger.history(notification_id(&channel, &key)).await? {
+            if line.event == DROPPED_EVENT {
+                origin += &format!("  dropped  {}\n", line.detail);
+            }
+        }
         summaries.push(format!(
-            "{} on {}: {phase}, with {} copies ({})\n{rule}\n{}\nFor one copy's details: nuncio explain KEY\n",
+            "{} on {}: {phase}, with {} copies ({})\n{origin}\n{}\nFor one copy's details: nuncio explain KEY\n",
             format::key(&key),
             format::name(&channel),
             copies.len(),

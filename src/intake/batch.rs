@@ -1,6 +1,6 @@
 //! Decodes and claims a batch of messages, and dispatches the claims to the send tasks.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,8 +12,9 @@ use super::persist::Writer;
 use super::place::{Candidate, ChannelState, Placement, place};
 use super::prepare::{Prepared, PreparedMessage, prepare, quarantined};
 use super::raw::RawMessage;
-use super::{cancel, conflict, copies};
+use super::{cancel, conflict, copies, dropped};
 use crate::domain::gate::Path;
+use crate::domain::message::copies::DroppedRecipient;
 use crate::domain::message::notification::Notification;
 use crate::domain::ordering::stream::Ordering;
 use crate::domain::stored_text::CONFLICT_HASHES;
@@ -62,6 +63,8 @@ pub struct Ingested {
     pub message_id: Uuid,
     /// The copies for the message's other recipients.
     pub other_copies: Vec<Ingested>,
+    /// The entries of the event's lists that got no copy.
+    pub dropped: Vec<DroppedRecipient>,
 }
 
 impl Ingested {
@@ -198,6 +201,7 @@ impl Ingester {
                 slots.take_if(|_| is_last);
                 results.extend(store_copies(&writer, batch, slice.with_copies).await?);
             }
+            dropped::record(&writer, slice.dropped, &mut results).await?;
             if !(is_first && is_last) {
                 on_slice();
             }
@@ -220,6 +224,7 @@ struct Slice {
     singles: Vec<(Candidate, (usize, PreparedMessage))>,
     with_copies: Vec<(usize, copies::PreparedCopies)>,
     rejected: Vec<(usize, IngestResult)>,
+    dropped: HashMap<usize, Vec<DroppedRecipient>>,
 }
 
 impl Slice {
@@ -240,6 +245,9 @@ impl Slice {
         {
             let prepared = prepare(index);
             bytes += prepared.as_ref().map_or(0, Prepared::content_size);
+            if let Ok(dropped @ [_, ..]) = prepared.as_ref().map(Prepared::dropped) {
+                slice.dropped.insert(index, dropped.to_vec());
+            }
             match prepared {
                 Ok(Prepared::One(message)) => slice
                     .singles
@@ -380,6 +388,7 @@ async fn claim_and_dispatch(
                 notification: Arc::new(notification.without_content()),
                 claim,
                 other_copies: Vec::new(),
+                dropped: Vec::new(),
             });
             results.push((index, ingested));
         }

@@ -207,6 +207,7 @@ fn ingested(message: &NewMessage, claimed: Vec<CopyClaim>) -> Ingested {
         claim,
         message_id: message.id,
         other_copies: Vec::new(),
+        dropped: Vec::new(),
     });
     let mut copies: Vec<Ingested> = copies.collect();
     let first = copies.remove(0);

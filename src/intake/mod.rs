@@ -11,6 +11,7 @@ mod conflict;
 pub(crate) mod copies;
 pub mod decode;
 pub mod direct;
+mod dropped;
 pub mod envelope;
 pub mod manual;
 #[cfg(test)]

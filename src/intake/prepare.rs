@@ -12,6 +12,7 @@ use super::decode::{DecodedMessage, Rejection, decode_message};
 use super::raw::RawMessage;
 use super::summary::MessageSummary;
 use crate::config::Channel;
+use crate::domain::message::copies::DroppedRecipient;
 use crate::domain::message::email_headers;
 use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::send::choice::Candidates;
@@ -27,6 +28,9 @@ use crate::worker::lane::Lane;
 /// The quarantine reason for a message that made our own code panic.
 const FAULT: &str = "fault_of_nuncio";
 
+/// What a copy adds to a slice however short it is, in bytes. It bounds a slice to one or two thousand rows.
+const MIN_COPY_BYTES: usize = 2048;
+
 /// A valid message.
 #[allow(
     clippy::large_enum_variant,
@@ -38,10 +42,22 @@ pub(super) enum Prepared {
 }
 
 impl Prepared {
+    pub(super) fn dropped(&self) -> &[DroppedRecipient] {
+        match self {
+            Self::One(message) => &message.dropped,
+            Self::Copies(message) => &message.recipients.dropped,
+        }
+    }
+
+    /// What storing it writes. Copies share their files, but each has a row with the rest.
     pub(super) fn content_size(&self) -> usize {
         match self {
             Self::One(message) => message.claim.notification.content.size(),
-            Self::Copies(message) => message.template.content.size(),
+            Self::Copies(message) => {
+                let copies = message.recipients.all.len();
+                message.template.content.size()
+                    + (copies - 1) * MIN_COPY_BYTES.max(message.bytes / copies)
+            }
         }
     }
 }
@@ -54,6 +70,7 @@ pub(super) struct PreparedMessage {
     pub(super) request: Request,
     /// The times to apply if the notification already exists.
     pub(super) times: Option<RequestedTimes>,
+    dropped: Vec<DroppedRecipient>,
 }
 
 /// Decodes a message and [`render`]s its request. `now` is the database's clock, for channels with `expires_after`.
@@ -136,6 +153,7 @@ pub(super) fn prepare(
         claim,
         request,
         times,
+        dropped: recipients.dropped,
     }))
 }
 

@@ -324,6 +324,84 @@ fn only_each_takes_recipients_from_a_list() {
 }
 
 #[test]
+fn a_list_drops_its_invalid_entries_unless_it_has_no_valid_one() {
+    let (ann, bob, each) = ("ann@example.org", "bob@example.org", "{ each = 'event.x' }");
+    let mapped = "{ each = \"event.x | map(attribute='mail')\" }";
+    let mixed = "['c@example.org', { each = 'event.x' }]";
+    let flood = Value::from_iter([ann].into_iter().chain(["x"; 101]));
+    #[rustfmt::skip]
+    let table = [
+        (each, json!([ann, "dan.@example.org", bob]), Ok((2, "to[1]"))),
+        (each, json!([null, "", ann, 7, [bob], "A\0 <a@example.org>"]), Ok((1, "to[0] to[3] to[4] to[5]"))),
+        (each, json!([ann, "jörg@example.org", "a@example.org, b@example.org"]), Ok((1, "to[1] to[2]"))),
+        (mapped, json!([{"mail": ann}, {"mail": null}, {}, null]), Ok((1, "to[1] to[2] to[3]"))),
+        (mixed, json!([ann, null]), Ok((2, "to[2]"))),
+        (mixed, json!([]), Ok((1, ""))),
+        ("['{{ event.id }}', { each = 'event.x' }]", json!([ann]), Err("bad_recipient")),
+        (each, json!([]), Err("skipped")),
+        (each, json!(null), Err("render_failed")),
+        (each, json!([null]), Err("render_failed")),
+        (each, json!([""]), Err("bad_recipient")),
+        (each, json!(["dan.@example.org"]), Err("bad_recipient")),
+        (each, flood, Err("bad_recipient")),
+    ];
+    for (to, x, expected) in table {
+        let rule = email("text = 't'").replace("'{{ event.to }}'", to);
+        let body = event(x).to_string();
+        let decoded = decode_message(
+            &channel("email", &rule),
+            body.as_bytes(),
+            &Envelope::default(),
+        );
+        let found = decoded.map_err(|error| error.reason).map(|it| {
+            let fields = it.recipients.dropped.into_iter().map(|it| it.field);
+            (it.recipients.all.len(), Vec::from_iter(fields).join(" "))
+        });
+        assert_eq!(
+            found,
+            expected.map(|(count, fields)| (count, fields.to_owned())),
+            "{to} {body}"
+        );
+    }
+}
+
+#[test]
+fn if_one_provider_hides_the_other_recipients_no_copy_is_stored_with_them() {
+    let message = json!({"key": "k", "to": ["ann@example.org", "bo@example.net"], "cc": "cy@example.com", "subject": "s", "text": "t"});
+    for (providers, private_copies, is_shown) in [
+        ("'api', 'relay'", true, false),
+        ("'relay', 'api'", true, false),
+        ("'api', 'relay'", false, true),
+        ("'relay'", true, true),
+    ] {
+        let text = format!(
+            "broker.enabled = false\ndatabase.url = 'postgres://localhost/nuncio'\n[channels.c]\nkind = 'email'\n\
+             policy = 'at-most-once'\nfrom = 'a@example.org'\nproviders = [{providers}]\nprivate_copies = {private_copies}\n\
+             [providers]\napi = {{ kind = 'postmark', server_token = 't' }}\nrelay = {{ kind = 'smtp', url = 'smtps://relay.example' }}"
+        );
+        let config = config::parse("nuncio.toml", &text, &|_| None)
+            .unwrap_or_else(|errors| panic!("{errors}"));
+        for smtp_recipients in [vec![], vec!["ann@example.org".to_owned()]] {
+            let envelope = Envelope {
+                smtp_recipients,
+                ..Envelope::default()
+            };
+            let copy = decode(
+                &config.channels[0],
+                message.to_string().as_bytes(),
+                &envelope,
+            )
+            .unwrap();
+            assert_eq!(
+                copy.content.extended.unwrap().shown.is_some(),
+                is_shown,
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
 fn an_empty_attachment_is_omitted_and_only_the_configuration_names_a_path() {
     let files = "text = 't'\nattachments = [{ path = 'logo.svg' }, \
         { filename = '{{ event.x.name }}', content = \"{{ event.x.pdf | default('') }}\" }]";

@@ -311,7 +311,8 @@ fn generated_expressions_equal_plain_minijinja_or_fail() {
         };
         let ours = |event: &str| {
             let message: Value =
-                serde_json::from_slice(&rules.render(event.as_bytes(), None).ok()?.json).unwrap();
+                serde_json::from_slice(&rules.render(event.as_bytes(), None, false).ok()?.json)
+                    .unwrap();
             Some(message["text"].as_str()?.to_lowercase())
         };
         let expected = plain

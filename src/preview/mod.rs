@@ -84,7 +84,7 @@ pub fn run(
         let (text, decoded) = manual::read(channel, message, input.origin.clone())
             .map_err(|error| anyhow!("the message {}", manual::quarantined(&error)))?;
         if let Some(rules) = &channel.rules
-            && let Ok(rendered) = rules.render(&text, Some(&input.origin))
+            && let Ok(rendered) = rules.render(&text, Some(&input.origin), channel.smtputf8())
         {
             notes.extend(
                 rendered
@@ -95,6 +95,12 @@ pub fn run(
             notes.extend(rendered.missed_language.map(|language| {
                 format!("{language} reads a missing field or null, so the default language is used")
             }));
+            notes.extend(
+                rendered
+                    .dropped
+                    .iter()
+                    .map(|it| format!("a recipient would be dropped: {}", it.detail)),
+            );
             rule = Some(rendered.rule.to_owned());
             fields = serde_json::from_slice(&rendered.json)?;
         }

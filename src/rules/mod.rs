@@ -7,6 +7,7 @@ mod event;
 mod filters;
 mod language;
 mod operands;
+mod recipients;
 mod scope;
 pub(crate) mod templates;
 pub(crate) mod unused;
@@ -22,6 +23,7 @@ pub use self::event::EventOrigin;
 use self::event::Variables;
 pub(crate) use self::language::normalize_language;
 use self::templates::{Expression, TemplateError, Templates};
+use crate::domain::message::copies::DroppedRecipient;
 
 /// The fields by which operators and applications find a message.
 const IDENTIFYING_FIELDS: [&str; 8] = [
@@ -125,6 +127,8 @@ pub struct RenderedMessage<'r> {
     pub missed_skip: Option<&'r str>,
     /// The location of the rule's `language`, if that read a missing field.
     pub missed_language: Option<&'r str>,
+    /// The invalid entries of its lists, which `json` lacks.
+    pub dropped: Vec<DroppedRecipient>,
     /// The rule cancels its key, which is the only field.
     pub cancels: bool,
     /// The rule has an `occurred_at`.
@@ -132,11 +136,12 @@ pub struct RenderedMessage<'r> {
 }
 
 impl Rules {
-    /// Applies the first rule that matches.
+    /// Applies the first rule that matches. `smtputf8`: the channel can send to non-ASCII addresses.
     pub fn render(
         &self,
         body: &[u8],
         origin: Option<&EventOrigin>,
+        smtputf8: bool,
     ) -> Result<RenderedMessage<'_>, RuleError> {
         let mut missed = Vec::new();
         let (rule, mut variables) = self.select(body, origin, &mut missed)?;
@@ -160,10 +165,13 @@ impl Rules {
             .as_deref()
             .filter(|_| variables.is_language_missing);
         let variables = Value::from_object(variables);
-        let mut message = Map::new();
+        if self.has_no_recipients(rule, &variables) {
+            return Err(RuleError::Skipped(rule.location.clone()));
+        }
+        let (mut message, mut dropped) = (Map::new(), Vec::new());
         for (name, template) in rule.fields.iter().chain(files) {
             let value = self
-                .value(template, &variables)
+                .field(name, template, &variables, smtputf8, &mut dropped)
                 .map_err(|error| error.in_field(name))?;
             message.insert(name.clone(), with_type(name, value));
         }
@@ -174,6 +182,7 @@ impl Rules {
             missed: missed.iter().map(|it| it.description).collect(),
             missed_skip,
             missed_language,
+            dropped,
             cancels: rule.action == RuleAction::Cancel,
             has_time: message.contains_key("occurred_at"),
         })
@@ -214,7 +223,7 @@ impl Rules {
             let variables = Value::from_object(variables);
             for (name, template) in &rule.fields {
                 if IDENTIFYING_FIELDS.contains(&name.as_str())
-                    && let Ok(value) = self.value(template, &variables)
+                    && let Ok(value) = self.field(name, template, &variables, true, &mut Vec::new())
                 {
                     message.insert(name.clone(), value);
                 }
@@ -292,10 +301,7 @@ impl Rules {
             FieldTemplate::List(items) => {
                 let mut list = Vec::with_capacity(items.len());
                 for item in items {
-                    match (item, self.value(item, variables)?) {
-                        (FieldTemplate::Each(_), Json::Array(each)) => list.extend(each),
-                        (_, value) => list.extend(Some(value).filter(|value| value != "")),
-                    }
+                    list.extend(Some(self.value(item, variables)?).filter(|value| value != ""));
                 }
                 Ok(list.into())
             }

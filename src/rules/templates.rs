@@ -18,6 +18,8 @@ use super::scope::{self, Scope};
 use crate::domain::message::unsubscribe::MARKER;
 use crate::section::values::unknown_name;
 
+const NOT_STRINGS: &str = "is not a list of strings";
+
 /// The work of one template: an instruction, or 64 bytes of text, costs one unit.
 const FUEL: u64 = 100_000;
 
@@ -253,8 +255,17 @@ impl Expression {
 
     /// The items of a list of strings, trimmed, and without the empty ones.
     pub(super) fn evaluate_strings(&self, variables: &Value) -> Result<Vec<String>, TemplateError> {
-        let wrong_type = || invalid("is not a list of strings");
-        let strings = self
+        let mut strings = Vec::new();
+        for item in self.evaluate_list(variables)? {
+            let wrong_type = || TemplateError::new(&self.description, &invalid(NOT_STRINGS));
+            let text = item.as_str().ok_or_else(wrong_type)?.trim();
+            strings.extend((!text.is_empty()).then(|| text.to_owned()));
+        }
+        Ok(strings)
+    }
+
+    pub(super) fn evaluate_list(&self, variables: &Value) -> Result<Vec<Value>, TemplateError> {
+        let items = self
             .compiled
             .eval(self.scope.context(variables))
             .and_then(|list| {
@@ -262,16 +273,11 @@ impl Expression {
                     return Err(ErrorKind::UndefinedError.into());
                 }
                 if ![ValueKind::Seq, ValueKind::Iterable].contains(&list.kind()) {
-                    return Err(wrong_type());
+                    return Err(invalid(NOT_STRINGS));
                 }
-                let mut strings = Vec::new();
-                for item in list.try_iter()? {
-                    let text = item.as_str().ok_or_else(wrong_type)?.trim();
-                    strings.extend((!text.is_empty()).then(|| text.to_owned()));
-                }
-                Ok(strings)
+                Ok(list.try_iter()?.collect())
             });
-        strings.map_err(|error| TemplateError::new(&self.description, &error))
+        items.map_err(|error| TemplateError::new(&self.description, &error))
     }
 }
 

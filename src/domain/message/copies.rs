@@ -25,6 +25,19 @@ pub struct Recipients {
     pub shown: ShownRecipients,
     /// They come from an SMTP envelope. A relay may split one email into several transactions, so each is independent.
     pub is_envelope: bool,
+    /// No copy shows the other recipients, whichever provider sends it.
+    pub is_private: bool,
+    /// The invalid entries of an event's lists.
+    pub dropped: Vec<DroppedRecipient>,
+}
+
+/// An entry of a list that gets no copy. It never quotes the entry.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct DroppedRecipient {
+    /// The field and the entry's index, as in `to[1]`.
+    pub field: String,
+    /// A sentence that begins with `field`.
+    pub detail: String,
 }
 
 impl Recipients {
@@ -57,7 +70,8 @@ impl Recipients {
         if extended.is_some() || shown.is_some() || recipient.name.is_some() {
             let extended = extended.get_or_insert_default();
             extended.recipient_name.clone_from(&recipient.name);
-            extended.shown = shown;
+            // A private copy is extended too, so that its request has the bytes that 0.6.0 sent.
+            extended.shown = shown.filter(|_| !self.is_private);
         }
     }
 }

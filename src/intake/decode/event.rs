@@ -23,7 +23,7 @@ pub(super) fn decode(
     envelope: &Envelope,
 ) -> Result<DecodedMessage, Rejection> {
     let rendered = rules
-        .render(text, envelope.event.as_deref())
+        .render(text, envelope.event.as_deref(), channel.smtputf8())
         .map_err(|error| rejection(error, text))?;
     if rendered.cancels {
         return Err(cancellation(&rendered));
@@ -53,6 +53,7 @@ pub(super) fn decode(
             .or_else(|| envelope_time(text, envelope));
         notification.occurred_at = envelope.new_since.or(declared);
         decoded.missed_skip = rendered.missed_skip.map(str::to_owned);
+        decoded.recipients.dropped.clone_from(&rendered.dropped);
         Ok(decoded)
     });
     decoded.map_err(|rejection| Rejection {

@@ -88,6 +88,10 @@ pub(super) fn read(
 ) -> Result<Recipients, Rejection> {
     let mut recipients = Recipients {
         is_envelope: !envelope.is_empty(),
+        is_private: channel
+            .providers
+            .iter()
+            .any(|it| it.private_copies && !it.facts.sends_mime),
         ..Recipients::default()
     };
     let fields = [

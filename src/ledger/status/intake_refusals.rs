@@ -1,16 +1,24 @@
-//! Counts of the messages that were refused over HTTP and SMTP, and so have no row.
+//! Counts of the messages that were refused over HTTP and SMTP, and of dropped recipients. Neither has a row.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
 use chrono::{DateTime, Utc};
 use serde_json::json;
+use uuid::Uuid;
 
+use crate::domain::message::copies::DroppedRecipient;
 use crate::ledger::{Ledger, LedgerError};
 
 /// The reason for recipients that got a 452 in the last transaction of an SMTP connection.
 pub const ABANDONED_RECIPIENTS: &str = "abandoned_recipients";
+
+/// The reason for the invalid entries of a rule's `each`.
+pub const DROPPED_RECIPIENTS: &str = "dropped_recipients";
+
+/// The event of their lines in the history of the message's first copy.
+pub const DROPPED_EVENT: &str = "dropped";
 
 /// Refused messages by channel and reason.
 pub type RefusalCounts = BTreeMap<(Arc<str>, &'static str), RefusalTally>;
@@ -105,6 +113,41 @@ impl Ledger {
         );
         self.execute(query).await?;
         Ok(())
+    }
+
+    /// Adds dropped recipients to the histories of these notifications, and counts them. A repeat adds nothing.
+    pub async fn record_dropped_recipients(
+        &self,
+        channel: &Arc<str>,
+        dropped: &HashMap<Uuid, Vec<DroppedRecipient>>,
+    ) -> Result<(), LedgerError> {
+        let lines = dropped
+            .iter()
+            .flat_map(|(id, all)| all.iter().map(move |it| (*id, it.detail.as_str())));
+        let (ids, details): (Vec<Uuid>, Vec<&str>) = lines.unzip();
+        let query = sqlx::query_scalar!(
+            r#"with added as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select u.id, 0, 'intake', $3, u.detail from unnest($1::uuid[], $2::text[]) u(id, detail)
+                where (select true from entry where id = u.id)
+                    and (select true from history where notification_id = u.id and event = $3 limit 1) is null
+                returning 1
+             )
+             select count(*) as "count!" from added"#,
+            &ids,
+            &details as &[&str],
+            DROPPED_EVENT,
+        );
+        let count = self.fetch_one(query).await?;
+        if count == 0 {
+            return Ok(());
+        }
+        let tally = RefusalTally {
+            count,
+            ..RefusalTally::default()
+        };
+        self.record_intake_refusals(&[((channel.clone(), DROPPED_RECIPIENTS), tally)].into())
+            .await
     }
 
     /// The refusals of those of these channels that have any, optionally only those after an acknowledgement.

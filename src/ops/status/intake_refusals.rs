@@ -1,15 +1,22 @@
-//! The finding about messages that were refused over HTTP and SMTP.
+//! The finding about messages that were refused over HTTP and SMTP, and recipients that were dropped from a list.
 
 use super::findings::HealthFinding;
 use crate::domain::health::FindingCode;
 use crate::domain::health::balance::has_too_many_refusals;
-use crate::ledger::status::intake_refusals::{ABANDONED_RECIPIENTS, ChannelRefusals};
+use crate::ledger::status::intake_refusals::{
+    ABANDONED_RECIPIENTS, ChannelRefusals, DROPPED_RECIPIENTS,
+};
 use crate::output::format::number;
 
 pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
     let (channel, count) = (&refusals.channel, refusals.refused());
     let total = count + refusals.accepted;
-    if !has_too_many_refusals(&refusals.reasons, refusals.accepted) {
+    // Their message was accepted, so nothing else tells the producer of a queue.
+    let has_dropped = refusals
+        .reasons
+        .iter()
+        .any(|(reason, _)| reason == DROPPED_RECIPIENTS);
+    if !has_dropped && !has_too_many_refusals(&refusals.reasons, refusals.accepted) {
         return None;
     }
     let reasons = refusals.reasons.iter();
@@ -23,10 +30,18 @@ pub(super) fn finding(refusals: &ChannelRefusals) -> Option<HealthFinding> {
     } else {
         ""
     };
+    let (how, log_line) = match (has_dropped, reasons.len()) {
+        (false, _) => ("refused over HTTP or SMTP", "\"refused at intake\""),
+        (true, 1) => ("dropped from a list as invalid", "\"dropped recipients\""),
+        (true, _) => (
+            "refused or dropped from a list,",
+            "\"refused at intake\" and \"dropped recipients\"",
+        ),
+    };
     let text = [
         format!("{} refused at intake on {channel}", number(count)),
         format!(
-            "Of {} recent messages, these were refused over HTTP or SMTP and not stored: {}.{caveat} Search the log of the intake processes for \"refused at intake\".",
+            "Of {} recent messages, these were {how} and not stored: {}.{caveat} Search the log of the intake processes for {log_line}.",
             number(total),
             reasons.join(", ")
         ),

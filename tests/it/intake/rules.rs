@@ -297,6 +297,60 @@ async fn every_event_is_a_row_a_duplicate_quarantined_or_counted_as_skipped() {
     );
 }
 
+async fn with_lists(world: &World) -> Config {
+    let rules = "private_copies = true\n[[channels.sms.rules]]\nkey = 'k{{ event.id }}'\nto = { each = 'event.to' }\n\
+        subject = 's'\ntext = 't'";
+    let mut config = bound(world, rules);
+    config.channels[0].kind = "email";
+    with_http_and_outbox(world, config).await
+}
+
+#[tokio::test]
+async fn a_dropped_recipient_is_in_the_response_and_once_in_the_history_and_a_warning() {
+    let world = world().await;
+    let producer = Producer::new(&world).await;
+    let config = with_lists(&world).await;
+    let mut worker = world.start_with_roles(&config, "worker,intake").await;
+    let several = json!({"id": 1, "to": ["a@example.org", null, "b@example.org"]});
+    let detail = "to[1] is null or missing";
+    for _ in 0..2 {
+        let (status, body) = post(&mut worker, &several).await;
+        assert_eq!(
+            (status, &body["dropped_recipients"]),
+            (202, &json!([{"field": "to[1]", "detail": detail}]))
+        );
+    }
+    producer
+        .publish("a", &json!({"id": 2, "to": ["c@example.org", null]}), &[])
+        .await;
+    assert_eq!(sent_keys(&world, 3).await.len(), 3);
+    let finding = wait_until("both are counted", async || {
+        let status = run(&world, &config, "list --stuck").await;
+        let mut all = status["health"].as_array()?.iter();
+        all.find(|it| it["cause"] == "dropped_recipients" && it["count"] == 2)
+            .cloned()
+    })
+    .await;
+    assert_eq!(finding["level"], "warning");
+    for key in ["k1", "k2"] {
+        let text = world.nuncio(&config, &["explain", key]).await.stdout;
+        assert_eq!(text.matches(detail).count(), 1, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_of_lists_is_committed_in_slices_that_count_each_copy() {
+    let world = world().await;
+    let config = with_lists(&world).await;
+    let mut intake = world.start_with_roles(&config, "intake").await;
+    let to = Vec::from_iter((0..50).map(|n| format!("p{n}@example.org")));
+    let events = Value::from_iter((0..25).map(|id| json!({"id": id, "to": to})));
+    assert_eq!(post(&mut intake, &events).await.0, 200);
+    let commits = sqlx::query_scalar("select count(*) from entry group by xmin::text order by 1");
+    let commits: Vec<i64> = commits.fetch_all(&world.database.pool).await.unwrap();
+    assert_eq!(commits, [200, 1050]);
+}
+
 #[tokio::test]
 async fn a_cancel_event_stops_every_copy_whether_it_comes_after_with_or_before_its_message() {
     let world = world().await;

@@ -18,7 +18,7 @@ fn with_cc() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forbidding_private_copies_holds_a_queued_one_and_replays_one_in_doubt() {
+async fn forbidding_private_copies_holds_a_queued_one_of_0_6_0_and_replays_one_in_doubt() {
     let (world, service) = (World::new().await, Service::serve().await);
     let forbidding = config(&world, "1MB", &[("resend", &service.url)]);
     let allowing = allowing(config(&world, "1MB", &[("resend", &service.url)]));
@@ -39,7 +39,9 @@ async fn forbidding_private_copies_holds_a_queued_one_and_replays_one_in_doubt()
     wait_until("both copies are requested", has_both).await;
     worker.stop().await;
 
-    execute(&world, "update entry set due_at = now()").await;
+    let as_released = r#"update entry set due_at = now(), content = convert_to(replace(convert_from(content, 'UTF8'),
+        '"extended":{}', '"extended":{"shown":{"to":["ann@example.org"],"cc":["bob@example.org"]}}'), 'UTF8')"#;
+    execute(&world, as_released).await;
     let worker = world.start(&forbidding).await;
     let is_sent = |row: &Row| row.phase == Sent;
     let row = world.wait_for_row("sent", "mail", "k", is_sent).await;

@@ -25,7 +25,9 @@ pub(super) const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fuzz/corpu
 /// Emails with the oddities of real clients.
 pub(super) const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/inputs/smtp");
 
-static CHANNEL: LazyLock<Arc<Channel>> = LazyLock::new(|| {
+static CHANNEL: LazyLock<Arc<Channel>> = LazyLock::new(|| channel(""));
+
+fn channel(settings: &str) -> Arc<Channel> {
     let text = r#"
         broker.enabled = false
         [channels.mail]
@@ -33,7 +35,6 @@ static CHANNEL: LazyLock<Arc<Channel>> = LazyLock::new(|| {
         policy = "at-most-once"
         from = "desk@example.org"
         max_attachments = "1MB"
-        private_copies = true
         providers = ["resend", "relay", "mailgun", "ses"]
         [providers]
         resend = { kind = "resend", api_key = "k" }
@@ -43,12 +44,13 @@ static CHANNEL: LazyLock<Arc<Channel>> = LazyLock::new(|| {
     "#;
     let env =
         |name: &str| (name == "NUNCIO_DATABASE_URL").then(|| "postgres://localhost/a".to_owned());
-    let config = config::parse("nuncio.toml", text, &env);
+    let text = text.replace("[providers]", &format!("{settings}\n[providers]"));
+    let config = config::parse("nuncio.toml", &text, &env);
     config
         .unwrap_or_else(|errors| panic!("{errors}"))
         .channels
         .remove(0)
-});
+}
 
 fn example(name: &str) -> String {
     let email = std::fs::read_to_string(format!("{EXAMPLES}/{name}.eml")).unwrap();
@@ -85,9 +87,9 @@ fn read(email: impl AsRef<[u8]>) -> Value {
 fn request(provider: &str, email: impl AsRef<[u8]>) -> String {
     let notification = accept(email).unwrap();
     let provider = CHANNEL.providers.iter().find(|it| *it.name == *provider);
-    let request = provider
-        .unwrap()
-        .request(&Message::new(&CHANNEL, &notification, 1));
+    let mut provider = provider.unwrap().clone();
+    provider.private_copies = true;
+    let request = provider.request(&Message::new(&CHANNEL, &notification, 1));
     String::from_utf8_lossy(&request.unwrap().body).into_owned()
 }
 

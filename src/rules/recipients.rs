@@ -1,0 +1,102 @@
+//! Recipients that `each` takes from an event's list. One invalid entry must not stop the email for the others.
+
+use minijinja::Value;
+use serde_json::Value as Json;
+
+use super::templates::TemplateError;
+use super::{FieldTemplate, RECIPIENT_FIELDS, Rule, Rules};
+use crate::domain::message::copies::DroppedRecipient;
+use crate::domain::message::notification::Kind;
+use crate::domain::recipient;
+
+/// Bounds what one event adds to the history and the response. A list with more invalid entries is refused.
+const MAX_DROPPED: usize = 100;
+
+impl FieldTemplate {
+    /// The items of a list, or else the template itself.
+    fn items(&self) -> &[Self] {
+        if let Self::List(items) = self {
+            items
+        } else {
+            std::slice::from_ref(self)
+        }
+    }
+
+    fn has_each(&self) -> bool {
+        self.items().iter().any(|it| matches!(it, Self::Each(_)))
+    }
+}
+
+impl Rules {
+    /// Whether the rule's lists are empty, and it has no other recipient.
+    pub(super) fn has_no_recipients(&self, rule: &Rule, variables: &Value) -> bool {
+        let fields = rule
+            .fields
+            .iter()
+            .filter(|(name, _)| RECIPIENT_FIELDS.contains(&name.as_str()));
+        let is_empty = |item: &FieldTemplate| {
+            if let FieldTemplate::Each(list) = item {
+                return list.evaluate_list(variables).is_ok_and(|it| it.is_empty());
+            }
+            self.value(item, variables).is_ok_and(|it| it == "")
+        };
+        fields.clone().any(|(_, it)| it.has_each())
+            && fields.flat_map(|(_, it)| it.items()).all(is_empty)
+    }
+
+    /// Renders a field, and moves the invalid entries of `each` to `dropped`. A list without a valid entry suggests a
+    /// wrong expression, so it is rendered whole, and refused.
+    pub(super) fn field(
+        &self,
+        name: &str,
+        template: &FieldTemplate,
+        variables: &Value,
+        smtputf8: bool,
+        dropped: &mut Vec<DroppedRecipient>,
+    ) -> Result<Json, TemplateError> {
+        if !template.has_each() {
+            return self.value(template, variables);
+        }
+        let (mut recipients, mut index) = (Vec::new(), 0);
+        for item in template.items() {
+            let FieldTemplate::Each(list) = item else {
+                recipients.extend(Some(self.value(item, variables)?).filter(|it| it != ""));
+                index += 1;
+                continue;
+            };
+            let (mut valid, mut invalid) = (Vec::new(), Vec::new());
+            for entry in list.evaluate_list(variables)? {
+                match read_entry(&entry, smtputf8) {
+                    Ok(text) => valid.extend(text.map(Json::from)),
+                    Err(why) => invalid.push((index, why)),
+                }
+                index += 1;
+            }
+            if valid.is_empty() || invalid.len() > MAX_DROPPED {
+                recipients.extend(
+                    list.evaluate_strings(variables)?
+                        .into_iter()
+                        .map(Json::from),
+                );
+                continue;
+            }
+            recipients.append(&mut valid);
+            dropped.extend(invalid.into_iter().map(|(index, why)| DroppedRecipient {
+                field: format!("{name}[{index}]"),
+                detail: format!("{name}[{index}] {why}"),
+            }));
+        }
+        Ok(recipients.into())
+    }
+}
+
+/// `None` for an empty string, by which a rule omits an entry on purpose.
+fn read_entry(entry: &Value, smtputf8: bool) -> Result<Option<&str>, &'static str> {
+    match entry.as_str().map(str::trim) {
+        None if entry.is_none() || entry.is_undefined() => Err("is null or missing"),
+        None => Err("is not a string"),
+        Some("") => Ok(None),
+        Some(text) if text.contains('\0') => Err("contains U+0000"),
+        Some(text) => recipient::read_new(Kind::Email, text, None, smtputf8).map(|_| Some(text)),
+    }
+}
