@@ -45,6 +45,12 @@ fn keys_recipients_and_streams_are_those_of_0_5_0() {
     let by_language = "k/{{ language | default('none', true) }}";
     for (field, template, other, expected) in [
         ("key", "{{ event.s + 1 }}", None, "8"),
+        (
+            "key",
+            "{{ event.s }}/{{ '2027-01-01' | date('%x') }}",
+            None,
+            "007/2027 M01 1",
+        ),
         ("key", "{{ '+44' + event.s }}", None, "51"),
         ("key", "{{ ('+44') + event.s }}", None, "51"),
         ("key", "{{ event.price * 2 }}", None, "9.0"),
@@ -435,6 +441,28 @@ fn dates_and_amounts_follow_the_locale() {
             "Freitag Jänner",
         ),
         (time, "date('%p%-I', 'UTC'", "ja", "午後2"),
+        ("'2027-01-01'", "date('%x %%x'", "de", "01.01.2027 %x"),
+        (
+            time,
+            "date('%c', 'UTC'",
+            "de",
+            "Do 31 Dez 2026 14:30:00 UTC",
+        ),
+        (time, "date('%X %r', 'UTC'", "de", "14:30:00 14:30:00"),
+        (
+            time,
+            "date('%x %X', 'UTC'",
+            "en-US",
+            "12/31/2026 02:30:00 PM",
+        ),
+        (time, "date('%x', 'UTC'", "ja", "2026年12月31日"),
+        (time, "date('%x', 'UTC'", "th", "31/12/2026"),
+        (
+            time,
+            "date('%x, %c', 'UTC'",
+            "xx",
+            "2026-12-31, 2026-12-31 14:30:00",
+        ),
         (
             "'2027-03-01'",
             "date('%-d %B, %OB'",
@@ -692,6 +720,41 @@ fn an_events_own_text_never_becomes_the_unsubscribe_link() {
             assert_eq!(request[field], format!("{inert} {link}"), "{template}");
         }
     }
+}
+
+#[test]
+fn a_marker_inside_another_url_makes_no_link() {
+    let (link, comment) = (
+        "https://example.org/u",
+        format!("https://example.net/?u={MARKER}"),
+    );
+    assert_eq!(
+        request(finished(json!({"text": comment})).unwrap())["TextBody"],
+        comment
+    );
+
+    let text = format!("{comment} {MARKER}");
+    let with_footer = finished(json!({"text": text, "unsubscribe": link})).unwrap();
+    let mut released = with_footer.content.clone();
+    released.text = Some(text);
+    assert!(released.has_same_fields(&with_footer.content));
+    assert_eq!(
+        request(with_footer)["TextBody"],
+        format!("{} {link}", comment.to_lowercase())
+    );
+}
+
+#[test]
+fn a_marker_without_a_link_stays_text_over_smtp_unless_the_channel_has_a_category() {
+    let message =
+        json!({"key": "k", "to": "ann@example.org", "subject": "s", "text": MARKER}).to_string();
+    let envelope = Envelope {
+        smtp_recipients: vec!["ann@example.org".into()],
+        ..Envelope::default()
+    };
+    let read = |settings| decode(&channel("email", settings), message.as_bytes(), &envelope);
+    assert_eq!(request(read("").unwrap())["TextBody"], MARKER);
+    assert_eq!(read("category = 'news'").unwrap_err().reason, "bad_content");
 }
 
 #[test]

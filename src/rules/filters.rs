@@ -316,6 +316,7 @@ fn locale(keywords: &Kwargs) -> Result<Option<Locale>, Error> {
 }
 
 fn date(
+    state: &State,
     value: &Value,
     format: &str,
     in_zone: Option<&str>,
@@ -331,7 +332,13 @@ fn date(
         BrokenDownTime::from(&wall_clock::timestamp(instant(value, None)?).to_zoned_datetime(rules))
     };
     let number = |code: &str| time.to_string(code).ok()?.parse().ok();
-    let text = match locale(&keywords)? {
+    let locale = locale(&keywords)?;
+    let format = if scope::is_identity(state) {
+        format
+    } else {
+        &language::insert_layouts(format, locale)
+    };
+    let text = match locale {
         Some(locale) => time.to_string(language::insert_names(format, locale, number)),
         None => time.to_string(format),
     };

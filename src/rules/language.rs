@@ -11,6 +11,10 @@ use unic_langid::LanguageIdentifier;
 static NAME_CODES: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new("%%|%([-_0^#]?)(OB|[AaBbhp])").ok());
 
+/// The codes that stand for a locale's whole date or time.
+static LAYOUT_CODES: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new("%%|%[-_0^#]?[0-9]*([cxXr])").ok());
+
 /// `de_AT.UTF-8` as `de-at`.
 pub(crate) fn normalize_language(tag: &str) -> String {
     let tag = tag
@@ -103,6 +107,28 @@ pub(super) fn locale(tag: &str) -> Option<Locale> {
 pub(super) fn has_names(format: &str) -> bool {
     let mut codes = NAME_CODES.iter().flat_map(|it| it.find_iter(format));
     codes.any(|code| !code.as_str().ends_with(['%', 'p']))
+}
+
+/// Replaces `%x`, `%X`, `%c` and `%r` with the locale's formats. Without a locale, dates are in ISO 8601.
+pub(super) fn insert_layouts(format: &str, locale: Option<Locale>) -> String {
+    let replace = |found: &Captures<'_>| {
+        let layout = match (found.get(1).map(|code| code.as_str()), locale) {
+            (Some("x"), None) => "%F",
+            (Some("c"), None) => "%F %T",
+            (None, _) | (_, None) => &found[0],
+            (Some("x"), Some(locale)) => locale_match!(locale => LC_TIME::D_FMT),
+            (Some("c"), Some(locale)) => locale_match!(locale => LC_TIME::D_T_FMT),
+            (Some(code), Some(locale)) => Some(locale_match!(locale => LC_TIME::T_FMT_AMPM))
+                .filter(|layout| code == "r" && !layout.is_empty())
+                .unwrap_or(locale_match!(locale => LC_TIME::T_FMT)),
+        };
+        // Years are Gregorian, and digits are ASCII.
+        layout.replace("%Ey", "%Y").replace("%O", "%")
+    };
+    let replaced = LAYOUT_CODES
+        .as_ref()
+        .map(|it| it.replace_all(format, replace));
+    replaced.map_or_else(|| format.to_owned(), String::from)
 }
 
 /// Replaces the codes for names in a date format. `number` gives the date's value for a numeric code, such as `%m`.

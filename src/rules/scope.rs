@@ -9,7 +9,7 @@ use minijinja::value::Object;
 use minijinja::{State, Value};
 
 use super::event::Variables;
-use crate::domain::message::unsubscribe::MARKER;
+use crate::domain::message::unsubscribe::{MARKER, neutralize};
 
 /// The fields that decide whether two events make the same message.
 const IDENTITY_FIELDS: [&str; 10] = [
@@ -64,7 +64,7 @@ impl Scope {
         if !self.has_unsubscribe_url {
             return text.to_owned();
         }
-        let text = text.replace(MARKER, &MARKER.to_lowercase());
+        let text = neutralize(text);
         let variables = variables.downcast_object_ref::<Variables>();
         match variables.and_then(|it| it.link_placeholder.get()) {
             Some(placeholder) => text.replace(placeholder, MARKER),

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::attachment::{Attachment, max_body_bytes};
 use super::email::ExtendedEmail;
-use super::{email_headers, html, identity, trace};
+use super::{email_headers, html, identity, trace, unsubscribe};
 use crate::domain::send::outcome::codes;
 
 /// The bytes that a large body keeps in its row, for operators to recognize it.
@@ -166,7 +166,10 @@ impl Content {
         let is_event = self.event_time.or(other.event_time).is_some();
         pairs.all(|((name, a), (_, b))| {
             let (a, b) = (a.unwrap_or_default(), b.unwrap_or_default());
-            a == b || is_event && name == "html" && html::is_same(a, b)
+            // 0.6.0 stored the markers inside URLs as they were.
+            a == b
+                || is_event && name == "html" && html::is_same(a, b)
+                || unsubscribe::neutralize(a) == unsubscribe::neutralize(b)
         }) && self.attachments == other.attachments
             && extended(self) == extended(other)
     }

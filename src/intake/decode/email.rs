@@ -94,12 +94,25 @@ pub(super) fn add_hints(
     Ok(())
 }
 
-/// Records that the text or the HTML has the marker for the unsubscribe link. Fails unless there will be a link.
+/// Records that the text or the HTML has the marker for the unsubscribe link. Fails unless there will be a link. A marker
+/// that a user may have written stays text.
 pub(super) fn read_unsubscribe_marker(
     channel: &Channel,
     content: &mut Content,
+    envelope: &Envelope,
 ) -> Result<(), Rejection> {
-    let markers = unsubscribe::count_markers(content);
+    if unsubscribe::count_markers([&content.text, &content.html]) == 0 {
+        return Ok(());
+    }
+    let [text, html] = [(&content.text, false), (&content.html, true)].map(|(body, is_html)| {
+        // A rule leaves only the markers that its own template has placed.
+        if channel.rules.is_some() {
+            return body.clone();
+        }
+        body.as_ref()
+            .map(|body| unsubscribe::neutralize_in_urls(body, is_html))
+    });
+    let markers = unsubscribe::count_markers([&text, &html]);
     if markers == 0 {
         return Ok(());
     }
@@ -108,6 +121,10 @@ pub(super) fn read_unsubscribe_marker(
         None => channel.consent.unsubscribe_url.is_some(),
     };
     if !has_link {
+        // Such an email comes from software that knows nothing of the marker, and quotes a user.
+        if !envelope.smtp_recipients.is_empty() && channel.consent.category.is_none() {
+            return Ok(());
+        }
         let detail = format!(
             "`unsubscribe_url` ({MARKER}) has no link: give the email an `unsubscribe`, or set the channel's `one_click_unsubscribe`"
         );
@@ -118,6 +135,7 @@ pub(super) fn read_unsubscribe_marker(
             format!("`unsubscribe_url` ({MARKER}) is used {markers} times; at most {MAX_MARKERS}");
         return reject_field("bad_content", "unsubscribe", detail);
     }
+    (content.text, content.html) = (text, html);
     content
         .extended
         .get_or_insert_default()

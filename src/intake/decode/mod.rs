@@ -174,7 +174,7 @@ pub(crate) fn decode_finished(
     let (mut notification, recipients) = validate::accept(channel, wire, key, envelope)?;
     notification.content.attachments =
         attachments::read(channel, &notification.content, &attached)?;
-    email::read_unsubscribe_marker(channel, &mut notification.content)?;
+    email::read_unsubscribe_marker(channel, &mut notification.content, envelope)?;
     if channel.kind == Kind::Email {
         email::add_hints(channel, &mut notification.content, envelope)?;
         email::finish(&mut notification.content)?;
