@@ -27,6 +27,7 @@ data:
     [suppression]
     key = "env:NUNCIO_SUPPRESSION_KEY"      # openssl rand -hex 32. Back it up: it can never be changed
     key_optional = true                     # start without it, until the ledger has been sealed with it
+    strict_import = true                    # refuse a file in which it is unclear who opted out
 
     [retention]
     prune_every = false                     # the CronJob below prunes

@@ -114,6 +114,11 @@ fn missing_protections(config: &Config) -> Option<String> {
             "`suppression.key` (a backup then hides who opted out, but the key can never be changed, and no process \
              starts without it; set `suppression.key_optional = true` to do without)",
         ),
+        (
+            is_unset("suppression.strict_import"),
+            "`suppression.strict_import = true` (an ambiguous file of opt-outs is then refused, so give scheduled imports \
+             --where or --all-rows first; set `false` to import it with a warning)",
+        ),
     ];
     let missing = protections
         .into_iter()

@@ -138,7 +138,7 @@ async fn one_number_at_two_vendors_is_a_warning() {
 }
 
 /// Answers the advice about global keys.
-const PROTECTED: &str = "retention.prune_every = false\nsuppression.key_optional = true";
+const PROTECTED: &str = "retention.prune_every = false\nsuppression.key_optional = true\nsuppression.strict_import = false";
 
 /// A file with the channel `c`. `channel` is its kind, its purpose as TOML or `-`, and its providers.
 fn file(head: &str, channel: &str, lines: &str) -> config::Config {

@@ -88,7 +88,11 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
     let broker = broker::broker(&mut file);
     let http = process::http(&mut file);
     let resolver = process::resolver(&mut file);
-    let (suppression_key, stop_keywords) = process::suppression(&mut file);
+    let process::SuppressionSection {
+        key: suppression_key,
+        stop_keywords,
+        strict_import,
+    } = process::suppression(&mut file);
     let retention = retention::retention(&mut file);
     let alerts = alerts::alerts(&mut file);
     let log = process::log(&mut file);
@@ -115,6 +119,7 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
             .as_ref()
             .map_or(Vec::new(), |it| it.destinations.clone()),
         keep: Some(retention.keep),
+        strict_import,
     };
     // A top-level key, so that `nuncio init` can set it without enabling the listener.
     let decode_ce_headers = file.optional("decode_ce_headers", section::values::boolean);

@@ -282,12 +282,28 @@ pub(super) fn resolver(file: &mut Section<'_, '_>) -> ResolverConfig {
     resolver
 }
 
-/// Reads `key`, `key_optional` and `stop_keywords`.
-pub(super) fn suppression(file: &mut Section<'_, '_>) -> (Option<SecretString>, Vec<String>) {
+/// The section `[suppression]`.
+#[derive(Default)]
+pub(super) struct SuppressionSection {
+    pub key: Option<SecretString>,
+    pub stop_keywords: Vec<String>,
+    pub strict_import: bool,
+}
+
+pub(super) fn suppression(file: &mut Section<'_, '_>) -> SuppressionSection {
     let Some(mut section) = file.section("suppression") else {
-        return (None, Vec::new());
+        return SuppressionSection::default();
     };
-    let stop_keywords = super::consent::stop_keywords(&mut section);
+    let suppression = SuppressionSection {
+        stop_keywords: super::consent::stop_keywords(&mut section),
+        strict_import: section.optional("strict_import", boolean) == Some(true),
+        key: suppression_key(&mut section),
+    };
+    section.finish();
+    suppression
+}
+
+fn suppression_key(section: &mut Section<'_, '_>) -> Option<SecretString> {
     let is_optional = section.optional("key_optional", boolean) == Some(true);
     let unset = section.unset_variable("key").filter(|_| is_optional);
     if let Some(name) = unset {
@@ -299,8 +315,7 @@ pub(super) fn suppression(file: &mut Section<'_, '_>) -> (Option<SecretString>, 
     }
     if unset.is_some() || !section.has("key") {
         section.take("key");
-        section.finish();
-        return (None, stop_keywords);
+        return None;
     }
     let key = section.secret("key");
     if (key.as_ref())
@@ -311,8 +326,7 @@ pub(super) fn suppression(file: &mut Section<'_, '_>) -> (Option<SecretString>, 
         );
         section.error("key", message);
     }
-    section.finish();
-    (key, stop_keywords)
+    key
 }
 
 pub(super) fn log(file: &mut Section<'_, '_>) -> LogConfig {

@@ -69,6 +69,7 @@ impl LocalServices {
                     .flat_map(|it| it.destinations.clone())
                     .collect(),
                 keep: file.names.keep,
+                strict_import: file.names.strict_import,
             },
             channels,
             providers,

@@ -37,6 +37,7 @@ const SUPPRESSION: &str = "\
 [suppression]
 key = \"env:NUNCIO_SUPPRESSION_KEY\"
 key_optional = true             # start without it, until the ledger has been sealed with it
+strict_import = true            # refuse a file in which it is unclear who opted out
 ";
 
 const RETENTION_AND_ALERTS: &str = "\

@@ -23,6 +23,7 @@ use crate::ledger::Ledger;
 use crate::ops::suppress::{ListChange, ListUpdate, SuppressRequest};
 use crate::ops::{OpsError, operator};
 use crate::output::progress::Progress;
+use crate::output::terminal::print_stderr;
 use crate::output::{format, json, plural};
 
 /// Arguments of `suppress add` and `suppress remove`.
@@ -53,7 +54,7 @@ pub(super) struct ChangeArgs {
     /// Show what would be done, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation. Only `remove --file` asks, and only on a terminal.
+    /// Do not ask for confirmation. Only `remove --file` and an ambiguous file ask, and only on a terminal.
     #[arg(long)]
     yes: bool,
     /// Region of phone numbers without a country code, such as GB. [default: the channels' default_region, if they agree]
@@ -86,6 +87,16 @@ struct ChangeReport {
     refused: Vec<RefusedInput>,
     columns: Vec<ColumnReport>,
     dry_run: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+/// How a file was read.
+#[derive(Default)]
+struct ImportReport {
+    columns: Vec<ColumnReport>,
+    notes: String,
+    warning: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -155,16 +166,21 @@ async fn apply(
     };
     let mut update = ListUpdate::new(ledger, request);
     update.ensure_schema().await?;
-    let (input, (columns, mut text)) = match &args.file {
+    let (input, report) = match &args.file {
         Some(path) => (
             "line",
-            import(&mut update, path, (change, region), args, terminal).await?,
+            import(&mut update, names, path, (change, region), args, terminal).await?,
         ),
         None => {
             update.addresses(&args.to).await?;
-            ("address", Default::default())
+            ("address", Some(ImportReport::default()))
         }
     };
+    let Some(report) = report else {
+        terminal.print("Nothing was changed.\n")?;
+        return Ok(NOT_CHANGED);
+    };
+    let mut text = report.notes;
     let ListUpdate {
         parser,
         changed,
@@ -194,8 +210,9 @@ async fn apply(
             remaining_categories,
             skipped: parser.skipped,
             refused: refused.collect(),
-            columns,
+            columns: report.columns,
             dry_run: args.dry_run,
+            warnings: Vec::from_iter(report.warning),
         });
     } else {
         text.extend(parser.errors.iter().map(|error| error.format(input)));
@@ -224,14 +241,15 @@ async fn apply(
     })
 }
 
-/// Applies a file. Returns the columns that were read, and notes on how it was read.
+/// Applies a file. `None` if it is ambiguous and the operator declines.
 async fn import(
     update: &mut ListUpdate<'_>,
+    names: &ConfiguredNames,
     path: &Path,
     (change, region): (ListChange, Option<Region>),
     args: &ChangeArgs,
     terminal: &mut Terminal<'_>,
-) -> Result<(Vec<ColumnReport>, String), OpsError> {
+) -> Result<Option<ImportReport>, OpsError> {
     let (selection, why_skipped) = match change {
         _ if args.all_rows => (RowSelection::All, ""),
         _ if !args.conditions.is_empty() => (
@@ -249,7 +267,7 @@ async fn import(
     };
     let name = path.display().to_string();
     let unreadable = |error: io::Error| OpsError::Usage(format!("{name}: {error}"));
-    // The file is read twice, so a pipe is kept in memory.
+    // The file is read several times, so a pipe is kept in memory.
     let mut piped = None;
     if name == "-" || !path.is_file() {
         let mut pipe = terminal.file(path).map_err(unreadable)?;
@@ -259,6 +277,21 @@ async fn import(
     let source = || reopen(path, piped.as_deref());
     let file = RecipientFile::open(source, args.encoding, &args.column, selection, region);
     let mut file = file.map_err(unreadable)?;
+    let warning = file.ambiguity.take().map(|why| format!("{name}: {why}"));
+    if let Some(warning) = &warning {
+        if names.strict_import {
+            return Err(OpsError::Usage(format!("{warning}. Nothing was changed")));
+        }
+        print_stderr(&format_args!("warning: {warning}"));
+        if !terminal.confirm(&Confirmation {
+            yes: args.yes || args.dry_run || !terminal.is_interactive(args.json),
+            json: args.json,
+            question: "Ignore these values, and continue?",
+            remedy: "use --yes",
+        })? {
+            return Ok(None);
+        }
+    }
     let progress = Progress::spinner();
     let report =
         |line, count| progress.set_message(format!("line {line}, {}", plural(count, "recipient")));
@@ -295,7 +328,11 @@ async fn import(
     if file.is_legacy() && args.encoding.is_none() {
         notes += "Lines that are not UTF-8 were read as Windows-1252; use --encoding for another encoding.\n";
     }
-    Ok((columns, notes))
+    Ok(Some(ImportReport {
+        columns,
+        notes,
+        warning,
+    }))
 }
 
 fn reopen<'a>(path: &Path, piped: Option<&'a [u8]>) -> io::Result<Box<dyn BufRead + 'a>> {

@@ -51,10 +51,14 @@ const YES: [&str; 8] = ["true", "t", "yes", "y", "1", "x", "ja", "wahr"];
 const NO: [&str; 7] = ["false", "f", "no", "n", "0", "nein", "falsch"];
 
 /// How exports write an empty cell, once squashed.
-const BLANK: [&str; 5] = ["", "null", "none", "nil", "na"];
+pub(super) const BLANK: [&str; 5] = ["", "null", "none", "nil", "na"];
 
 /// Mailchimp's headings for the time of an opt-out and of a bounce. Its exports also have the time of the opt-in.
 const OPT_OUT_TIMES: [&str; 2] = ["unsubtime", "cleantime"];
+
+/// The headings by which HubSpot's export of opt-outs is known. Its other flags are named after subscriptions, and every
+/// row is an opt-out or a bounce.
+const HUBSPOT_OPT_OUTS: [&str; 3] = ["portalbounce", "portalunsubscribe", "portalspamreport"];
 
 const UNCLEAR: &str = "has an unknown or contradictory consent status: select rows with --where COLUMN=VALUE, or use --all-rows";
 
@@ -113,7 +117,7 @@ impl ColumnValues {
 }
 
 /// Whether a cell has a date, a year, or the digits of a compact date or a Unix time.
-fn contains_date(cell: &str) -> bool {
+pub(super) fn contains_date(cell: &str) -> bool {
     let is_time = |part: &str| matches!(part.len(), 4 | 8 | 10 | 13) && is_digits(part);
     cell.split([' ', 'T']).any(is_date) || cell.split([' ', 'T', ',', '-', '.']).any(is_time)
 }
@@ -160,6 +164,7 @@ impl RowFilter {
         selection: RowSelection<'_>,
     ) -> Result<Self, String> {
         let all = || top.columns.iter().zip(values);
+        let has_heading = |name: &&str| all().any(|(it, _)| squash(&it.lowercase_name()) == *name);
         let columns: Vec<ConsentColumn> = all()
             .filter_map(|(column, values)| ConsentColumn::detect(column, values, selection))
             .collect();
@@ -173,6 +178,9 @@ impl RowFilter {
                     Ok((picked.index, kind, value.to_lowercase()))
                 });
                 return conditions.collect::<Result<_, String>>().map(Self::Where);
+            }
+            RowSelection::OptOuts if HUBSPOT_OPT_OUTS.iter().all(has_heading) => {
+                return Ok(Self::All);
             }
             RowSelection::OptOuts => Some(false),
             RowSelection::OptIns => columns.iter().any(|it| it.has_opt_ins).then_some(true),
@@ -217,6 +225,37 @@ impl RowFilter {
         Ok(Self::Consent { columns, opted_in })
     }
 
+    fn consent_columns(&self) -> &[ConsentColumn] {
+        match self {
+            Self::Consent { columns, .. } => columns,
+            Self::All | Self::Where(_) => &[],
+        }
+    }
+
+    /// Whether a known column tells opt-ins from opt-outs.
+    pub(super) fn has_status(&self) -> bool {
+        self.consent_columns().iter().any(|it| it.is_status)
+    }
+
+    /// Whether this is a known value of a consent column.
+    pub(super) fn understands(&self, index: usize, cell: &str) -> bool {
+        self.consent_columns()
+            .iter()
+            .any(|it| it.index == index && it.is_opt_in(cell).is_some())
+    }
+
+    /// Whether no other column matters for this recipient: a known one has their opt-out, or they are reported as left out.
+    pub(super) fn is_certain(&self, row: &SheetRow, kind: Kind) -> bool {
+        let mut own = self
+            .consent_columns()
+            .iter()
+            .filter(|it| it.kind.is_none_or(|only| only == kind));
+        own.any(|it| {
+            it.is_dated && !self.has_status()
+                || row.cells.get(it.index).and_then(|cell| it.is_opt_in(cell)) == Some(false)
+        }) || matches!(self.decide(row, kind), Ok(RowMatch::OtherKind) | Err(_))
+    }
+
     /// Decides on the row's recipient of this kind.
     pub(crate) fn decide(&self, row: &SheetRow, kind: Kind) -> Result<RowMatch, &'static str> {
         let cell = |index: usize| row.cells.get(index).map_or("", |cell| cell.trim());
@@ -232,7 +271,11 @@ impl RowFilter {
             }
             Self::Consent { columns, opted_in } => {
                 let own = || columns.iter().filter(|column| applies(column.kind));
-                let mut values = own().filter_map(|column| column.is_opt_in(cell(column.index)));
+                let is_out = own().any(|it| it.is_opt_in(cell(it.index)) == Some(false));
+                // "Not bounced" does not contradict an opt-out in another column.
+                let mut values = own()
+                    .filter(|it| !(is_out && it.is_unset_opt_out(cell(it.index))))
+                    .filter_map(|it| it.is_opt_in(cell(it.index)));
                 match (values.next(), *opted_in) {
                     (Some(first), Some(wanted)) if values.all(|value| value == first) => {
                         first == wanted
@@ -258,7 +301,7 @@ impl RowFilter {
 }
 
 /// The only kind of recipient that a column is about, if its heading names one.
-fn kind_of(column: &Column) -> Option<Kind> {
+pub(super) fn kind_of(column: &Column) -> Option<Kind> {
     let name = squash(&column.lowercase_name());
     match (name.contains("sms"), name.contains("email")) {
         (true, false) => Some(Kind::Sms),
@@ -345,6 +388,10 @@ impl ConsentColumn {
             || (is_named(&["status", "state"]) || column.yes_is_opt_in.is_some())
                 && !is_named(&["reason"]);
         (!statuses.is_empty()).then_some(column)
+    }
+
+    fn is_unset_opt_out(&self, cell: &str) -> bool {
+        self.yes_is_opt_in == Some(false) && NO.contains(&&*squash(cell))
     }
 
     fn is_opt_in(&self, cell: &str) -> Option<bool> {

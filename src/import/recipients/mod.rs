@@ -1,6 +1,7 @@
 //! Reads lists of recipients, such as opt-out exports.
 
 pub(crate) mod addresses;
+mod ambiguity;
 pub(crate) mod columns;
 pub(crate) mod consent;
 pub(crate) mod reader;

@@ -7,6 +7,7 @@ use encoding_rs::Encoding;
 use rlibphonenumber::Region;
 
 use super::addresses::{AddressBatch, AddressParser};
+use super::ambiguity::AmbiguitySurvey;
 use super::columns::{RecipientColumns, may_be_recipient};
 use super::consent::{ColumnValues, RowFilter, RowMatch, RowSelection};
 use crate::domain::message::notification::Kind;
@@ -38,6 +39,8 @@ pub(crate) struct RecipientFile<'a> {
     pub(crate) ignored: Vec<Column>,
     /// How many of the skipped recipients were a [`RowMatch::OtherKind`].
     pub(crate) other_kind: u64,
+    /// Why the selected rows may be the wrong ones, and the remedy.
+    pub(crate) ambiguity: Option<String>,
     header: Option<Vec<String>>,
     /// No header or recipient has been read yet, so a row may be a title.
     is_at_top: bool,
@@ -48,7 +51,7 @@ pub(crate) struct RecipientFile<'a> {
 }
 
 impl<'a> RecipientFile<'a> {
-    /// Opens `source` twice, to judge the whole file before the first recipient is returned.
+    /// Opens `source` several times, to judge the whole file before the first recipient is returned.
     ///
     /// # Errors
     /// If the file cannot be read, or it is unclear which columns or rows are meant.
@@ -89,9 +92,26 @@ impl<'a> RecipientFile<'a> {
             _ => Vec::new(),
         };
         let header = detector.top.header.map(<[String]>::to_vec);
-        let values = survey(open_rows()?, &detector.top, &columns)?;
+        let mut values = vec![ColumnValues::default(); detector.top.columns.len()];
+        for_each_row(open_rows()?, &detector.top, &columns, |row, kinds| {
+            for (index, column) in values.iter_mut().enumerate() {
+                column.record(
+                    row.cells.get(index).map_or("", |cell| cell.trim()),
+                    !kinds.is_empty(),
+                );
+            }
+        })?;
         let filter = RowFilter::new(&detector.top, &values, &columns, selection)
             .map_err(io::Error::other)?;
+        let mut ambiguity = None;
+        if let Some(mut survey) = AmbiguitySurvey::new(&filter, &detector.top.columns, &columns) {
+            for_each_row(open_rows()?, &detector.top, &columns, |row, kinds| {
+                if !kinds.is_empty() {
+                    survey.record(row, kinds);
+                }
+            })?;
+            ambiguity = survey.finish();
+        }
         rows.push_back(sample);
         Ok(Self {
             rows,
@@ -102,6 +122,7 @@ impl<'a> RecipientFile<'a> {
                 .collect(),
             ignored,
             other_kind: 0,
+            ambiguity,
             header,
             is_at_top: true,
             is_detected: wanted.is_empty(),
@@ -186,29 +207,30 @@ impl<'a> RecipientFile<'a> {
     }
 }
 
-/// The values of each column, from all data rows.
-fn survey(
+/// Visits each data row, with the kinds of its recipients.
+fn for_each_row(
     mut rows: RowReader<'_>,
     top: &TableHead<'_>,
     recipients: &[Column],
-) -> io::Result<Vec<ColumnValues>> {
-    let mut values = vec![ColumnValues::default(); top.columns.len()];
+    mut visit: impl FnMut(&SheetRow, Vec<Kind>),
+) -> io::Result<()> {
     for _ in 0..top.first {
         rows.next()?;
     }
     while let Some(row) = rows.next()? {
         if top.header != Some(&row.cells[..]) {
             let cell = |index: usize| row.cells.get(index).map_or("", |cell| cell.trim());
-            let has_recipient = recipients
-                .iter()
-                .map(|it| cell(it.index))
-                .any(|it| !it.is_empty() && !is_heading(it));
-            for (index, column) in values.iter_mut().enumerate() {
-                column.record(cell(index), has_recipient);
-            }
+            let cells = recipients.iter().map(|it| cell(it.index));
+            visit(
+                &row,
+                cells
+                    .filter(|it| !it.is_empty() && !is_heading(it))
+                    .map(Kind::of)
+                    .collect(),
+            );
         }
     }
-    Ok(values)
+    Ok(())
 }
 
 #[cfg(test)]
@@ -277,7 +299,8 @@ mod tests {
             ("Unsubscribed", "yes", "no", vec![]),
             ("status", "unsubscribed", "pending", vec![3]),
             ("sms_opt_out,email_opt_out", "0,1", "1,0", vec![]),
-            ("opt_out,email_opt_out", "1,1", "0,1", vec![3]),
+            ("opted_out,bounced", "1,0", "0,0", vec![]),
+            ("subscribed,bounced", "0,0", "1,1", vec![3]),
             ("source,status", "opt-in,opt-out", "opt-in,opt-in", vec![]),
         ] {
             let file = format!("email,{header}\nann@example.org,{out}\nbob@example.org,{other}\n");
@@ -287,6 +310,8 @@ mod tests {
                 "{file}"
             );
         }
+        let hubspot = b"Email,Portal Bounce,Portal Unsubscribe,Portal Spam Report,News\nann@example.org,f,f,f,t\n";
+        assert_eq!(read(hubspot, "GB").expect("a list").0.len(), 1);
         let reasons = b"email,reason\nann@example.org,unsubscribed\nbob@example.org,too many\n";
         assert_eq!(read(reasons, "GB").expect("a list").0.len(), 2);
     }
@@ -364,6 +389,74 @@ mod tests {
         }
         let mixed = opt_ins + "bob@example.org,\n";
         assert!(select(mixed.as_bytes(), "GB", RowSelection::OptIns).is_err());
+    }
+
+    /// `rows` has the cells after each address, separated by spaces.
+    fn ambiguity(header: &str, rows: &str) -> Option<String> {
+        let rows = rows
+            .split(' ')
+            .enumerate()
+            .map(|(n, row)| format!("p{n}@example.org,{row}\n"));
+        let file = format!("address,{header}\n{}", String::from_iter(rows));
+        let source = || Ok(Box::new(file.as_bytes()) as Box<dyn BufRead + '_>);
+        RecipientFile::open(source, None, &[], RowSelection::OptOuts, None)
+            .expect(header)
+            .ambiguity
+    }
+
+    #[test]
+    fn an_unknown_column_with_few_values_is_named_as_ambiguous() {
+        #[rustfmt::skip]
+        let table = [
+            ("status", "active cancelled", r#""status" ("active", "cancelled")"#),
+            ("plan", "active active", r#""plan" ("active")"#),
+            ("Lettre", "Oui Non Oui", r#""Lettre" ("Non", "Oui")"#),
+            ("news", "✓ ✗ ✓", r#""news" ("✓", "✗")"#),
+            ("type", "bounce active active", r#""type" ("active", "bounce")"#),
+            ("left_at", "2026-02-10  2026-02-11", r#""left_at" (a date, blank)"#),
+            ("reason", "moved  ", r#""reason" ("moved", blank)"#),
+            ("news,blocked", "t,f f,f t,t", r#""news" ("f", "t")"#),
+            ("status,blocked", "subscribed,f cancelled,f", r#""status" ("cancelled", "subscribed")"#),
+            ("consent,suppressions", "subscribed,[] subscribed,[HARD]", r#""suppressions" ("[HARD]", blank)"#),
+        ];
+        for (header, rows, expected) in table {
+            let found = ambiguity(header, rows).expect(header);
+            assert!(found.contains(expected), "{found}");
+        }
+    }
+
+    #[test]
+    fn suppression_exports_and_understood_files_are_not_ambiguous() {
+        #[rustfmt::skip]
+        let table = [
+            ("SuppressionReason,Origin,Stream", "HardBounce,Recipient,a HardBounce,Recipient,a ManualSuppression,Customer,b"),
+            ("status,reason", "5.1.1,unknown 550,full 550,full"),
+            ("code,error", "550,unknown 550,unknown 552,full"),
+            ("tags,created_at", "*,2026-02-10 news,2026-02-10 *,2026-02-10"),
+            ("MEMBER_RATING,UNSUB_TIME", "2,2026-02-10 2,2026-02-11 3,2026-02-12"),
+            ("country,status", "DE,unsubscribed DE,unsubscribed FR,bounced"),
+            ("status,unsubscribed_at", "subscribed, subscribed, unsubscribed,2026-02-10"),
+            ("HasOptedOutOfEmail,DoNotCall", "false,false true,false false,true"),
+            ("first_name,id,created", "Ann,a,2026-02-10 Ann,b,2026-02-10 Bo,c,2026-02-10"),
+            ("town", "a a b c d e g h i j k l"),
+        ];
+        for (header, rows) in table {
+            assert_eq!(ambiguity(header, rows), None);
+        }
+    }
+
+    #[test]
+    fn a_flag_is_found_whatever_its_words_and_wherever_it_changes() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..20 {
+            let [heading, most, one] =
+                [(); 3].map(|()| String::from_iter((0..8).map(|_| random.alphabetic())));
+            let mut rows = vec![format!("no,{most}"); random.usize(3..40)];
+            let at = random.usize(..rows.len());
+            rows[at] = format!("no,{one}");
+            let found = ambiguity(&format!("blocked,{heading}"), &rows.join(" "));
+            assert!(found.is_some_and(|it| it.contains(&one)), "{rows:?}");
+        }
     }
 
     #[test]

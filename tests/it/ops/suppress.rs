@@ -324,3 +324,39 @@ fn a_removal_by_file_shows_its_plan_and_asks_on_a_terminal() {
         std::fs::remove_file(file).unwrap();
     });
 }
+
+#[test]
+fn an_ambiguous_file_is_refused_if_strict_and_otherwise_asks_or_warns() {
+    on_a_fresh_ledger(async |h| {
+        let file = "email,lettre\na@example.org,Oui\nb@example.org,Non\nc@example.org,Oui\n";
+        for (strict_import, flags, reply, expected, total) in [
+            (true, &["--yes"][..], None, "--all-rows", 0),
+            (false, &[], Some("n"), "Nothing was changed", 0),
+            (true, &["--where", "lettre=Non"], None, "Added 1 ", 1),
+            (false, &["--json"], None, "warnings", 3),
+            (false, &[], Some("y"), "3 already", 3),
+        ] {
+            let names = ConfiguredNames {
+                strict_import,
+                ..ConfiguredNames::default()
+            };
+            let (mut out, mut piped, mut reply) =
+                (Vec::new(), file.as_bytes(), reply.map(str::as_bytes));
+            let mut terminal = Terminal {
+                out: &mut out,
+                input: reply.as_mut().map(|it| it as _),
+                piped: Some(&mut piped),
+            };
+            let args =
+                args::<SuppressArgs>(&[&["add", "--file", "-"], flags, &AUDIT_ARGS[..]].concat());
+            let text = match suppress::run(&h.ledger, &names, &args, &mut terminal).await {
+                Err(OpsError::Usage(text)) => text,
+                other => other.map(|_| String::from_utf8(out).unwrap()).unwrap(),
+            };
+            assert!(text.contains(expected), "{text}");
+            let groups: Value =
+                serde_json::from_str(&run(&h, &["list", "--json"], b"").await.1).unwrap();
+            assert_eq!(groups[0]["people"].as_u64().unwrap_or(0), total, "{text}");
+        }
+    });
+}

@@ -1,0 +1,191 @@
+//! Finds the columns that may say who opted out, in words that nuncio does not know.
+//!
+//! Structure decides: a status or a flag has few values, which repeat. Known words only clear a column or a row.
+
+use std::collections::BTreeSet;
+
+use super::consent::{BLANK, RowFilter, contains_date, kind_of};
+use crate::domain::message::notification::Kind;
+use crate::import::sheet::columns::Column;
+use crate::import::sheet::headings::squash;
+use crate::import::sheet::rows::SheetRow;
+use crate::output::format;
+
+/// A column with more values is free text.
+const MAX_VALUES: usize = 10;
+
+/// Squashed headings that describe a person or the origin of an entry, and select nobody.
+const DESCRIPTIONS: [&str; 7] = [
+    "name",
+    "firstname",
+    "lastname",
+    "source",
+    "origin",
+    "senderid",
+    "description",
+];
+
+/// The squashed headers of vendors' suppression exports whose rows give no reason: Mailgun's unsubscribes and complaints.
+const VENDOR_HEADERS: [&str; 2] = ["addresstagscreatedat", "addresscountcreatedat"];
+
+/// Parts of the headings and values with which vendors explain an entry.
+const CAUSES: [&str; 6] = ["suppress", "unsub", "optout", "bounce", "complain", "spam"];
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum CellValue {
+    Text(String),
+    /// Any date, so that a `cancelled_at` in some rows is a flag.
+    Date,
+    Blank,
+}
+
+/// The values of a file's columns, other than its recipients.
+pub(super) struct AmbiguitySurvey<'f> {
+    filter: &'f RowFilter,
+    columns: Vec<SurveyedColumn>,
+    rows: usize,
+}
+
+struct SurveyedColumn {
+    column: Column,
+    /// Squashed.
+    heading: String,
+    /// The only kind of recipient that it is about.
+    kind: Option<Kind>,
+    /// At most one more than [`MAX_VALUES`].
+    values: BTreeSet<CellValue>,
+    /// Whether it could change the result for some row.
+    matters: bool,
+}
+
+impl<'f> AmbiguitySurvey<'f> {
+    /// `None` if the file cannot be ambiguous.
+    pub fn new(filter: &'f RowFilter, all: &[Column], recipients: &[Column]) -> Option<Self> {
+        let header = squash(&String::from_iter(all.iter().map(Column::lowercase_name)));
+        let others = all.iter().filter(|it| !recipients.contains(it));
+        let columns = Vec::from_iter(others.map(SurveyedColumn::new));
+        let is_guessed =
+            matches!(filter, RowFilter::Consent { .. }) && !VENDOR_HEADERS.contains(&&*header);
+        (is_guessed && !columns.is_empty()).then_some(Self {
+            filter,
+            columns,
+            rows: 0,
+        })
+    }
+
+    /// Records a row that has recipients of these kinds.
+    pub fn record(&mut self, row: &SheetRow, mut kinds: Vec<Kind>) {
+        self.rows += 1;
+        let cell = |it: &SurveyedColumn| {
+            row.cells
+                .get(it.column.index)
+                .map_or("", |cell| cell.trim())
+        };
+        let has_status = self.filter.has_status();
+        let is_explained = !has_status && self.columns.iter().any(|it| it.explains_entry(cell(it)));
+        kinds.retain(|kind| !is_explained && !self.filter.is_certain(row, *kind));
+        for column in self
+            .columns
+            .iter_mut()
+            .filter(|it| it.values.len() <= MAX_VALUES)
+        {
+            let text = cell(column);
+            let value = CellValue::read(text);
+            // A blank does not contradict a status. Without one, it may be all that marks an opt-in.
+            column.matters |= kinds
+                .iter()
+                .any(|kind| column.kind.is_none_or(|only| only == *kind))
+                && !(has_status && value == CellValue::Blank)
+                && !self.filter.understands(column.column.index, text);
+            column.values.insert(value);
+        }
+    }
+
+    /// Names the ambiguous columns with their values, and the remedy.
+    pub fn finish(self) -> Option<String> {
+        let has_status = self.filter.has_status();
+        let ambiguous = self
+            .columns
+            .iter()
+            .filter(|it| it.is_ambiguous(self.rows, has_status));
+        let named = Vec::from_iter(ambiguous.map(|it| {
+            let values = Vec::from_iter(it.values.iter().map(CellValue::describe));
+            format!("{} ({})", it.column, values.join(", "))
+        }));
+        (!named.is_empty()).then(|| {
+            format!(
+                "it is unclear who opted out, because nuncio does not understand {}. Select rows with --where COLUMN=VALUE, \
+                 or use --all-rows if you mean everyone in the file",
+                named.join("; ")
+            )
+        })
+    }
+}
+
+impl SurveyedColumn {
+    fn new(column: &Column) -> Self {
+        let heading = squash(&column.lowercase_name());
+        Self {
+            kind: kind_of(column).or((heading == "donotcall").then_some(Kind::Sms)),
+            column: column.clone(),
+            heading,
+            values: BTreeSet::new(),
+            matters: false,
+        }
+    }
+
+    /// Whether the cell says why its row is on a suppression list.
+    fn explains_entry(&self, cell: &str) -> bool {
+        let is_filled = || CellValue::read(cell) != CellValue::Blank;
+        match self.heading.as_str() {
+            "reason" | "error" | "bouncetype" => is_filled(),
+            "type" | "source" | "event" => names_cause(&squash(cell)),
+            other => other.ends_with("reason") && names_cause(other) && is_filled(),
+        }
+    }
+
+    fn is_ambiguous(&self, rows: usize, has_status: bool) -> bool {
+        let count = self.values.len();
+        // A short file cannot repeat much.
+        let is_flag = count < rows || self.heading.contains("status") || names_cause(&self.heading);
+        // If no known status decides, `active` in every row matters too.
+        let is_informative =
+            count > 1 || !has_status && matches!(self.values.first(), Some(CellValue::Text(_)));
+        self.matters
+            && count <= MAX_VALUES
+            && is_flag
+            && is_informative
+            && !DESCRIPTIONS.contains(&self.heading.as_str())
+    }
+}
+
+fn names_cause(squashed: &str) -> bool {
+    CAUSES.iter().any(|word| squashed.contains(word))
+}
+
+impl CellValue {
+    fn read(cell: &str) -> Self {
+        let word = squash(cell);
+        // A tick has no letters either, but is not ASCII.
+        if cell.is_ascii() && BLANK.contains(&&*word) || word.starts_with("000") {
+            Self::Blank
+        } else if contains_date(cell.trim_matches(['[', '"', ']'])) {
+            Self::Date
+        } else {
+            Self::Text(cell.to_owned())
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            Self::Text(text)
+                if text.contains('@') || text.matches(char::is_numeric).count() > 6 =>
+            {
+                format::name(&format::mask(text))
+            }
+            Self::Text(text) => format!("\"{}\"", format::name(text)),
+            Self::Date => "a date".to_owned(),
+            Self::Blank => "blank".to_owned(),
+        }
+    }
+}
