@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use nuncio::cli::list::ListArgs;
 use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::send::breaker::TripCause;
 use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::transition::Move;
@@ -11,6 +12,7 @@ use serde_json::Value;
 
 use super::harness::{SECRET, TO, mask_times, notification, on_a_fresh_ledger, try_args};
 use crate::harness::wording::lines_with;
+use crate::harness::{Channel, Supports, World};
 
 /// Removes times, table rules and column padding, whose widths depend on the times.
 fn normalize(text: &str) -> String {
@@ -219,4 +221,26 @@ fn a_list_shows_the_cause_of_rows_that_have_no_text() {
             assert!(text.contains(cause), "{text}");
         }
     });
+}
+
+#[tokio::test]
+async fn a_list_that_times_out_names_the_missing_index() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    assert_eq!(world.nuncio(&config, &["migrate"]).await.code, Some(0));
+    // Lists read this table.
+    let time_out = "create index entry_key on entry (key);
+        create function time_out() returns bool immutable language plpgsql as 'begin raise query_canceled; end';
+        alter table sent_again rename to hidden;
+        create view sent_again as select * from hidden where time_out()";
+    sqlx::raw_sql(time_out)
+        .execute(&world.database.pool)
+        .await
+        .unwrap();
+    let ended = world
+        .nuncio(&config, &["list", "--metadata", "a=b", "--key-prefix", "k"])
+        .await;
+    assert!(ended.stderr.contains("index entry_metadata:"), "{ended:?}");
 }
