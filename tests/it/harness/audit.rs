@@ -183,14 +183,26 @@ impl World {
             })
             .await;
         }
-        let open: i64 = sqlx::query_scalar(
-            "select count(*) from pg_stat_activity
-             where datname = current_database() and state like 'idle in transaction%'",
-        )
-        .fetch_one(&self.database.pool)
-        .await
-        .expect("the query succeeds");
-        assert_eq!(open, 0, "sessions idle in a transaction");
+        let sessions = async |condition: &str| -> Vec<i32> {
+            let sql = format!(
+                "select pid from pg_stat_activity where datname = current_database() and {condition}"
+            );
+            let found = sqlx::query_scalar(sqlx::AssertSqlSafe(sql)).fetch_all(&self.database.pool);
+            found.await.expect("the query succeeds")
+        };
+        // A running worker may be between two statements. A leaked transaction ends only with its session.
+        for pid in sessions("state like 'idle in transaction%'").await {
+            wait_until(
+                "a session that was idle in a transaction has ended it",
+                async || {
+                    sessions("state = 'idle'")
+                        .await
+                        .contains(&pid)
+                        .then_some(())
+                },
+            )
+            .await;
+        }
     }
 
     /// 5: no log contains a panic or published content.
