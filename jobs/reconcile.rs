@@ -15,6 +15,7 @@ use crate::signals::stop_on_signal;
 use crate::telemetry::metrics::Metrics;
 use crate::worker::breakers::Breakers;
 use crate::worker::limiter::Limiters;
+use crate::worker::poll::{Wakeups, keep_polling};
 use crate::{duration, telemetry};
 
 /// Find out what happened to notifications in doubt, once. `nuncio run` does this continuously.
@@ -68,7 +69,14 @@ pub async fn run(config: &Config, args: &ReconcileArgs) -> ExitCode {
     }
     let stop = stop_on_signal();
     // A pause must also reach a run that is in progress.
-    tokio::spawn(resolver.breakers.clone().keep_polling(stop.clone()));
+    let breakers = resolver.breakers.clone();
+    tokio::spawn(breakers.clone().keep_recording(stop.clone()));
+    tokio::spawn(keep_polling(
+        breakers,
+        Vec::new(),
+        Wakeups::default(),
+        stop.clone(),
+    ));
     let mut scheduler = Scheduler::new(resolver.clone(), &stop);
     loop {
         let code = pass(&resolver, &mut scheduler, args).await;

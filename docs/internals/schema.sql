@@ -2348,7 +2348,8 @@ CREATE TABLE public.process (
     lost_claims bigint DEFAULT 0 NOT NULL,
     schema_version bigint,
     tzdata_version text,
-    forwarded_at timestamp with time zone
+    forwarded_at timestamp with time zone,
+    tasks text[]
 )
 WITH (fillfactor='50', autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
 
@@ -2361,6 +2362,8 @@ COMMENT ON COLUMN public.process.schema_version IS 'The last migration that the 
 COMMENT ON COLUMN public.process.tzdata_version IS 'The release of the IANA time zone data that the process uses. Null for versions before this column.';
 
 COMMENT ON COLUMN public.process.forwarded_at IS 'When its HTTP API, without tokens, last served a request that came through a proxy.';
+
+COMMENT ON COLUMN public.process.tasks IS 'The housekeeping that it is configured for. Of the running processes that list a task, the oldest runs it.';
 
 CREATE TABLE public.process_scope (
     process text NOT NULL,

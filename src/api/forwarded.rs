@@ -13,9 +13,10 @@ use super::problem::Problem;
 use crate::config::intake::IntakeConfig;
 use crate::http::auth::{is_forwarded, is_loopback_host};
 use crate::ledger::Ledger;
+use crate::periodic::schedule;
 
 /// However many are served, this time has at most one write.
-const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = schedule::FORWARDED_REQUESTS.period;
 
 /// Refuses them with `intake.local_only`, and otherwise reports them for the finding `api_exposed`.
 pub(crate) struct ForwardedRequests {

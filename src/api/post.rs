@@ -189,13 +189,14 @@ async fn receive(
         .flatten()
         .filter_map(|item| api.channels.get(&item.channel));
     let progress: Vec<_> = channels.map(|it| it.progress.clone()).collect();
+    let start = Instant::now();
     // A task survives a disconnect or timeout: whatever is claimed has to be sent.
     let task = tokio::spawn(async move {
-        let results = submit(&api, items).await;
+        let results = submit(&api, items, start).await;
         drop(permit);
         results
     });
-    let results = join_unless_stalled(task, &progress).await;
+    let results = join_unless_stalled(task, &progress, start).await;
     let mut results = results.ok_or_else(Problem::ledger_unavailable)??;
     for (result, fingerprint) in results.iter_mut().zip(fingerprints) {
         if let MessageResult::Rejected(problem) = result {
@@ -209,8 +210,8 @@ async fn receive(
 async fn join_unless_stalled<T>(
     mut task: JoinHandle<T>,
     channels: &[Arc<SliceProgress>],
+    start: Instant,
 ) -> Option<T> {
-    let start = Instant::now();
     let mut deadline = start + TIMEOUT;
     loop {
         if let Ok(joined) = timeout_at(deadline, &mut task).await {
@@ -225,6 +226,7 @@ async fn join_unless_stalled<T>(
 async fn submit(
     api: &Api,
     items: Vec<Result<PostedMessage, Problem>>,
+    start: Instant,
 ) -> Result<Vec<MessageResult>, Problem> {
     let ids = items.iter().flatten().filter_map(|item| item.id).collect();
     let guard = api.in_flight.lock(ids, MAX_WAIT).await;
@@ -246,7 +248,7 @@ async fn submit(
         .into_iter()
         .map(async |(channel, (indexes, messages))| {
             let submissions = api.channels.get(&channel).ok_or(SubmitError)?;
-            let claims = submissions.submit(messages).await?;
+            let claims = submissions.submit_timed(messages, Some(start)).await?;
             Ok::<_, SubmitError>((submissions, indexes, claims))
         });
     // Each channel commits by itself. If one fails the client retries the whole request, which is idempotent.
@@ -282,18 +284,19 @@ async fn statuses<'a>(
     api: &Api,
     claims: impl Iterator<Item = &'a IngestResult>,
 ) -> HashMap<Uuid, SubmissionStatus> {
-    let mut ids = Vec::new();
-    for taken in claims.flatten() {
-        ids.extend(taken.copies().map(|copy| copy.notification.id));
+    let (mut statuses, mut unknown) = (Vec::new(), Vec::new());
+    for copy in claims.flatten().flat_map(Ingested::copies) {
+        let id = copy.notification.id;
+        if let Claim::Claimed { at: Some(at), .. } = copy.claim {
+            statuses.push(SubmissionStatus::claimed(id, at));
+        } else {
+            unknown.push(id);
+        }
     }
-    if ids.is_empty() {
-        return HashMap::new();
+    if !unknown.is_empty() {
+        let read = api.ledger.submission_statuses(&unknown).await;
+        statuses.extend(read.unwrap_or_default());
     }
-    let statuses = api
-        .ledger
-        .submission_statuses(&ids)
-        .await
-        .unwrap_or_default();
     statuses.into_iter().map(|row| (row.id, row)).collect()
 }
 

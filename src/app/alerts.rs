@@ -24,9 +24,10 @@ use crate::ledger::LedgerError;
 use crate::ledger::status::alerts::DueAlert;
 use crate::ops::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
 use crate::ops::incident::cost::IncidentCost;
+use crate::periodic::schedule;
 
 /// How soon a change is posted.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = schedule::ALERTS.period;
 
 /// Slack accepts one message a second.
 const POST_INTERVAL: Duration = Duration::from_secs(1);

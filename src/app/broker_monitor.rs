@@ -10,13 +10,13 @@ use crate::broker::alarm::AlarmProbe;
 use crate::broker::topology::OnMismatch;
 use crate::domain::health::FindingCode::BrokerBlocked;
 use crate::ledger::status::broker_incidents::BrokerIncident;
-use crate::periodic::repeat;
+use crate::periodic::{repeat, schedule};
 
 /// How often alarms are probed, and lasting incidents recorded again. They expire after a minute.
-const PROBE_INTERVAL: Duration = Duration::from_secs(15);
+const PROBE_INTERVAL: Duration = schedule::QUEUES.period;
 
 /// From one renewal's start to the next. A deleted route is back within a minute, even if a renewal is slow.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(45);
+const RENEWAL_INTERVAL: Duration = schedule::TOPOLOGY.period;
 
 /// How soon a change is recorded. Without incidents, this costs no query.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);

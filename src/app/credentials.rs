@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::RunningProcess;
 use crate::ledger::{Ledger, LedgerError};
-use crate::periodic::repeat;
+use crate::periodic::{repeat, schedule};
 use crate::provider::client::Client;
 use crate::provider::credentials::{AccountStatus, CredentialsFault, CredentialsTest};
 use crate::provider::{Adapter, Provider};
@@ -20,7 +20,7 @@ const START_INTERVAL: Duration = Duration::from_secs(3);
 /// The pause before the test that confirms a rejection. With the default request timeout, that ends within 15 s.
 const CONFIRM_AFTER: Duration = Duration::from_secs(4);
 /// Also how long the finding can outlast the statistics of an accepted message.
-const POLL_INTERVAL: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = schedule::CREDENTIALS.period;
 
 impl RunningProcess {
     pub(super) fn start_credentials_tests(&self) {
@@ -32,7 +32,7 @@ impl RunningProcess {
             }
             let monitor = CredentialsMonitor {
                 provider: provider.clone(),
-                ledger: self.ledger.clone(),
+                ledger: self.ledger.for_task(&schedule::CREDENTIALS),
                 client: self.client.clone(),
                 last_adapter: None,
             };

@@ -16,10 +16,8 @@ use crate::ledger::query::filter::Filter;
 use crate::ops::status::queues::{QueueDepths, measure};
 use crate::ops::status::{StatusSection, StatusSnapshot};
 use crate::periodic::repeat;
+use crate::periodic::schedule::{GAUGES, HEALTH, HEARTBEAT, QUEUES};
 use crate::telemetry::metrics;
-
-/// How often the heartbeat is written and readiness is updated.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How soon the first count follows the first heartbeat.
 const READINESS_POLL: Duration = Duration::from_millis(100);
@@ -27,32 +25,25 @@ const READINESS_POLL: Duration = Duration::from_millis(100);
 /// Refreshing the gauges takes at most 1/`COUNT_SHARE` of the time.
 const COUNT_SHARE: u32 = 20;
 
-/// Orphans appear only after a change of configuration, and Postgres plans their query again each time.
-const ORPHANS_INTERVAL: Duration = Duration::from_secs(5);
-
-/// A common scrape interval: more frequent updates would not be seen.
-const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
-
 impl RunningProcess {
     /// Separate tasks, so that heartbeats never wait for a count: if they stop, other processes conclude that this one
     /// has lost the ledger.
     pub(super) fn start_monitors(&self, is_worker: bool) {
         self.start_incident_reports();
         self.start_alerts();
-        let queues_due = (is_worker && self.config.broker.is_enabled())
-            .then(|| Instant::now() + SCRAPE_INTERVAL);
-        self.spawn_periodic((self.clone(), queues_due), |(this, queues_due)| {
-            this.evaluate_health(*queues_due).boxed()
-        });
+        let queues_due =
+            (is_worker && self.config.broker.is_enabled()).then(|| Instant::now() + QUEUES.period);
+        self.spawn_periodic(
+            (self.for_task(&HEALTH), queues_due),
+            |(this, queues_due)| this.evaluate_health(*queues_due).boxed(),
+        );
         self.spawn_periodic(self.clone(), |this| this.beat().boxed());
-        self.spawn_periodic((self.clone(), None), |(this, no_orphans_at)| {
-            this.count_rows(no_orphans_at).boxed()
-        });
+        self.spawn_periodic(self.for_task(&GAUGES), |this| this.count_rows().boxed());
     }
 
     /// Measures the channels' queues until shutdown begins, for the dead-letter gauge and the health rules.
     pub(super) fn start_queue_monitor(&self, connections: Arc<ConnectionPool>) {
-        let (stop, state) = (self.stop.clone(), (self.clone(), connections));
+        let (stop, state) = (self.stop.clone(), (self.for_task(&QUEUES), connections));
         self.spawn_background(repeat(stop, Duration::ZERO, state, |(this, pool)| {
             this.measure_queues(pool).boxed()
         }));
@@ -67,12 +58,11 @@ impl RunningProcess {
         {
             tracing::error!(%error, "cannot write to the database");
         }
-        HEARTBEAT_INTERVAL
+        HEARTBEAT.period
     }
 
-    /// The counts fail independently, so one slow query does not hide the other's gauges. `no_orphans_at` is when the
-    /// last count of orphans found none.
-    async fn count_rows(&self, no_orphans_at: &mut Option<Instant>) -> Duration {
+    /// The counts fail independently, so one slow query does not hide the other's gauges.
+    async fn count_rows(&self) -> Duration {
         let (ledger, metrics) = (&self.ledger, &self.metrics);
         if !self.health.ledger.load(Ordering::Relaxed) {
             metrics.update_ledger_gauges(None, &[]);
@@ -84,20 +74,13 @@ impl RunningProcess {
         let began = Instant::now();
         let open_rows = (ledger.open_rows().await)
             .inspect_err(|error| tracing::warn!(%error, "cannot count open notifications"));
-        let mut orphans = Vec::new();
-        if no_orphans_at.is_none_or(|at| at.elapsed() >= ORPHANS_INTERVAL) {
-            match ledger.orphans(&self.config.names, &Filter::default()).await {
-                Ok(found) => {
-                    *no_orphans_at = found.is_empty().then(Instant::now);
-                    orphans = found;
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot count notifications of channels that are not configured");
-                }
-            }
-        }
+        let orphans = ledger.orphans(&self.config.names, &Filter::default()).await;
+        let orphans = orphans.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot count notifications of channels that are not configured");
+            Vec::new()
+        });
         metrics.update_ledger_gauges(open_rows.ok().as_ref(), &orphans);
-        HEARTBEAT_INTERVAL.max(began.elapsed() * COUNT_SHARE)
+        GAUGES.period.max(began.elapsed() * COUNT_SHARE)
     }
 
     /// Evaluates the health rules. Only a worker measures its queues, and should have by `queues_due`.
@@ -127,9 +110,9 @@ impl RunningProcess {
         }));
         // A statement that timed out must not suspend the alerts for long, or look like a lasting failure.
         if !self.health.delivery().is_known() {
-            return SCRAPE_INTERVAL;
+            return HEALTH.period;
         }
-        (began.elapsed() * COUNT_SHARE).clamp(SCRAPE_INTERVAL, 4 * SCRAPE_INTERVAL)
+        (began.elapsed() * COUNT_SHARE).clamp(HEALTH.period, 4 * HEALTH.period)
     }
 
     /// Updates the gauges and the history of findings.
@@ -198,6 +181,6 @@ impl RunningProcess {
         {
             tracing::warn!(%error, "cannot record when messages were dead-lettered");
         }
-        SCRAPE_INTERVAL
+        QUEUES.period
     }
 }

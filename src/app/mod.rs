@@ -15,6 +15,7 @@ mod stats;
 mod supervisor;
 mod workers;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ use crate::ops::status::queues::QueueDepths;
 use crate::periodic::{Pass, repeat};
 use crate::provider::client::{Client, ClientBuildError};
 use crate::telemetry::metrics::Metrics;
+use crate::worker::poll::Wakeups;
 use supervisor::Supervisor;
 
 /// A role that a process can run.
@@ -107,6 +109,9 @@ struct RunningProcess {
     alarm: watch::Sender<Option<String>>,
     /// When the process lost the database, until an evaluation has recorded that.
     database_failed_at: watch::Sender<Option<DateTime<Utc>>>,
+    /// The housekeeping that this process is configured for, and whether it holds each lease.
+    leases: watch::Sender<BTreeMap<String, bool>>,
+    wakeups: Wakeups,
     supervisor: Supervisor,
     /// Tasks other than the workers.
     background: TaskTracker,
@@ -159,6 +164,8 @@ pub async fn run(
         config: Arc::new(config),
         metrics,
         queues: watch::Sender::default(),
+        leases: watch::Sender::default(),
+        wakeups: Wakeups::default(),
         supervisor: Supervisor::new(stop.clone()),
         background: TaskTracker::new(),
         stop: stop.clone(),

@@ -1,4 +1,4 @@
-//! Periodic tasks: presence, secret files and resolver passes.
+//! Periodic tasks: leases, presence, secret files and resolver passes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,19 +10,52 @@ use tokio_util::sync::CancellationToken;
 use super::{Role, RunningProcess};
 use crate::config::{AlertsConfig, WebhookConfig};
 use crate::domain::sanitize::sanitize;
+use crate::ledger::Ledger;
 use crate::ledger::status::processes::ProcessInfo;
+use crate::periodic::Pass;
+use crate::periodic::schedule::{self, Runner, Task};
 use crate::provider::Provider;
 use crate::resolver::{Resolver, Scheduler};
 
-/// How often this process records its presence.
-const PRESENCE_INTERVAL: Duration = Duration::from_secs(5);
-/// How often secret files are compared. They are small, and usually in memory.
-const SECRETS_INTERVAL: Duration = Duration::from_secs(1);
 /// Linux's limit for a host name.
 const MAX_HOST_LEN: usize = 64;
 
 impl RunningProcess {
-    /// Records this process's presence periodically, so that a crash loop can be traced to its host.
+    /// This process, with the task's share of the pool.
+    pub(super) fn for_task(&self, task: &Task) -> Self {
+        Self {
+            ledger: self.ledger.for_task(task),
+            ..self.clone()
+        }
+    }
+
+    /// Repeats `pass` as the schedule says. Processes with equal `settings` share a lease, so these must be all that the pass
+    /// depends on. Call it before [`Self::start_presence`].
+    pub(super) fn spawn_housekeeping<S: Send + 'static>(
+        &self,
+        task: &Task,
+        settings: &str,
+        state: S,
+        pass: Pass<(Ledger, S)>,
+    ) {
+        let state = (self.ledger.for_task(task), state);
+        if task.runner != Runner::Holder {
+            return self.spawn_periodic(state, pass);
+        }
+        let lease = format!("{}({settings})", task.name.to_lowercase());
+        self.leases
+            .send_modify(|all| all.extend([(lease.clone(), false)]));
+        let state = (self.leases.subscribe(), lease, state, pass);
+        self.spawn_periodic(state, |(leases, lease, state, pass)| {
+            Box::pin(async move {
+                let _ = leases.wait_for(|all| all[&*lease]).await;
+                pass(state).await
+            })
+        });
+    }
+
+    /// Records this process's presence periodically, so that a crash loop can be traced to its host, and updates its
+    /// leases.
     pub(super) fn start_presence(&self, roles: &[Role]) {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let roles = roles.iter().filter_map(ValueEnum::to_possible_value);
@@ -32,13 +65,20 @@ impl RunningProcess {
             pid: std::process::id(),
             version: env!("NUNCIO_VERSION"),
             roles: roles.join(","),
+            tasks: self.leases.borrow().keys().cloned().collect(),
         };
-        let state = (self.ledger.clone(), info, Instant::now());
-        self.spawn_periodic(state, |(ledger, info, began)| {
+        let state = (self.clone(), info, Instant::now());
+        self.spawn_periodic(state, |(this, info, began)| {
             Box::pin(async move {
                 // Readiness already reports an unreachable ledger.
-                let _ = ledger.record_process_heartbeat(info, began.elapsed()).await;
-                PRESENCE_INTERVAL
+                let held = this.ledger.record_process_heartbeat(info, began.elapsed());
+                let held = held.await.unwrap_or_default();
+                this.leases.send_modify(|all| {
+                    for (lease, is_held) in all {
+                        *is_held = held.contains(lease);
+                    }
+                });
+                schedule::PRESENCE.period
             })
         });
     }
@@ -64,7 +104,7 @@ impl RunningProcess {
                 });
                 // The panic hook has logged a panic, and the previous secrets still apply.
                 let _ = reload.await;
-                SECRETS_INTERVAL
+                schedule::SECRETS.period
             })
         });
     }

@@ -11,17 +11,16 @@ use super::RunningProcess;
 use crate::config::ChannelSettings;
 use crate::ledger::{Ledger, LedgerError};
 use crate::ops::prune;
+use crate::periodic::schedule::{
+    ERASURE_BACKLOG, EXPIRED_CONTENT, EXPIRED_COUNTERS, EXPIRED_PARKED, OVERTAKEN_PARKED, PRUNING,
+    QUARANTINE,
+};
 
+/// Content is erased at most this part of its `keep_content` late.
+const CONTENT_PRECISION: u32 = 60;
 /// How soon `keep_content = "0s"` takes effect.
-const CONTENT_INTERVAL: Duration = Duration::from_secs(1);
-const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
-/// Each pass reads all parked rows.
-const PARKED_INTERVAL: Duration = Duration::from_secs(10);
-const QUOTA_INTERVAL: Duration = Duration::from_secs(10);
-const QUARANTINE_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_CONTENT_INTERVAL: Duration = Duration::from_secs(1);
 const QUARANTINE_BATCH: u32 = 1000;
-/// How often a worker asks whether pruning is due.
-const PRUNE_POLL: Duration = Duration::from_secs(60);
 const ERROR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A channel with `keep_content`.
@@ -36,56 +35,81 @@ impl RunningProcess {
     pub(super) async fn start_retention(&self) {
         // Before the first claim, which its lock would delay. The backlog's task retries.
         let _ = self.ledger.track_erasures().await;
-        let mut expiring = Vec::new();
-        for channel in &self.config.channels {
-            let Some(keep) = channel.keep_content else {
-                continue;
-            };
-            let content = Arc::new(ExpiringContent {
-                channel: channel.name.clone(),
-                keep,
-                has_work: Notify::new(),
-            });
-            expiring.push(content.clone());
-            self.spawn_periodic((self.ledger.clone(), content), |(ledger, content)| {
-                erase_content(ledger, content).boxed()
-            });
-        }
-        if !expiring.is_empty() {
-            let channels = Vec::from_iter(expiring.iter().map(|it| it.channel.to_string()));
-            self.spawn_periodic((self.ledger.clone(), channels), |(ledger, channels)| {
-                close_expired_parked(ledger, channels).boxed()
-            });
-            self.spawn_periodic((self.ledger.clone(), expiring), |(ledger, expiring)| {
-                find_expired_content(ledger, expiring).boxed()
-            });
-        }
+        self.spawn_housekeeping(&ERASURE_BACKLOG, "", (), |(ledger, ())| {
+            scrub(ledger).boxed()
+        });
+        self.start_content_expiry();
         let latest_only = self.config.channels.iter().filter(|it| it.latest_only);
         let latest_only = Vec::from_iter(latest_only.map(|it| it.settings.clone()));
         if !latest_only.is_empty() {
-            self.spawn_periodic((self.ledger.clone(), latest_only), |(ledger, channels)| {
-                close_overtaken_parked(ledger, channels).boxed()
-            });
+            let settings = latest_only
+                .iter()
+                .map(|it| format!("{}={}", it.name, it.doubt_stops_repeats()));
+            let settings = Vec::from_iter(settings).join(" ");
+            self.spawn_housekeeping(
+                &OVERTAKEN_PARKED,
+                &settings,
+                latest_only,
+                |(ledger, all)| close_overtaken_parked(ledger, all).boxed(),
+            );
         }
-        self.spawn_periodic(self.ledger.clone(), |ledger| scrub(ledger).boxed());
         let has_counters = self.config.channels.iter().any(|channel| {
             let limits = &channel.limits;
             limits.per_recipient.or(limits.budget).is_some() || channel.same_text_within.is_some()
         });
         if has_counters {
-            self.spawn_periodic(self.ledger.clone(), |ledger| prune_quotas(ledger).boxed());
-        }
-        if let Some(every) = self.config.retention.prune_every {
-            let state = (self.ledger.clone(), self.config.retention.keep, every);
-            self.spawn_periodic(state, |(ledger, keep, every)| {
-                prune_if_due(ledger, *keep, *every).boxed()
+            self.spawn_housekeeping(&EXPIRED_COUNTERS, "", (), |(ledger, ())| {
+                prune_quotas(ledger).boxed()
             });
         }
+        if let Some(every) = self.config.retention.prune_every {
+            let keep = self.config.retention.keep;
+            let settings = format!("{keep:?} {every:?}");
+            self.spawn_housekeeping(
+                &PRUNING,
+                &settings,
+                (keep, every),
+                |(ledger, (keep, every))| prune_if_due(ledger, *keep, *every).boxed(),
+            );
+        }
         if let Some(age) = self.config.retention.quarantine {
-            self.spawn_periodic((self.ledger.clone(), age), |(ledger, age)| {
+            self.spawn_housekeeping(&QUARANTINE, &format!("{age:?}"), age, |(ledger, age)| {
                 prune_quarantine(ledger, *age).boxed()
             });
         }
+    }
+
+    fn start_content_expiry(&self) {
+        let expiring = Vec::from_iter(self.config.channels.iter().filter_map(|channel| {
+            Some(Arc::new(ExpiringContent {
+                channel: channel.name.clone(),
+                keep: channel.keep_content?,
+                has_work: Notify::new(),
+            }))
+        }));
+        if expiring.is_empty() {
+            return;
+        }
+        for content in &expiring {
+            let state = (self.ledger.for_task(&EXPIRED_CONTENT), content.clone());
+            self.spawn_periodic(state, |(ledger, content)| {
+                erase_content(ledger, content).boxed()
+            });
+        }
+        let names = Vec::from_iter(expiring.iter().map(|it| it.channel.to_string()));
+        self.spawn_housekeeping(
+            &EXPIRED_PARKED,
+            &names.join(" "),
+            names,
+            |(ledger, names)| close_expired_parked(ledger, names).boxed(),
+        );
+        let settings = expiring
+            .iter()
+            .map(|it| format!("{}={:?}", it.channel, it.keep));
+        let settings = Vec::from_iter(settings).join(" ");
+        self.spawn_housekeeping(&EXPIRED_CONTENT, &settings, expiring, |(ledger, all)| {
+            find_expired_content(ledger, all).boxed()
+        });
     }
 }
 
@@ -98,8 +122,10 @@ async fn find_expired_content(ledger: &Ledger, all: &[Arc<ExpiringContent>]) -> 
             content.has_work.notify_one();
         }
     }
-    let result = found.map(|_| false);
-    pause_after("find expired content", result, CONTENT_INTERVAL)
+    let shortest = all.iter().map(|it| it.keep).min().unwrap_or_default();
+    let interval =
+        (shortest / CONTENT_PRECISION).clamp(MIN_CONTENT_INTERVAL, EXPIRED_CONTENT.period);
+    pause_after("find expired content", found.map(|_| false), interval)
 }
 
 async fn erase_content(ledger: &Ledger, content: &ExpiringContent) -> Duration {
@@ -116,7 +142,7 @@ async fn close_expired_parked(ledger: &Ledger, channels: &[String]) -> Duration 
     pause_after(
         "close expired parked notifications",
         result,
-        PARKED_INTERVAL,
+        EXPIRED_PARKED.period,
     )
 }
 
@@ -125,13 +151,13 @@ async fn close_overtaken_parked(ledger: &Ledger, channels: &[ChannelSettings]) -
     pause_after(
         "close overtaken parked notifications",
         result,
-        PARKED_INTERVAL,
+        OVERTAKEN_PARKED.period,
     )
 }
 
 async fn scrub(ledger: &Ledger) -> Duration {
     let result = ledger.scrub_backlog().await;
-    pause_after("scrub erased notifications", result, BACKLOG_INTERVAL)
+    pause_after("scrub erased notifications", result, ERASURE_BACKLOG.period)
 }
 
 async fn prune_if_due(ledger: &Ledger, keep: Duration, every: Duration) -> Duration {
@@ -142,13 +168,13 @@ async fn prune_if_due(ledger: &Ledger, keep: Duration, every: Duration) -> Durat
     pause_after(
         "prune the ledger",
         result.map(|_| false),
-        every.min(PRUNE_POLL),
+        every.min(PRUNING.period),
     )
 }
 
 async fn prune_quotas(ledger: &Ledger) -> Duration {
     let result = ledger.prune_quotas().await.map(|()| false);
-    pause_after("prune expired counters", result, QUOTA_INTERVAL)
+    pause_after("prune expired counters", result, EXPIRED_COUNTERS.period)
 }
 
 async fn prune_quarantine(ledger: &Ledger, age: Duration) -> Duration {
@@ -160,7 +186,7 @@ async fn prune_quarantine(ledger: &Ledger, age: Duration) -> Duration {
         );
     }
     let result = deleted.map(|deleted| deleted == u64::from(QUARANTINE_BATCH));
-    pause_after("prune the quarantine", result, QUARANTINE_INTERVAL)
+    pause_after("prune the quarantine", result, QUARANTINE.period)
 }
 
 /// The pause after a step that returned whether more work is waiting.

@@ -27,6 +27,7 @@ use crate::ledger::status::orphans;
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::outbox::{OutboxMonitor, OutboxRelay, OutboxTable};
 use crate::periodic::repeat;
+use crate::periodic::schedule::{RECONCILIATION, ROUTES, TEMPLATES};
 use crate::receipts::ReceiptService;
 use crate::receipts::listener::path_prefixes;
 use crate::reconnect::retry;
@@ -36,6 +37,7 @@ use crate::telemetry::metrics::Metrics;
 use crate::worker::breakers::route_monitor::RouteMonitor;
 use crate::worker::breakers::{Breakers, needs_watch};
 use crate::worker::limiter::Limiters;
+use crate::worker::poll::keep_polling;
 use crate::worker::templates;
 
 /// The sockets of the roles that are both selected and configured.
@@ -164,16 +166,21 @@ impl RunningProcess {
         if self.prepare_ledger(&templates).await.transpose()?.is_none() {
             return Ok(None);
         }
-        self.start_presence(roles);
         if roles.contains(&Role::Events) {
             self.start_events().await;
         }
+        if is_worker {
+            self.start_retention().await;
+        }
+        self.start_presence(roles);
         self.start_stats().await;
         self.warn_of_orphans().await;
         if is_worker {
-            self.start_retention().await;
             self.start_credentials_tests();
-            let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
+            let (ledger, stop) = (
+                self.ledger.for_task(&TEMPLATES),
+                self.background_stop.clone(),
+            );
             self.spawn_background(templates::keep_in_use(ledger, templates, stop));
         }
         self.start_monitors(is_worker);
@@ -182,7 +189,7 @@ impl RunningProcess {
         if !breakers.poll_first(&self.stop).await {
             return Ok(None);
         }
-        self.spawn_background(breakers.clone().keep_polling(self.background_stop.clone()));
+        self.start_polling(&breakers, is_worker);
         if is_worker || roles.contains(&Role::Resolver) {
             let providers = self.config.providers.iter();
             for provider in providers.filter(|it| needs_watch(&self.config, it)) {
@@ -207,15 +214,15 @@ impl RunningProcess {
         if !is_worker && !takes_submissions {
             return Ok(None);
         }
-        let workers = self.start_channels(breakers, limiters);
+        let workers = self.start_channels(breakers.clone(), limiters);
         let submissions = match takes_submissions {
             true => self.start_submissions(&workers, is_worker),
             false => Vec::new(),
         };
         self.start_outboxes(tables, &workers, &submissions);
         if is_worker {
-            self.start_sending(&workers);
-            let routes = RouteMonitor::new(self.ledger.clone(), workers.lanes.clone());
+            self.start_sending(&workers, breakers);
+            let routes = RouteMonitor::new(self.ledger.for_task(&ROUTES), workers.lanes.clone());
             // It holds the lanes, whose outcome writer ends only after the last of them is dropped.
             self.spawn_background(repeat(
                 self.stop.clone(),
@@ -228,6 +235,23 @@ impl RunningProcess {
             self.start_intake(sockets, submissions)?;
         }
         Ok(Some(workers))
+    }
+
+    /// Keeps the breakers current until the workers have drained.
+    fn start_polling(&self, breakers: &Arc<Breakers>, is_worker: bool) {
+        let (this, breakers) = (self.clone(), breakers.clone());
+        self.spawn_background(
+            breakers
+                .clone()
+                .keep_recording(self.background_stop.clone()),
+        );
+        self.spawn_background(async move {
+            // Until then, the poll that has its lanes does this.
+            if is_worker {
+                this.stop.cancelled().await;
+            }
+            keep_polling(breakers, Vec::new(), this.wakeups, this.background_stop).await;
+        });
     }
 
     fn start_probes(&self, listener: ListeningSocket, shared: Router, roles: &[Role]) {
@@ -301,7 +325,7 @@ impl RunningProcess {
         for provider in &self.config.providers {
             if let Some(schedule) = provider.reconcile {
                 let reconciler = Reconciler::new(
-                    self.ledger.clone(),
+                    self.ledger.for_task(&RECONCILIATION),
                     self.client.clone(),
                     limiters.clone(),
                     self.metrics.clone(),
@@ -326,7 +350,8 @@ impl RunningProcess {
     fn start_receipts(&self, listener: HttpListener) {
         let (ledger, client) = (self.ledger.clone(), self.client.clone());
         let receipts = ReceiptService::new(&self.config, ledger, client, self.metrics.clone());
-        if let Some(receipts) = receipts {
+        if let Some(mut receipts) = receipts {
+            receipts.has_unmatched = Some(self.wakeups.unmatched_receipts.clone());
             tracing::info!(address = %listener.address(), "listening for receipts");
             self.spawn_background(receipts.serve(listener, self.stop.clone()));
             self.health.set_serving("receipts");

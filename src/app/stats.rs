@@ -10,9 +10,7 @@ use super::RunningProcess;
 use crate::domain::stats::period::{self, HOUR, MINUTE};
 use crate::ledger::stats::StatsPass;
 use crate::ledger::{Ledger, LedgerError};
-
-/// The pause between passes, and so the usual age of the figures.
-const INTERVAL: Duration = Duration::from_secs(5);
+use crate::periodic::schedule;
 
 /// A pass is skipped if another process made one more recently.
 const MIN_AGE: Duration = Duration::from_secs(4);
@@ -32,7 +30,7 @@ impl RunningProcess {
         // Before the first claim, which its lock would delay. The collector retries, and reports a failure.
         let _ = self.ledger.enable_stats(1).await;
         let collector = Collector {
-            ledger: self.ledger.clone(),
+            ledger: self.ledger.for_task(&schedule::STATISTICS),
             channels: self.config.names.channel_names(),
             min_age: MIN_AGE,
             failures: 0,
@@ -75,7 +73,7 @@ impl Collector {
                 pause.clamp(MIN_BACKFILL_PAUSE, MAX_BACKFILL_PAUSE)
             }
             Ok(StatsPass::Disabled) => ENABLE_INTERVAL,
-            Ok(StatsPass::Current(_) | StatsPass::Skipped) | Err(_) => INTERVAL,
+            Ok(StatsPass::Current(_) | StatsPass::Skipped) | Err(_) => schedule::STATISTICS.period,
         }
     }
 

@@ -23,7 +23,7 @@ use crate::worker::delivery_resend::resend_undelivered;
 use crate::worker::due::claim_due_rows;
 use crate::worker::lane::{Lane, LaneContext};
 use crate::worker::limiter::Limiters;
-use crate::worker::poll::poll_channels;
+use crate::worker::poll::keep_polling;
 use crate::worker::send::send_jobs;
 use crate::worker::settler::Settler;
 use crate::worker::strict_order::advance_streams;
@@ -65,7 +65,7 @@ impl RunningProcess {
     }
 
     /// Starts the tasks that claim due rows and send. Call it after everything that may hold due rows back has started.
-    pub(super) fn start_sending(&self, workers: &WorkerTasks) {
+    pub(super) fn start_sending(&self, workers: &WorkerTasks, breakers: Arc<Breakers>) {
         let (ledger, stop, supervisor) = (&self.ledger, &self.stop, &self.supervisor);
         for lane in &workers.lanes {
             for _ in 0..lane.channel.concurrency {
@@ -76,9 +76,11 @@ impl RunningProcess {
             let turns = advance_streams(lane.clone(), ledger.clone(), stop.clone());
             supervisor.spawn(&workers.intake, turns);
         }
-        let polling = poll_channels(workers.lanes.clone(), ledger.clone(), stop.clone());
+        let (lanes, wakeups) = (&workers.lanes, &self.wakeups);
+        let polling = keep_polling(breakers, lanes.clone(), wakeups.clone(), stop.clone());
         supervisor.spawn(&workers.intake, polling);
-        let resending = resend_undelivered(workers.lanes.clone(), ledger.clone(), stop.clone());
+        let has_work = wakeups.delivery_resends.clone();
+        let resending = resend_undelivered(lanes.clone(), ledger.clone(), has_work, stop.clone());
         supervisor.spawn(&workers.sending, resending);
     }
 

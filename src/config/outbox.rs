@@ -7,6 +7,7 @@ use secrecy::SecretString;
 
 use super::UrlFile;
 use super::process::postgres_url;
+use crate::periodic::schedule;
 use crate::section::Section;
 use crate::section::values::{duration, line, name};
 
@@ -14,7 +15,7 @@ use crate::section::values::{duration, line, name};
 pub const SCHEMA: &str = "nuncio";
 
 /// The default poll interval: short enough for one-time codes.
-const EVERY: Duration = Duration::from_millis(200);
+const EVERY: Duration = schedule::OUTBOX.period;
 
 /// An application's outbox table.
 #[derive(Clone, Debug)]

@@ -11,6 +11,7 @@ use url::Url;
 use super::UrlFile;
 use super::types::{Database, HttpConfig, LogConfig, LogFormat, ReceiptsConfig, ResolverConfig};
 use super::url::{insecure_transport, parse_url, password_terminator, split_hosts};
+use crate::periodic::schedule;
 use crate::provider::settings::ProviderEntries;
 use crate::section::secret::{is_stand_in, placeholder};
 use crate::section::values::{boolean, choice, duration, format_duration, integer, line, string};
@@ -20,7 +21,7 @@ use crate::section::{KeyLocation, Section};
 /// outcomes, the resolver and the console go on side by side.
 const POOL: u32 = 4;
 
-const RESOLVER_INTERVAL: Duration = Duration::from_secs(5);
+const RESOLVER_INTERVAL: Duration = schedule::RESOLVER.period;
 const BATCH: u32 = 200;
 const MAX_RESENDS: u32 = 100;
 

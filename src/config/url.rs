@@ -11,7 +11,14 @@ use url::{ParseError, Url};
 /// libpq rejects an explicit weaker mode; earlier releases connected with it, so it [only warns](insecure_transport).
 pub(crate) fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
     let url = parse_url(url).map_err(sqlx::Error::config)?;
-    let options: PgConnectOptions = url.as_str().parse()?;
+    let mut options: PgConnectOptions = url.as_str().parse()?;
+    if !url
+        .query_pairs()
+        .any(|(name, _)| name == "statement-cache-capacity")
+    {
+        // With sqlx's 100, the periodic tasks would displace the statements that send a message.
+        options = options.statement_cache_capacity(200);
+    }
     let parameter = |names: &[&str], variable: &str| {
         let pairs = url
             .query_pairs()

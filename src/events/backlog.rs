@@ -10,12 +10,12 @@ use tokio_util::sync::CancellationToken;
 use super::{EventDispatcher, label};
 use crate::domain::event::Destination;
 use crate::ledger::event::EventBacklog;
-use crate::periodic::repeat;
+use crate::periodic::{repeat, schedule};
 use crate::section::values::format_duration;
 use crate::telemetry::log_throttle::LogThrottle;
 
 /// The interval grows so that counting takes at most 1/`COUNT_SHARE` of the time.
-const COUNT_INTERVAL: Duration = Duration::from_secs(5);
+const COUNT_INTERVAL: Duration = schedule::GAUGES.period;
 const COUNT_SHARE: u32 = 20;
 
 const WARN_AFTER: Duration = Duration::from_secs(60);
@@ -37,7 +37,12 @@ pub(super) async fn watch(events: &EventDispatcher, stop: &CancellationToken) {
 
 async fn count(events: &EventDispatcher, warning: &LogThrottle<300>) -> Duration {
     let began = Instant::now();
-    match events.ledger.event_backlog().await {
+    match events
+        .ledger
+        .for_task(&schedule::GAUGES)
+        .event_backlog()
+        .await
+    {
         Ok(waiting) => {
             update_gauges(events, &waiting);
             let late = || waiting.iter().filter(|one| one.oldest > WARN_AFTER);

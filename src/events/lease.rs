@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::EventSendError;
 use crate::domain::event::Destination;
 use crate::ledger::{Ledger, LedgerError};
+use crate::periodic::schedule;
 use crate::reconnect::Reconnect;
 use crate::telemetry::log_throttle::LogThrottle;
 
@@ -18,7 +19,7 @@ const LEASE: Duration = Duration::from_secs(60);
 const MIN_REMAINING: Duration = Duration::from_secs(45);
 
 /// How often the holder polls for events, and how often other processes try to acquire the lease.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = schedule::EVENTS.period;
 const ACQUIRE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How often a process without the lease tries to install missing triggers.

@@ -11,6 +11,7 @@ use super::decode::Rejection;
 use super::persist::Writer;
 use super::place::{Candidate, ChannelState, Placement, place};
 use super::prepare::{Prepared, PreparedMessage, prepare, quarantined};
+use super::progress::WaitingCaller;
 use super::raw::RawMessage;
 use super::{cancel, conflict, copies, dropped};
 use crate::domain::gate::Path;
@@ -103,6 +104,7 @@ impl Ingested {
                     self.notification.id
                 ),
             )),
+            Claim::TooLate => Some(withdrawn()),
             Claim::Claimed { .. }
             | Claim::InDoubt
             | Claim::Queued
@@ -128,7 +130,7 @@ impl Ingester {
         slots: Option<Slots>,
         stop: &CancellationToken,
     ) -> bool {
-        let Some(results) = self.ingest(lane, batch, slots, || (), stop).await else {
+        let Some(results) = self.ingest(lane, batch, slots, None, stop).await else {
             return false;
         };
         let rejected = batch.iter().zip(results).filter_map(|(message, outcome)| {
@@ -148,19 +150,22 @@ impl Ingester {
     /// retried.
     ///
     /// A small event may render a large message, so the batch is rendered and committed one slice at a time. If there
-    /// are several, `on_slice` is called after each.
+    /// are several, each restarts the `caller`'s timeout.
     pub async fn ingest(
         &self,
         lane: &Lane,
         batch: &[RawMessage],
         mut slots: Option<Slots>,
-        on_slice: impl Fn(),
+        caller: Option<WaitingCaller<'_>>,
         stop: &CancellationToken,
     ) -> Option<Vec<IngestResult>> {
         let label = metrics::channel(&lane.channel.name);
         let rows = batch.len() as u64;
         lane.metrics.received.get_or_create(&label).inc_by(rows);
-        let writer = Writer::new(self, lane, stop);
+        let mut writer = Writer {
+            caller,
+            ..Writer::new(self, lane, stop)
+        };
         let provider = match lane.route() {
             Route::Available(provider) | Route::Probe(provider) => provider,
             Route::Unavailable(_) => 0,
@@ -202,8 +207,8 @@ impl Ingester {
                 results.extend(store_copies(&writer, batch, slice.with_copies).await?);
             }
             dropped::record(&writer, slice.dropped, &mut results).await?;
-            if !(is_first && is_last) {
-                on_slice();
+            if let Some(caller) = caller.filter(|_| !(is_first && is_last)) {
+                caller.progress.record_commit(Instant::now().into());
             }
         }
         let is_queued =
@@ -347,6 +352,7 @@ async fn claim_and_dispatch(
         provider: lane.channel.providers[provider].name.clone(),
         queued: slots.is_none(),
         is_from_caller: writer.fails_fast,
+        deadline: writer.deadline(),
         ..lane.terms.clone()
     };
     let (claims, details): (Vec<NewClaim>, Vec<_>) = group
@@ -370,10 +376,14 @@ async fn claim_and_dispatch(
         };
         let mut jobs = Vec::with_capacity(part.len());
         for ((new, claim), (index, request, times)) in part.iter().zip(claimed).zip(&mut details) {
+            if matches!(claim, Ok(Claim::TooLate)) {
+                results.push((index, Err(withdrawn())));
+                continue;
+            }
             count_claim(lane, &claim);
             let notification = &new.notification;
             match &claim {
-                Ok(Claim::Claimed { expires }) => {
+                Ok(Claim::Claimed { expires, .. }) => {
                     jobs.push((notification.clone(), request, *expires));
                 }
                 // Record its times, so that an older message arriving later cannot reset them.
@@ -479,6 +489,6 @@ fn result_label(outcome: &Result<Claim, Rejection>) -> &'static str {
         Ok(Claim::Duplicate(_)) => "duplicate",
         Ok(Claim::TooOldToKnow) => TOO_OLD_TO_KNOW,
         Ok(Claim::Conflict { .. }) => "conflict",
-        Err(_) => "unstorable",
+        Ok(Claim::TooLate) | Err(_) => "unstorable",
     }
 }

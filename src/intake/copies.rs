@@ -147,13 +147,17 @@ async fn store_group(
     let terms = ClaimTerms {
         provider: lane.channel.providers[group.provider].name.clone(),
         is_from_caller: writer.fails_fast,
+        deadline: writer.deadline(),
         ..lane.terms.clone()
     };
     let mut pending = Vec::from_iter((!group.messages.is_empty()).then_some(&group.messages[..]));
     let mut claimed: Vec<Result<Vec<CopyClaim>, Rejection>> = Vec::new();
     while let Some(part) = pending.pop() {
         match writer.claim_copies(&terms, part, key).await? {
-            Ok(of_part) => claimed.extend(of_part.into_iter().map(Ok)),
+            Ok(of_part) => claimed.extend(of_part.into_iter().map(|copies| {
+                let is_in_time = copies.iter().all(|it| it.claim != Claim::TooLate);
+                is_in_time.then_some(copies).ok_or_else(withdrawn)
+            })),
             Err(error) if !error.is_data_error() => {
                 claimed.extend(part.iter().map(|_| Err(withdrawn())))
             }

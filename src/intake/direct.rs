@@ -80,7 +80,7 @@ impl DirectIntake {
         message: RawMessage,
     ) -> Result<IngestResult, DirectIntakeError> {
         let (batch, stop) = ([message], CancellationToken::new());
-        let results = (self.ingester).ingest(self.lane(channel)?, &batch, None, || (), &stop);
+        let results = (self.ingester).ingest(self.lane(channel)?, &batch, None, None, &stop);
         let results = timeout(WRITE_TIMEOUT, results).await.ok().flatten();
         (results.and_then(|mut results| results.pop())).ok_or(DirectIntakeError::Timeout)
     }

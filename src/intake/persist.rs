@@ -11,10 +11,12 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::batch::Ingester;
+use super::progress::WaitingCaller;
 use crate::domain::ordering::stream::Ordering;
 use crate::ledger::claim::copies::{CopyClaim, NewMessage};
 use crate::ledger::claim::reschedule::RequestedTimes;
 use crate::ledger::claim::{Claim, ClaimTerms, NewClaim};
+use crate::ledger::clock::ClockReading;
 use crate::ledger::quarantine::Quarantined;
 use crate::ledger::suppression::key::ListKey;
 use crate::ledger::{Ledger, LedgerError};
@@ -31,6 +33,9 @@ pub(super) struct Writer<'a> {
     pub(super) ledger: &'a Ledger,
     pub(super) lane: &'a Lane,
     pub(super) fails_fast: bool,
+    pub(super) caller: Option<WaitingCaller<'a>>,
+    /// Set by [`Writer::render_inputs`].
+    pub(super) clock: Option<ClockReading>,
     pub(super) stop: &'a CancellationToken,
 }
 
@@ -40,14 +45,16 @@ impl<'a> Writer<'a> {
             ledger: &ingester.ledger,
             lane,
             fails_fast: ingester.fails_fast,
+            caller: None,
+            clock: None,
             stop,
         }
     }
 
     /// Reads what the channel needs to render requests: the database's clock for `expires_after`, and the key that signs
-    /// unsubscribe links. With `fails_fast`, nothing is retried, and reading the clock tests the connection.
+    /// unsubscribe links. With `fails_fast`, nothing is retried, so a known outage refuses the caller here.
     pub(super) async fn render_inputs(
-        &self,
+        &mut self,
         rows: usize,
     ) -> Option<(Option<DateTime<Utc>>, Option<Arc<ListKey>>)> {
         let (channel, fails_fast) = (&self.lane.channel, self.fails_fast);
@@ -55,13 +62,29 @@ impl<'a> Writer<'a> {
         if fails_fast || channel.expires_after.is_some() {
             let failure = "could not read the database clock";
             let report = |error: &LedgerError| !fails_fast && self.report(error, failure, rows);
-            let read = retry(self.stop, || self.ledger.now().boxed(), report);
-            now = Some(read.await?.ok()?);
+            // Without a deadline, a claim would keep its caller waiting through an outage.
+            let needs_test = self.caller.is_some_and(|it| it.since.is_none());
+            let read = || {
+                if needs_test {
+                    self.ledger.read_clock().boxed()
+                } else {
+                    self.ledger.clock().boxed()
+                }
+            };
+            let read = retry(self.stop, read, report);
+            self.clock = Some(read.await?.ok()?);
+            now = self.clock.map(|clock| clock.at(Instant::now()));
         }
         if channel.consent.unsubscribe_url.is_some() {
             key = Some(self.list_key(rows).await?);
         }
         Some((now, key))
+    }
+
+    /// The database's time after which the caller may have been refused. A claim that meets an outage is retried until its
+    /// result is known, but from then on it only finds what an earlier try has committed.
+    pub(super) fn deadline(&self) -> Option<DateTime<Utc>> {
+        Some(self.clock?.at(self.caller?.deadline()?))
     }
 
     pub(super) async fn list_key(&self, rows: usize) -> Option<Arc<ListKey>> {

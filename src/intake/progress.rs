@@ -13,6 +13,9 @@ use crate::lock::Mutex;
 /// Bounds the wait under overload. Below the 60 s after which most proxies give up.
 const MAX_EXTENDED_TIMEOUT: Duration = Duration::from_secs(50);
 
+/// Between [`MAX_WAIT`] and the time after which the HTTP API refuses a request.
+const CLAIM_TIMEOUT: Duration = Duration::from_millis(10_800);
+
 /// The first and the latest commit of a slice since the channel last went [`MAX_WAIT`] without one.
 #[derive(Default)]
 pub(crate) struct SliceProgress(Mutex<Option<(Instant, Instant)>>);
@@ -29,6 +32,25 @@ impl SliceProgress {
         let commits = self.0.lock().filter(|(first, _)| *first < start + timeout);
         let restarted = commits.map_or(start, |(_, latest)| latest.max(start));
         (restarted + timeout).min(start + MAX_EXTENDED_TIMEOUT)
+    }
+}
+
+/// The callers of a batch, as the one that has waited longest.
+#[derive(Clone, Copy)]
+pub struct WaitingCaller<'a> {
+    pub(super) progress: &'a SliceProgress,
+    /// `None` if nobody refuses them while their claim is in progress.
+    pub(super) since: Option<Instant>,
+}
+
+impl WaitingCaller<'_> {
+    /// When it is too late to store their messages.
+    pub(super) fn deadline(self) -> Option<std::time::Instant> {
+        Some(
+            self.progress
+                .deadline(self.since?, CLAIM_TIMEOUT)
+                .into_std(),
+        )
     }
 }
 

@@ -12,9 +12,10 @@ use crate::domain::sanitize::sanitize;
 use crate::ledger::Ledger;
 use crate::ledger::status::intake_refusals::{RefusalCounts, RefusalTally};
 use crate::lock::Mutex;
+use crate::periodic::schedule;
 
 /// However many requests are refused, this time has at most one write, and one log line per [`Refusal`].
-const INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = schedule::REFUSED_REQUESTS.period;
 
 const MAX_DETAIL_CHARS: usize = 300;
 

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::batch::{IngestResult, Ingester, MAX_BATCH_BYTES, WITHDRAWN};
 use super::cancel::is_cancellation;
-use super::progress::SliceProgress;
+use super::progress::{SliceProgress, WaitingCaller};
 use super::raw::{RawMessage, Ticket};
 use crate::rules::Rules;
 use crate::worker::lane::{Lane, Route};
@@ -36,7 +36,17 @@ pub struct SubmitError;
 struct Submission {
     messages: Vec<RawMessage>,
     submitted_at: Instant,
+    /// Its caller is refused after a timeout, even while the claim is in progress.
+    has_deadline: bool,
     reply: oneshot::Sender<Vec<IngestResult>>,
+}
+
+impl Submission {
+    /// Whether it can share a claim, and so the deadline, with an earlier one.
+    fn can_follow(&self, first: &Self) -> bool {
+        self.has_deadline == first.has_deadline
+            && self.submitted_at < first.submitted_at + MAX_WAIT / 4
+    }
 }
 
 /// Submits messages to one channel. Holding it does not delay shutdown.
@@ -98,10 +108,20 @@ impl Submissions {
         &self,
         messages: Vec<RawMessage>,
     ) -> Result<Vec<IngestResult>, SubmitError> {
+        self.submit_timed(messages, None).await
+    }
+
+    /// Like [`Self::submit`]. With the start of the caller's timeout, nothing is inserted after its end.
+    pub async fn submit_timed(
+        &self,
+        messages: Vec<RawMessage>,
+        since: Option<Instant>,
+    ) -> Result<Vec<IngestResult>, SubmitError> {
         let (reply, receiver) = oneshot::channel();
         let submission = Submission {
             messages,
-            submitted_at: Instant::now(),
+            submitted_at: since.unwrap_or_else(Instant::now),
+            has_deadline: since.is_some(),
             reply,
         };
         self.inbox.send(submission).await.map_err(|_| SubmitError)?;
@@ -123,13 +143,22 @@ impl Claimer {
             }
             // Their callers have given up, and would not expect them to be sent much later.
             batch.retain(|it| Instant::now() < self.progress.deadline(it.submitted_at, MAX_WAIT));
-            self.claim(batch, &stop).await;
+            while let Some(first) = batch.first() {
+                let rest =
+                    batch.split_off(batch.iter().take_while(|it| it.can_follow(first)).count());
+                self.claim(std::mem::replace(&mut batch, rest), &stop).await;
+            }
         }
         self.inbox.close();
         while self.inbox.try_recv().is_ok() {}
     }
 
     async fn claim(&self, submissions: Vec<Submission>, stop: &CancellationToken) {
+        let timed = submissions.iter().filter(|it| it.has_deadline);
+        let caller = WaitingCaller {
+            progress: &self.progress,
+            since: timed.map(|it| it.submitted_at).min(),
+        };
         let mut messages = Vec::new();
         let mut callers = Vec::with_capacity(submissions.len());
         for submission in submissions {
@@ -139,7 +168,7 @@ impl Claimer {
         let mut messages = Vec::from_iter(messages.into_iter().enumerate());
         messages.sort_by_cached_key(|(_, message)| !is_cancellation(&self.lane.channel, message));
         let (positions, messages): (Vec<usize>, Vec<RawMessage>) = messages.into_iter().unzip();
-        let claimed = self.claim_in_parts(&messages, stop).await;
+        let claimed = self.claim_in_parts(&messages, caller, stop).await;
         let mut results = vec![None; messages.len()];
         for ((result, message), position) in claimed.into_iter().zip(&messages).zip(positions) {
             // A withdrawn message has no result, so its submission fails.
@@ -163,9 +192,9 @@ impl Claimer {
     async fn claim_in_parts(
         &self,
         messages: &[RawMessage],
+        caller: WaitingCaller<'_>,
         stop: &CancellationToken,
     ) -> Vec<IngestResult> {
-        let on_slice = || self.progress.record_commit(Instant::now());
         let mut results = Vec::with_capacity(messages.len());
         let mut left = messages;
         let mut may_send = self.sends;
@@ -187,7 +216,7 @@ impl Claimer {
             let is_queued = slots.is_none();
             match self
                 .intake
-                .ingest(&self.lane, part, slots, on_slice, stop)
+                .ingest(&self.lane, part, slots, Some(caller), stop)
                 .await
             {
                 Some(of_part) => results.extend(of_part),

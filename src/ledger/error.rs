@@ -108,6 +108,15 @@ impl LedgerError {
         matches!(self.original(), Self::Timeout) || self.sqlstate().as_deref() == Some("57014")
     }
 
+    /// Whether no server could be reached, so that any other statement would have failed too.
+    #[must_use]
+    pub fn is_connection_failure(&self) -> bool {
+        matches!(self.original(), Self::Timeout)
+            || self.cause().is_some_and(|error| {
+                error.as_database_error().is_none() || has_sqlstate(error, &["08", "57P"])
+            })
+    }
+
     /// Whether the schema is missing or too old for this version.
     #[must_use]
     pub fn is_schema_missing(&self) -> bool {

@@ -30,6 +30,7 @@
 
 pub mod attachments;
 pub mod claim;
+pub mod clock;
 pub mod control;
 pub mod copies;
 mod error;
@@ -56,16 +57,17 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chrono::{DateTime, Utc};
 use futures_util::future::BoxFuture;
-use sqlx::{PgConnection, PgPool};
+use sqlx::PgConnection;
 
 use crate::domain::gate::consent::ConsentRules;
 use crate::lock::Mutex;
+use crate::periodic::schedule::Task;
 use claim::batch::FinishedBatches;
 use claim::gate_batch::GateQueues;
+use clock::ClockReading;
 pub use error::LedgerError;
-use pool::{Outages, PooledConnection};
+use pool::{Outages, Pool, PoolShare, PooledConnection};
 use restore::detection::{RestoreDetector, VerifiedLedger};
 use schema::session::CommitLevel;
 pub use settings::{ChannelList, LedgerSettings};
@@ -83,7 +85,9 @@ const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A handle to the ledger. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Ledger {
-    pool: PgPool,
+    pool: Arc<Pool>,
+    share: PoolShare,
+    clock: Arc<Mutex<Option<ClockReading>>>,
     outages: Arc<Outages>,
     /// Connections go through PgBouncer in transaction mode.
     pgbouncer: bool,
@@ -108,6 +112,8 @@ impl Ledger {
         let outages = Arc::<Outages>::default();
         Ok(Self {
             pool: pool::open(&settings, outages.clone())?,
+            share: PoolShare::Whole,
+            clock: Arc::default(),
             outages,
             pgbouncer: settings.pgbouncer,
             commit_level: CommitLevel::required(settings.synchronous_replication),
@@ -124,10 +130,21 @@ impl Ledger {
         })
     }
 
-    /// The database's clock, for times that have to be known before a row is written.
-    pub async fn now(&self) -> Result<DateTime<Utc>, LedgerError> {
-        let query = sqlx::query_scalar!(r#"select now() as "now!""#);
-        self.fetch_one(query).await
+    /// A handle that keeps to the task's share of the pool.
+    #[must_use]
+    pub fn for_task(&self, task: &Task) -> Self {
+        self.with_share(if task.is_background {
+            PoolShare::Half
+        } else {
+            PoolShare::Whole
+        })
+    }
+
+    fn with_share(&self, share: PoolShare) -> Self {
+        Self {
+            share,
+            ..self.clone()
+        }
     }
 
     /// Whether no [heartbeat](Ledger::beat) has succeeded for as long as a statement may take.
@@ -166,14 +183,17 @@ impl Ledger {
     }
 
     fn acquire(&self) -> BoxFuture<'_, Result<PooledConnection, sqlx::Error>> {
-        Box::pin(PooledConnection::acquire(&self.pool))
+        Box::pin(self.pool.acquire(self.share))
     }
 
     fn record_failure(&self, connection: PooledConnection, error: &LedgerError) {
         if matches!(error, LedgerError::Timeout) {
             self.outages.state().timed_out_at = Some(Instant::now());
+        } else if let LedgerError::Database(error) = error {
+            self.outages.record(error);
         }
         if !error.is_data_error() {
+            *self.clock.lock() = None;
             connection.discard();
         }
         self.detector.record_error(error);

@@ -11,7 +11,7 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::future::join_all;
 use tokio::time::timeout;
@@ -31,11 +31,9 @@ use crate::intake::peek::PeekedFields;
 use crate::intake::prepare::quarantined;
 use crate::intake::raw::RawMessage;
 use crate::intake::submit::{MAX_BATCH, Submissions, SubmitError};
+use crate::periodic::schedule;
 use crate::reconnect::Reconnect;
 use crate::worker::lane::Lane;
-
-/// How often rows of unknown channels are marked and old rejected rows deleted.
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Moves the rows of one outbox to the ledger.
 pub struct OutboxRelay {
@@ -103,7 +101,8 @@ impl OutboxRelay {
             let pass = async {
                 match self.monitor.begin_pass() {
                     RelayMode::Read => {
-                        if cleaned.is_none_or(|at| at.elapsed() >= CLEANUP_INTERVAL) {
+                        if cleaned.is_none_or(|at| at.elapsed() >= schedule::OUTBOX_CLEANUP.period)
+                        {
                             self.clean_up(channels).await?;
                             cleaned = Some(Instant::now());
                         }

@@ -8,12 +8,12 @@ use chrono::{DateTime, Utc};
 use secrecy::ExposeSecret as _;
 use sqlx::postgres::{PgArguments, PgPoolOptions, PgRow};
 use sqlx::query::Query;
-use sqlx::{AssertSqlSafe, Connection as _, FromRow, PgConnection, PgPool, Postgres};
+use sqlx::{AssertSqlSafe, Connection as _, FromRow, PgConnection, Postgres};
 
 use crate::config::connect_options;
 use crate::config::outbox::Outbox;
 use crate::intake::decode::Rejection;
-use crate::ledger::pool::PooledConnection;
+use crate::ledger::pool::{Pool, PoolShare};
 
 /// Only the relay waits for these connections.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ pub(super) struct OutboxRow {
 
 /// An outbox table. Connects on first use.
 pub struct OutboxTable {
-    pool: PgPool,
+    pool: Arc<Pool>,
     /// Schema-qualified and quoted.
     pub(super) name: String,
     /// Its name in the configuration.
@@ -93,7 +93,7 @@ impl OutboxTable {
             file.attach(&pool);
         }
         Ok(Self {
-            pool,
+            pool: Pool::new(pool, Arc::default()),
             name: format!("{}.outbox", quoted(&config.schema)),
             outbox: config.name.clone(),
         })
@@ -131,7 +131,7 @@ impl OutboxTable {
         &self,
         query: Query<'_, Postgres, PgArguments>,
     ) -> Result<Vec<PgRow>, sqlx::Error> {
-        let mut connection = PooledConnection::acquire(&self.pool).await?;
+        let mut connection = self.pool.acquire(PoolShare::Whole).await?;
         let done = tokio::time::timeout(STATEMENT_TIMEOUT, query.fetch_all(&mut *connection)).await;
         let done = done.unwrap_or_else(|_| {
             let cause = "a statement timed out; the table may be locked";

@@ -30,13 +30,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::http::limits::ClientRateLimit;
 use crate::http::shared::HttpListener;
 use crate::ledger::Ledger;
-use crate::periodic::repeat;
+use crate::periodic::{repeat, schedule};
 use crate::provider::client::Client;
 use crate::telemetry::log_throttle::LogThrottle;
 use crate::telemetry::metrics::Metrics;
@@ -56,6 +57,8 @@ pub struct ReceiptService {
     recorder: ReceiptRecorder,
     uptime: Arc<ReceiptUptime>,
     base_path: String,
+    /// Notified while unmatched receipts are due. Without it, they are searched for every second.
+    pub has_unmatched: Option<Arc<Notify>>,
 }
 
 impl ReceiptService {
@@ -72,6 +75,7 @@ impl ReceiptService {
             parser: ReceiptParser::new(config, client)?,
             uptime: Arc::new(ReceiptUptime::new(config)),
             recorder,
+            has_unmatched: None,
             base_path: config.receipts.as_ref()?.base_path().to_owned(),
         })
     }
@@ -118,7 +122,7 @@ impl ReceiptService {
             rate_limit.clone(),
         );
         let serving = listener.serve(routes, stop.clone());
-        let maintenance = maintain(self.recorder, rate_limit, stop);
+        let maintenance = maintain(self.recorder, rate_limit, self.has_unmatched, stop);
         // The writer ends with the last request.
         let (served, ..) = tokio::join!(serving, writing, maintenance, reporting, uptime);
         served
@@ -128,13 +132,17 @@ impl ReceiptService {
 async fn maintain(
     recorder: ReceiptRecorder,
     rate_limit: Arc<ClientRateLimit>,
+    has_unmatched: Option<Arc<Notify>>,
     stop: CancellationToken,
 ) {
-    while stop
-        .run_until_cancelled(tokio::time::sleep(RETRY_INTERVAL))
-        .await
-        .is_some()
-    {
+    let wait = || async {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        if let Some(has_unmatched) = &has_unmatched {
+            let idle = schedule::UNMATCHED_RECEIPTS.period - RETRY_INTERVAL;
+            let _ = tokio::time::timeout(idle, has_unmatched.notified()).await;
+        }
+    };
+    while stop.run_until_cancelled(wait()).await.is_some() {
         rate_limit.evict_idle();
         loop {
             match recorder.retry_unmatched().await {

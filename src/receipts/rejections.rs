@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::record::ReceiptRecorder;
+use crate::periodic::schedule;
 use crate::telemetry::metrics::ByProviderReason;
 
 /// However many requests strangers make, they cause at most one update per provider in this time.
-const INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = schedule::REFUSED_REQUESTS.period;
 
 pub(super) struct RejectionReporter {
     pub(super) recorder: ReceiptRecorder,

@@ -77,6 +77,7 @@ impl ReceiptRecorder {
         matched: Vec<(&IncomingReceipt, (&Uuid, &ReceiptTarget))>,
     ) -> Result<(), LedgerError> {
         let (mut delivered, mut delivered_ids) = (BTreeSet::new(), Vec::new());
+        let mut may_end_failures = false;
         let mut failed = BTreeMap::<_, BTreeSet<&str>>::new();
         for (IncomingReceipt { provider, receipt }, (id, row)) in matched {
             let route = || CountryRoute {
@@ -85,7 +86,9 @@ impl ReceiptRecorder {
                 country: destination::of_route(&row.recipient).to_owned(),
             };
             if receipt.delivery == Delivery::Delivered {
-                delivered.insert(route());
+                let (route, failing) = (route(), row.failing_destinations.as_ref());
+                may_end_failures |= failing.is_none_or(|all| all.contains(&route.country));
+                delivered.insert(route);
                 delivered_ids.push(*id);
             } else if receipt.delivery.is_failure() && receipt.beyond == ReceiptScope::Route {
                 failed.entry(route()).or_default().insert(&row.recipient);
@@ -97,7 +100,7 @@ impl ReceiptRecorder {
                 self.ledger.record_route_failure(&route, recipient).await?;
             }
         }
-        if !delivered.is_empty() && self.ledger.clear_route_failures(&delivered).await? {
+        if may_end_failures && self.ledger.clear_route_failures(&delivered).await? {
             self.ledger.end_account_refusals(&delivered_ids).await?;
         }
         Ok(())

@@ -13,9 +13,7 @@ use crate::domain::request::delivery_resend::REST_AFTER;
 use crate::ledger::receipt::uptime::UptimeReport;
 use crate::ledger::{Ledger, LedgerError};
 use crate::lock::Mutex;
-
-/// `resend.undelivered_after` may be this much late.
-const INTERVAL: Duration = Duration::from_secs(5);
+use crate::periodic::schedule;
 
 /// What this process has received from each provider, since its last report.
 pub(super) struct ReceiptUptime(Mutex<BTreeMap<Arc<str>, Activity>>);
@@ -63,7 +61,7 @@ impl ReceiptUptime {
                 activity.is_interrupted = true;
             }
         }
-        INTERVAL
+        schedule::RECEIPT_UPTIME.period
     }
 
     async fn report(&self, ledger: &Ledger) -> Result<(), LedgerError> {

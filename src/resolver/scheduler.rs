@@ -56,6 +56,8 @@ pub struct Scheduler {
     running: HashSet<(String, ResolverStep)>,
     report: Arc<Mutex<ResolverReport>>,
     next_pass: Instant,
+    /// The last scan found nothing that could need the resolver, so the pass skips most statements.
+    is_idle: bool,
     shutdown: CancellationToken,
     /// Stops the queues, on shutdown or after a database error.
     stop: CancellationToken,
@@ -71,6 +73,7 @@ impl Scheduler {
             running: HashSet::new(),
             report: Arc::default(),
             next_pass: Instant::now(),
+            is_idle: false,
             shutdown: shutdown.clone(),
             stop: shutdown.child_token(),
         }
@@ -108,7 +111,7 @@ impl Scheduler {
             .values()
             .filter_map(|channel| Some((&*channel.name, channel.resends.after_error?)))
             .collect();
-        if channels.is_empty() {
+        if channels.is_empty() || self.is_idle {
             return Ok(every);
         }
         let next = self
@@ -164,18 +167,23 @@ impl Scheduler {
     }
 
     /// Does the work that involves no provider. Returns the number of leases that have just expired.
-    async fn scan(&self) -> Result<u64, LedgerError> {
+    async fn scan(&mut self) -> Result<u64, LedgerError> {
         let resolver = &self.resolver;
         resolver.finish_receipts().await?;
         let reclassified = resolver.reclassify().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot reclassify stored responses; retrying in the next pass");
             0
         });
-        let just_ended = resolver
-            .ledger
-            .grant_lease_grace(&resolver.watched(), WORKER_GRACE)
-            .await?;
-        resolver.wake_recovered().await?;
+        let channels = Vec::from_iter(resolver.channels.keys().map(|name| &**name));
+        self.is_idle = !resolver.ledger.has_unresolved(&channels).await?;
+        let mut just_ended = 0;
+        if !self.is_idle {
+            just_ended = resolver
+                .ledger
+                .grant_lease_grace(&resolver.watched(), WORKER_GRACE)
+                .await?;
+            resolver.wake_recovered().await?;
+        }
         resolver.ledger.prune_lookup_failures().await?;
         let mut report = self.report.lock();
         report.reclassified += reclassified;
@@ -221,7 +229,11 @@ impl Scheduler {
     /// The providers that have due rows, or a missing control to look up again.
     async fn providers_with_work(&self) -> Result<Vec<String>, LedgerError> {
         let (resolver, ledger) = (&self.resolver, &self.resolver.ledger);
-        let backlog = resolver.backlog().await?;
+        let backlog = if self.is_idle {
+            Vec::new()
+        } else {
+            resolver.backlog().await?
+        };
         let mut providers: Vec<_> = backlog.into_iter().map(|one| one.provider).collect();
         if !providers.is_empty() && !resolver.recorded_scopes.load(Ordering::Relaxed) {
             let channels: Vec<_> = resolver.channels.values().cloned().collect();

@@ -15,9 +15,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::smtp::TlsFiles;
+use crate::periodic::schedule;
 
 /// How often the files are read again. Modification times would miss a swapped symbolic link, as on Kubernetes.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+const RELOAD_INTERVAL: Duration = schedule::CERTIFICATE.period;
 
 /// A certificate chain with the matching key.
 pub struct Certificate {

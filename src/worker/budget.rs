@@ -33,6 +33,7 @@ pub(super) async fn poll_budgets(lanes: &[Arc<Lane>], ledger: &Ledger) -> Result
     for (lane, usage) in held.iter().zip(ledger.budget_usages(&budgets).await?) {
         if !usage.is_exhausted {
             lane.over_budget.store(false, Ordering::Relaxed);
+            lane.due.notify_one();
             tracing::info!(channel = %lane.channel.name, "the budget is available again");
         }
     }

@@ -18,12 +18,12 @@ use crate::domain::message::notification::Kind;
 use crate::domain::send::breaker::Availability;
 use crate::ledger::transition::due::{DuePage, DueQuery};
 use crate::ledger::{Ledger, LedgerError};
-use crate::periodic::interval;
+use crate::periodic::{interval, schedule};
 use crate::reconnect::Reconnect;
 use crate::telemetry::metrics::result;
 
 /// `send_at` and `Retry-After` are honoured to the second.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = schedule::POLL.period;
 
 /// The maximum number of rows in one claim.
 pub(super) const MAX_CLAIM: usize = 200;

@@ -276,7 +276,7 @@ impl Gate<'_> {
         let (ledger, channel, notification) = (self.ledger, self.channel, self.notification);
         if step == Step::FindNewer {
             let (within, read_at) = (channel.expires_after.unwrap_or_default(), Instant::now());
-            let found = ledger.is_overtaken(
+            let found = ledger.has_newer_sent(
                 notification.id,
                 &notification.to,
                 within,

@@ -128,6 +128,7 @@ impl Lane {
                 queued: false,
                 records_recipients: channel.latest_only || channel.same_text_within.is_some(),
                 is_from_caller: false,
+                deadline: None,
                 diversion_look_back: channel.diversion_look_back(),
             },
             unreserved: Unreserved::new(&limiters, channel.routes_by_region()),

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -17,15 +17,12 @@ use crate::domain::evidence::capability::Dedupe;
 use crate::domain::message::notification::Notification;
 use crate::ledger::transition::templates::StoredTemplate;
 use crate::ledger::{Ledger, LedgerError};
-use crate::periodic::repeat;
+use crate::periodic::{repeat, schedule};
 use crate::provider::{Message, Provider, Request};
 
 /// How many earlier templates are tried. Each is a configuration change within the provider's deduplication window,
 /// usually a day. After more changes, the oldest requests are not replayed.
 const MAX_TEMPLATES: u32 = 20;
-
-/// How often templates are marked as in use: often enough for the shortest retention, one day.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The request templates of these channels.
 #[must_use]
@@ -51,14 +48,19 @@ pub fn in_use(channels: &[Arc<Channel>]) -> Vec<StoredTemplate> {
 /// Periodically marks templates as in use, so that they are not pruned.
 pub async fn keep_in_use(ledger: Ledger, templates: Vec<StoredTemplate>, stop: CancellationToken) {
     let state = (ledger, templates);
-    let refreshing = repeat(stop, REFRESH_INTERVAL, state, |(ledger, templates)| {
-        Box::pin(async move {
-            if let Err(error) = ledger.record_templates(templates).await {
-                tracing::warn!(%error, "cannot store the current request templates in the ledger");
-            }
-            REFRESH_INTERVAL
-        })
-    });
+    let refreshing = repeat(
+        stop,
+        schedule::TEMPLATES.period,
+        state,
+        |(ledger, templates)| {
+            Box::pin(async move {
+                if let Err(error) = ledger.record_templates(templates).await {
+                    tracing::warn!(%error, "cannot store the current request templates in the ledger");
+                }
+                schedule::TEMPLATES.period
+            })
+        },
+    );
     refreshing.await;
 }
 

@@ -43,7 +43,8 @@ impl Ledger {
             exceptions: inserted.await?.into_iter().map(|id| (id, queued)).collect(),
             ..InsertedBatch::default()
         };
-        self.claim_results(batch, &new, &written, token).await
+        self.claim_results(terms, batch, &new, &written, token)
+            .await
     }
 
     /// Like [`Ledger::claim`], but new rows are in doubt, for the resolver. With `latest` they advance their streams,
@@ -59,7 +60,7 @@ impl Ledger {
         let inserted = self.insert_deferred(terms, batch, &new, Deferral::InDoubt { latest });
         let mut inserted: HashSet<Uuid> = inserted.await?.into_iter().collect();
         let none = InsertedBatch::default();
-        let mut results = self.claim_results(batch, &new, &none, token).await?;
+        let mut results = self.claim_results(terms, batch, &new, &none, token).await?;
         for (claim, result) in batch.iter().zip(&mut results) {
             if inserted.remove(&claim.notification.id) {
                 *result = Claim::InDoubt;
@@ -139,6 +140,7 @@ impl Ledger {
                             as to_resolver) state
                 where (u.occurred_at is null or u.occurred_at > greatest(
                         now() - make_interval(secs => arg.retention), (select before from forgotten where one_row)))
+                    and coalesce((select clock_timestamp()) < arg.deadline, true)
                     and (select ledger_is(arg.ledger))
                 on conflict (id) do nothing
                 returning id, stream, seq, attempt, send_at, waits_since, doubt_since

@@ -46,6 +46,7 @@ impl Ledger {
                     -- A cheaper ledger_identity(). On a mismatch the slow path raises the error.
                     where 'entry'::regclass::oid::text || '/' || wal_timeline() = arg.ledger
                         and not exists (select from arg, entry where id = any(arg.ids))
+                        and (select is_claim_in_time(arg.token, arg.deadline) from arg) is not false
                         and coalesce(arg.latest_send_at <= now(), true)
                         and coalesce(arg.earliest_expiry > now(), true)
                         and coalesce(arg.oldest > greatest(

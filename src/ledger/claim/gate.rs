@@ -26,7 +26,7 @@ pub struct Snapshot {
     pub superseded: bool,
     /// For channels with `latest_only`: the recipient has a newer message. A claim does not read it.
     pub has_newer: bool,
-    /// For channels with `resend.latest_only`: [`Ledger::is_overtaken`], and a moment before it was read.
+    /// For channels with `resend.latest_only`: [`Ledger::has_newer_sent`], and a moment before it was read.
     pub overtaken: Option<(bool, Instant)>,
     /// A moment before the pauses were read. A claim does not read them.
     pub pauses_read_at: Option<Instant>,
@@ -100,7 +100,7 @@ impl Ledger {
     /// Whether this notification's next request would be a replay or an automatic resend, although a provider has
     /// accepted a newer one of its channel to its recipient. Only those count that arrived `within` this time after
     /// it. No index has the recipient, so without `per_recipient` it can miss one amid a large campaign.
-    pub async fn is_overtaken(
+    pub async fn has_newer_sent(
         &self,
         id: Uuid,
         recipient: &str,

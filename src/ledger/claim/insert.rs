@@ -32,6 +32,8 @@ pub struct ClaimTerms {
     pub records_recipients: bool,
     /// The messages come straight from their producer, so their arrival is as good as a timestamp.
     pub is_from_caller: bool,
+    /// A statement that starts later inserts nothing, because its caller has been refused.
+    pub deadline: Option<DateTime<Utc>>,
     /// Queue a row whose recipient has had an undelivered message within this time, so that it can be diverted.
     pub diversion_look_back: Option<Duration>,
 }
@@ -79,6 +81,7 @@ macro_rules! insert_query {
                 "channel": "text" = &*$terms.channel,
                 "provider": "text" = &*$terms.provider,
                 "retention": "float8" = seconds($terms.retention),
+                "deadline": "timestamptz" = $terms.deadline,
                 // Both are null without `latest_only`.
                 "recipient_hashes": "bytea[]" = $recipients.hashes as _,
                 "asked_times": "timestamptz[]" = $recipients.timestamps as _,
@@ -98,6 +101,8 @@ pub(crate) struct InsertedBatch {
     pub exceptions: HashMap<Uuid, Inserted>,
     /// The number of claimed rows without an expiry; usually all.
     pub plain: usize,
+    /// The rows' `accepted_at`, if the fast path inserted them.
+    pub at: Option<DateTime<Utc>>,
     /// Some claims are behind the newest of their stream.
     pub some_are_behind: bool,
     /// The previous position of each stream that may have a sequence gap.
@@ -121,6 +126,7 @@ impl InsertedBatch {
         Self {
             exceptions: inserted,
             plain,
+            at: Some(at),
             ..Self::default()
         }
     }
@@ -283,6 +289,7 @@ impl Ledger {
                     -- An older message may have had a row that was pruned.
                     where (u.occurred_at is null or u.occurred_at > greatest(
                             now() - make_interval(secs => arg.retention), (select before from forgotten where one_row)))
+                        and (select is_claim_in_time(arg.token, arg.deadline) from arg) is not false
                         -- Raises an error after a restore.
                         and (select ledger_is(arg.ledger))
                     -- Without this, Postgres evaluates the phase again at every use.
@@ -341,6 +348,7 @@ impl Ledger {
         Ok(InsertedBatch {
             exceptions: zip(row.ids.unwrap_or_default(), exceptions).collect(),
             plain: to_usize(row.plain),
+            at: None,
             some_are_behind: row.some_are_behind,
             before: row.before,
         })

@@ -21,6 +21,7 @@ pub mod submission;
 use std::collections::HashMap;
 use std::time::Instant;
 
+use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use self::content::{hash, read_content};
@@ -29,7 +30,7 @@ pub use self::insert::{ClaimTerms, NewClaim};
 use self::submission::NO_RECIPIENT;
 use super::retention::tombstone::Tombstone;
 use super::suppression::key::ListKey;
-use super::{Ledger, LedgerError, to_deadline};
+use super::{Ledger, LedgerError, seconds, to_deadline};
 use crate::domain::message::notification::{Content, Notification};
 use crate::domain::phase::Phase;
 
@@ -40,6 +41,8 @@ pub enum Claim {
     Claimed {
         /// When it expires, if it does, by this process's monotonic clock.
         expires: Option<Instant>,
+        /// Its `accepted_at`, if the claim has read it for a waiting caller.
+        at: Option<DateTime<Utc>>,
     },
     /// A committed row in doubt, for the resolver: it may have been sent in a gap of the ledger.
     InDoubt,
@@ -55,6 +58,8 @@ pub enum Claim {
     Cancelled,
     /// No row was inserted: the message is older than the retention, so it may have been sent and pruned.
     TooOldToKnow,
+    /// No row was inserted: the claim reached the database after its [deadline](ClaimTerms::deadline).
+    TooLate,
     /// The same notification already exists, in this phase.
     Duplicate(Phase),
     /// The key already exists with different content.
@@ -98,21 +103,24 @@ impl Ledger {
     ) -> Result<Vec<Claim>, LedgerError> {
         let new = ClaimColumns::of(batch);
         let written = self.insert(terms, &new, token, false).await?;
-        self.claim_results(batch, &new, &written, token).await
+        self.claim_results(terms, batch, &new, &written, token)
+            .await
     }
 
     /// The result for each message of a batch, given the rows that were `written`.
     pub(super) async fn claim_results(
         &self,
+        terms: &ClaimTerms,
         batch: &[NewClaim],
         new: &ClaimColumns<'_>,
         written: &InsertedBatch,
         token: Uuid,
     ) -> Result<Vec<Claim>, LedgerError> {
+        let at = written.at.filter(|_| terms.is_from_caller);
         // Otherwise rows that were just claimed are recognized by their token.
         let all_new = written.is_all_of(new);
         if all_new && written.exceptions.is_empty() && new.ids.len() == batch.len() {
-            return Ok(vec![Claim::Claimed { expires: None }; batch.len()]);
+            return Ok(vec![Claim::Claimed { expires: None, at }; batch.len()]);
         }
         let existing = if all_new {
             HashMap::new()
@@ -123,6 +131,15 @@ impl Ledger {
                 .filter(|id| !written.exceptions.contains_key(*id));
             self.existing_rows(&others.copied().collect::<Vec<_>>())
                 .await?
+        };
+        let lacks_rows = !all_new && written.exceptions.len() + existing.len() < new.ids.len();
+        let horizon = match terms.deadline.filter(|_| lacks_rows) {
+            Some(_) => Some(self.key_horizon(terms).await?),
+            None => None,
+        };
+        // Unless its age explains the missing row. The caller can safely submit it again.
+        let is_late = |it: &Notification| {
+            horizon.is_some_and(|horizon| it.occurred_at.is_none_or(|at| at > horizon))
         };
         // An erased notification can be compared only by its keyed hash.
         let key = match existing.values().any(|row| row.erased.is_some()) {
@@ -135,7 +152,7 @@ impl Ledger {
         };
         let mut order: Vec<usize> = (0..batch.len()).collect();
         order.sort_by_key(|&i| batch[i].notification.id);
-        let mut claim_results = vec![Claim::Claimed { expires: None }; batch.len()];
+        let mut claim_results = vec![Claim::Claimed { expires: None, at }; batch.len()];
         let mut first: Option<&Notification> = None;
         for i in order {
             let this = &*batch[i].notification;
@@ -149,16 +166,18 @@ impl Ledger {
                 .get(&this.id)
                 .or(all_new.then_some(&claimed));
             claim_results[i] = match (inserted, existing.get(&this.id)) {
-                (Some(row), _) if is_first => claim_result(*row),
+                (Some(row), _) if is_first => claim_result(*row, at),
                 (Some(row), _) => compare(&original.to, &original.content, this, row.phase),
                 (None, Some(row)) if is_first && row.is_ours(token) => Claim::Claimed {
                     expires: row.expires,
+                    at,
                 },
                 (None, Some(row)) if row.is_of_list => other_recipients(this),
                 (None, Some(row)) => match (&row.erased, &key) {
                     (Some(erased), Some(key)) => compare_erased(erased, key, this, row.phase),
                     (_, _) => compare(&row.recipient, &row.content, this, row.phase),
                 },
+                (None, None) if is_late(this) => Claim::TooLate,
                 (None, None) if this.occurred_at.is_some() => Claim::TooOldToKnow,
                 // Pruned between the two statements, so it did exist.
                 (None, None) => Claim::Duplicate(Phase::Sent),
@@ -171,6 +190,15 @@ impl Ledger {
             }
         }
         Ok(claim_results)
+    }
+
+    /// The time up to which messages may have been pruned.
+    async fn key_horizon(&self, terms: &ClaimTerms) -> Result<DateTime<Utc>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select greatest(now() - make_interval(secs => $1), (select before from forgotten where one_row)) as "at!""#,
+            seconds(terms.retention),
+        );
+        self.fetch_one(query).await
     }
 
     async fn existing_rows(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, ExistingRow>, LedgerError> {
@@ -230,7 +258,7 @@ impl ExistingRow {
     }
 }
 
-fn claim_result(row: Inserted) -> Claim {
+fn claim_result(row: Inserted, at: Option<DateTime<Utc>>) -> Claim {
     match row.phase {
         Phase::Queued => Claim::Queued,
         Phase::Expired => Claim::Expired,
@@ -243,6 +271,7 @@ fn claim_result(row: Inserted) -> Claim {
         | Phase::Cancelled
         | Phase::Unconfirmed => Claim::Claimed {
             expires: row.expires,
+            at,
         },
     }
 }

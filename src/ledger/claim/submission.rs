@@ -28,6 +28,22 @@ pub struct SubmissionStatus {
     pub cause: Option<FailureCause>,
 }
 
+impl SubmissionStatus {
+    /// That of a new row whose first claim has just been committed.
+    #[must_use]
+    pub const fn claimed(id: Uuid, accepted_at: DateTime<Utc>) -> Self {
+        Self {
+            id,
+            phase: Phase::Sending,
+            accepted_at,
+            is_scheduled: false,
+            reason: None,
+            error_code: None,
+            cause: None,
+        }
+    }
+}
+
 /// The recipient of a notification that was erased on request, or cancelled before its message arrived.
 /// `no_recipient()` in SQL.
 pub(crate) const NO_RECIPIENT: &str = "";

@@ -9,7 +9,6 @@ use super::blocks::{self, BlockedRange};
 use super::pauses::{Pause, PauseTarget};
 use super::routes::{AvoidedRoute, FailingProvider};
 use crate::domain::recipient::mailbox;
-use crate::domain::send::attribution::RUN_LENGTH;
 use crate::domain::send::breaker::{RECEIPT_TRIP_PAUSE, TripCause};
 use crate::domain::send::outcome::NotSent;
 use crate::domain::send::route::CountryRoute;
@@ -65,17 +64,29 @@ pub struct AvailabilitySnapshot {
     pub failing: Vec<FailingProvider>,
 }
 
-impl Ledger {
-    /// Every unavailable provider, ordered by name.
-    pub async fn unavailable_providers(&self) -> Result<Vec<UnavailableProvider>, LedgerError> {
-        Ok(self.availability_snapshot().await?.unavailable)
-    }
+/// A row of `availability_query!`. The meaning of its columns depends on `part`.
+pub(in crate::ledger) struct AvailabilityRow {
+    pub part: Option<String>,
+    pub name: String,
+    pub why: String,
+    pub detail: String,
+    pub since: DateTime<Utc>,
+    pub until: Option<DateTime<Utc>>,
+    pub times: i32,
+    pub now: DateTime<Utc>,
+    pub pause: f64,
+    pub probe: f64,
+}
 
-    /// Reads unavailable providers and pauses in one statement, since every process polls them once a second.
-    pub async fn availability_snapshot(&self) -> Result<AvailabilitySnapshot, LedgerError> {
-        let query = sqlx::query!(
+/// The statement of an [`AvailabilitySnapshot`], continued by more SQL whose arguments begin at `$2`.
+macro_rules! availability_query {
+    ($more:literal $(, $argument:expr)*) => {
+        sqlx::query_as!(
+            $crate::ledger::control::breakers::AvailabilityRow,
             r#"select null as part, provider as "name!", cause as "why!", detail as "detail!",
-                    closed_since as "since!", probed_at as until, times as "times!", now() as "now!",
+                    closed_since as "since!",
+                    -- `pause` must work before a migration has added this column.
+                    (to_jsonb(closed_provider) ->> 'probed_at')::timestamptz as until, times as "times!", now() as "now!",
                     greatest(extract(epoch from opens_at - now()), 0)::float8 as "pause!",
                     greatest(extract(epoch from probe_ends_at - now()), 0)::float8 as "probe!"
                from closed_provider
@@ -92,11 +103,18 @@ impl Ledger {
                from failing_route r where avoided_until > now()
                union all
                select 'failing', provider, '', record::text, updated_at, null, 0, now(), 0, 0 from failing_provider
-               order by 1, 2"#,
-            RUN_LENGTH.cast_signed(),
-        );
-        let mut found = AvailabilitySnapshot::default();
-        for row in self.fetch_all(query).await? {
+               "# + $more + " order by 1, 2",
+            $crate::domain::send::attribution::RUN_LENGTH.cast_signed()
+            $(, $argument)*
+        )
+    };
+}
+pub(in crate::ledger) use availability_query;
+
+impl AvailabilitySnapshot {
+    pub(in crate::ledger) fn from_rows(rows: Vec<AvailabilityRow>) -> Self {
+        let mut found = Self::default();
+        for row in rows {
             match row.part.as_deref().map(PauseTarget::from_name) {
                 None => found.unavailable.push(UnavailableProvider {
                     provider: row.name,
@@ -148,7 +166,20 @@ impl Ledger {
                 Some(None) => {}
             }
         }
-        Ok(found)
+        found
+    }
+}
+
+impl Ledger {
+    /// Every unavailable provider, ordered by name.
+    pub async fn unavailable_providers(&self) -> Result<Vec<UnavailableProvider>, LedgerError> {
+        Ok(self.availability_snapshot().await?.unavailable)
+    }
+
+    /// Reads unavailable providers and pauses. Running processes get them from [`Ledger::poll`].
+    pub async fn availability_snapshot(&self) -> Result<AvailabilitySnapshot, LedgerError> {
+        let rows = self.fetch_all(availability_query!("")).await?;
+        Ok(AvailabilitySnapshot::from_rows(rows))
     }
 
     /// Marks a provider unavailable for the `times`th consecutive time. Of concurrent workers, one gets `true`.

@@ -34,6 +34,14 @@ pub struct DeliveryUpdate<'r> {
     pub text: &'r str,
 }
 
+impl<'r> DeliveryUpdate<'r> {
+    /// The text of a failure or deferral.
+    fn failure_text(&self) -> Option<&'r str> {
+        let is_deferral = self.delivery == Delivery::Forwarded && self.error_code.is_some();
+        (self.delivery.is_failure() || is_deferral).then_some(self.text)
+    }
+}
+
 /// A row's state after a receipt was recorded.
 #[derive(Clone, Debug)]
 pub struct ReceiptTarget {
@@ -52,6 +60,9 @@ pub struct ReceiptTarget {
     pub provider: String,
     /// That provider's message id.
     pub provider_id: Option<String>,
+    /// The destinations at which the reporting provider has a run of failures on this channel. `None` if that was not
+    /// read, or if receipts have blamed its account.
+    pub failing_destinations: Option<Vec<String>>,
 }
 
 /// The result of [`Ledger::record_receipts`].
@@ -120,6 +131,12 @@ impl Ledger {
         &self,
         updates: &[DeliveryUpdate<'_>],
     ) -> Result<HashMap<Uuid, ReceiptTarget>, LedgerError> {
+        if updates.is_empty() {
+            return Ok(HashMap::new());
+        }
+        if updates.iter().all(|it| it.failure_text().is_none()) {
+            return self.record_successes(updates).await;
+        }
         self.run(async |connection| write_deliveries(connection, updates, false).await)
             .await
     }
@@ -190,11 +207,7 @@ pub(in crate::ledger) async fn write_deliveries(
     let deliveries: Vec<Delivery> = each().map(|t| t.delivery).collect();
     let timestamps: Vec<Option<DateTime<Utc>>> = each().map(|t| t.at).collect();
     let codes: Vec<Option<&str>> = each().map(|t| t.error_code).collect();
-    let texts = each().map(|t| {
-        let is_deferral = t.delivery == Delivery::Forwarded && t.error_code.is_some();
-        (t.delivery.is_failure() || is_deferral).then_some(t.text)
-    });
-    let failures: Vec<Option<&str>> = texts.collect();
+    let failures: Vec<Option<&str>> = each().map(|t| t.failure_text()).collect();
     let query = sqlx::query!(
         r#"
         with u as (
@@ -284,6 +297,7 @@ pub(in crate::ledger) async fn write_deliveries(
             held: row.held,
             provider: row.provider,
             provider_id: row.provider_id,
+            failing_destinations: None,
         };
         (row.id, target)
     });

@@ -1,6 +1,7 @@
 //! Recording delivery receipts on notifications.
 
 mod delivery;
+mod success;
 pub mod unmatched;
 pub mod uptime;
 

@@ -14,6 +14,7 @@ use chrono::{DateTime, Utc};
 use super::heartbeat::{Witness, detect_gap};
 use crate::domain::evidence::gap::{Gap, Heartbeat};
 use crate::ledger::claim::NewClaim;
+use crate::ledger::pool::PoolShare;
 use crate::ledger::{Ledger, LedgerError, seconds};
 use crate::lock::Mutex;
 
@@ -48,14 +49,14 @@ pub(crate) struct RestoreDetector {
 #[derive(Debug, Default)]
 struct DetectorState {
     known: Option<Arc<VerifiedLedger>>,
+    /// What was known before a connection was lost.
+    previous: Option<Arc<VerifiedLedger>>,
     /// This process's last heartbeat, even if the ledger has since been replaced.
     last: Option<Heartbeat>,
     /// When a write last failed because the disk was full.
     full_at: Option<Instant>,
     /// The session marker of the last heartbeat, and when its statement began.
     marker: Option<(String, Instant)>,
-    /// When a server last ended a session because it was shutting down.
-    shutdown_at: Option<Instant>,
 }
 
 /// The result of writing a heartbeat.
@@ -64,6 +65,7 @@ struct Beat {
     at: Option<DateTime<Utc>>,
     digest: Option<String>,
     marker: Option<String>,
+    now: DateTime<Utc>,
 }
 
 impl RestoreDetector {
@@ -82,24 +84,21 @@ impl RestoreDetector {
     /// Records what a failed statement reveals about the server.
     pub fn record_error(&self, error: &LedgerError) {
         let mut seen = self.seen.lock();
-        match error.sqlstate().as_deref() {
-            // admin_shutdown
-            Some("57P01") => seen.shutdown_at = Some(Instant::now()),
-            // disk_full
-            Some("53100") => seen.full_at = Some(Instant::now()),
-            _ => {}
+        // disk_full
+        if error.sqlstate().as_deref() == Some("53100") {
+            seen.full_at = Some(Instant::now());
         }
-        if error.may_be_another_ledger() {
-            seen.known = None;
+        if error.may_be_another_ledger() && seen.known.is_some() {
+            seen.previous = seen.known.take();
         }
     }
 
-    fn witness(&self) -> Witness {
+    fn witness(&self, shutdown_at: Option<Instant>) -> Witness {
         let seen = self.seen.lock();
         let marker = seen.marker.clone();
         Witness {
             last: seen.last.clone(),
-            shut_down: marker.and_then(|(name, at)| (seen.shutdown_at > Some(at)).then_some(name)),
+            shut_down: marker.and_then(|(name, at)| (shutdown_at > Some(at)).then_some(name)),
             synchronous: self.synchronous,
         }
     }
@@ -112,7 +111,7 @@ impl RestoreDetector {
     fn remember(&self, known: VerifiedLedger) -> Arc<VerifiedLedger> {
         let mut seen = self.seen.lock();
         seen.last = Some(known.heartbeat.clone());
-        seen.marker = None;
+        (seen.marker, seen.previous) = (None, None);
         seen.known.insert(Arc::new(known)).clone()
     }
 }
@@ -135,7 +134,9 @@ impl Ledger {
         let known = self.detector.seen.lock().known.clone();
         if let Some(known) = known {
             let began = Instant::now();
-            let Beat { at, digest, marker } = self.write_heartbeat(&known.heartbeat).await?;
+            let Beat {
+                at, digest, marker, ..
+            } = self.write_heartbeat(&known.heartbeat, true).await?;
             if let Some(at) = at
                 && digest == known.digest
             {
@@ -187,25 +188,31 @@ impl Ledger {
     pub(crate) async fn verified(&self) -> Result<Arc<VerifiedLedger>, LedgerError> {
         match self.cached_verification() {
             Some(known) => Ok(known),
-            None => self.verify().await,
+            // Claims wait for the result, whoever asks first.
+            None => self.with_share(PoolShare::Whole).verify().await,
         }
     }
 
-    async fn write_heartbeat(&self, known: &Heartbeat) -> Result<Beat, LedgerError> {
+    /// Unless it `advances`, the heartbeat keeps its time, by which another process may still detect a gap.
+    async fn write_heartbeat(
+        &self,
+        known: &Heartbeat,
+        advances: bool,
+    ) -> Result<Beat, LedgerError> {
         let last = self.detector.seen.lock().last.clone();
         let at = last.map_or(known.at, |last| last.at);
         let query = sqlx::query_as!(
             Beat,
             r#"with beat as (
                 update heartbeat set
-                    at = greatest(at, now()),
+                    at = greatest(at, case when $4 then now() end),
                     written_by = default,
                     lease = greatest(lease, make_interval(secs => $3))
                 where identity = $1 and ledger_identity() = $1 and at >= $2 and xmin::text = written_by
                     and (select count(*) from heartbeat) = 1
                 returning at
              )
-             select (select at from beat) as at,
+             select (select at from beat) as at, now() as "now!",
                 (select relname::text from pg_class
                     where relname ^@ 'nuncio_session_' and relnamespace = pg_my_temp_schema()) as marker,
                 concat((select string_agg(concat_ws(' ', since, until, sends_end, done, released), ','
@@ -214,8 +221,32 @@ impl Ledger {
             known.identity,
             at,
             seconds(self.longest_lease),
+            advances,
         );
-        self.fetch_one(query).await
+        let beat =
+            self.run(async |connection| Ok((Instant::now(), query.fetch_one(connection).await?)));
+        let (began, beat) = beat.await?;
+        self.record_clock(began, beat.now);
+        Ok(beat)
+    }
+
+    /// What was known before an outage, if the test of every heartbeat shows that it still holds.
+    async fn confirm_previous(&self) -> Result<Option<VerifiedLedger>, LedgerError> {
+        let Some(previous) = self.detector.seen.lock().previous.clone() else {
+            return Ok(None);
+        };
+        let beat = self.write_heartbeat(&previous.heartbeat, false).await?;
+        let at = beat.at.filter(|_| beat.digest == previous.digest);
+        Ok(at.map(|at| VerifiedLedger {
+            heartbeat: Heartbeat {
+                at,
+                ..previous.heartbeat.clone()
+            },
+            gaps: previous.gaps.clone(),
+            redelivery_until: previous.redelivery_until,
+            digest: beat.digest,
+            is_guarded: false.into(),
+        }))
     }
 
     /// Verifies the ledger, records any gap, and marks what may have been sent in it as in doubt.
@@ -226,7 +257,12 @@ impl Ledger {
             return Ok(known);
         }
         self.finished_batches.forget();
-        let (witness, lease) = (self.detector.witness(), self.longest_lease);
+        if let Some(known) = self.confirm_previous().await? {
+            self.key_ring.clear();
+            return Ok(self.detector.remember(known));
+        }
+        let witness = self.detector.witness(self.outages.state().shutdown_at);
+        let lease = self.longest_lease;
         self.run(async |connection| detect_gap(connection, &witness, lease).await)
             .await?;
         loop {

@@ -103,8 +103,7 @@ impl Ledger {
 
     /// Read through a cursor, because millions would exceed the statement timeout.
     async fn gap_candidates(&self, gap: Gap) -> Result<Vec<Uuid>, LedgerError> {
-        let mut connection = self.pool.acquire().await?;
-        connection.close_on_drop();
+        let mut connection = self.acquire().await?;
         let mut transaction = with_timeout(connection.begin()).await?;
         let declare = sqlx::query(
             "declare candidates no scroll cursor for select id from gap_candidates($1)",

@@ -5,7 +5,7 @@
 //! that has replayed the drop has therefore replayed every write of that session. After a crash, or on a standby that
 //! lagged, the marker is still in `pg_class`. It is a view because autovacuum removes orphaned temporary tables.
 
-use sqlx::PgConnection;
+use sqlx::{Executor as _, PgConnection};
 
 use crate::domain::evidence::gap::Heartbeat;
 use crate::ledger::error::has_sqlstate;
@@ -32,7 +32,8 @@ const MARK_SESSION: &str = "
     end $$";
 
 pub(crate) async fn mark_session(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
-    sqlx::query(MARK_SESSION).execute(connection).await?;
+    // Not prepared, which saves a round trip.
+    connection.execute(MARK_SESSION).await?;
     Ok(())
 }
 

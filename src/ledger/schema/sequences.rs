@@ -51,24 +51,28 @@ impl Ledger {
             &tables().collect::<Vec<_>>() as &[&str],
             scope == SequenceScope::All,
         );
-        let mut status = SequenceStatus::default();
-        for identity in self.fetch_all(query).await? {
-            let IdentityColumn {
-                table,
-                column,
-                sequence,
-                is_readable,
-            } = &identity;
-            let is_behind = sqlx::query_scalar(AssertSqlSafe(format!(
-                "select (select coalesce(max({column}), 0) from {table}) >= last_value + is_called::int from {sequence}"
-            )));
-            if !is_readable {
-                status.is_incomplete = true;
-            } else if self.fetch_one::<bool>(is_behind).await? {
-                status.behind.push(identity);
-            }
-        }
-        Ok(status)
+        let mut columns = self.fetch_all(query).await?;
+        let is_incomplete = columns.iter().any(|it| !it.is_readable);
+        columns.retain(|it| it.is_readable);
+        let tests = columns.iter().map(|it| {
+            format!(
+                "(select (select coalesce(max({}), 0) from {}) >= last_value + is_called::int from {})",
+                it.column, it.table, it.sequence
+            )
+        });
+        let sql = format!("select array[{}]::bool[]", Vec::from_iter(tests).join(", "));
+        let are_behind: Vec<bool> = self
+            .fetch_one(sqlx::query_scalar(AssertSqlSafe(sql)))
+            .await?;
+        let behind = columns
+            .into_iter()
+            .zip(are_behind)
+            .filter_map(|(column, is_behind)| is_behind.then_some(column))
+            .collect();
+        Ok(SequenceStatus {
+            behind,
+            is_incomplete,
+        })
     }
 
     /// Advances the sequences that are behind, and returns the names of their tables. Workers may be running.

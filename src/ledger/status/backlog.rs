@@ -126,6 +126,20 @@ pub struct SelectedChannel<'a> {
 }
 
 impl Ledger {
+    /// Whether a resolver of these channels may find an expired lease, a row in doubt or a wait to end.
+    pub async fn has_unresolved(&self, channels: &[&str]) -> Result<bool, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select coalesce(
+                (select true from claim_batch where lease_ends <= now() order by lease_ends limit 1),
+                (select true from unnest((select $1::text[])) c(name), lateral (
+                    select from entry where channel = name and due_at is not null and attempt > 0
+                    order by due_at limit 1) tried limit 1),
+                exists (select from recovery_wait)) as "found!""#,
+            channels as &[&str],
+        );
+        self.fetch_one(query).await
+    }
+
     /// The backlog of these channels, by provider.
     pub async fn backlog(&self, channels: &[String]) -> Result<Vec<Backlog>, LedgerError> {
         let query = sqlx::query!(

@@ -54,6 +54,8 @@ pub struct ProcessInfo {
     pub version: &'static str,
     /// Its roles, separated by commas.
     pub roles: String,
+    /// The leases that it asks for.
+    pub tasks: Vec<String>,
 }
 
 /// A process that has run within the last hour.
@@ -104,23 +106,34 @@ impl Ledger {
     }
 
     /// Records a heartbeat of this process, which started `age` ago. Call it every few seconds.
+    ///
+    /// Returns the tasks whose lease it holds: those that no older running process asks for. The row is the lease, so it
+    /// needs no session, and ends with a shutdown or the heartbeats.
     pub async fn record_process_heartbeat(
         &self,
         presence: &ProcessInfo,
         age: Duration,
-    ) -> Result<(), LedgerError> {
-        let query = sqlx::query!(
+    ) -> Result<Vec<String>, LedgerError> {
+        let query = sqlx::query_scalar!(
             // The insert also covers a restored ledger that has lost the row.
-            "with deleted as (
+            r#"with deleted as (
                 delete from process where ctid = any(array(
                     select ctid from process where seen_at < now() - make_interval(secs => $7)
                     for update skip locked))
              ), seen as (
-                update process set seen_at = now() where id = $1 returning 1
+                update process set seen_at = now() where id = $1 returning started_at
+             ), added as (
+                insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version, tasks)
+                select $1, $2, $3, $4, $5, now() - make_interval(secs => $6), $8, $9, $10
+                where not exists (select from seen)
+                returning started_at
              )
-             insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version)
-             select $1, $2, $3, $4, $5, now() - make_interval(secs => $6), $8, $9
-             where not exists (select from seen)",
+             select unnest($10::text[]) as "task!"
+             except
+             select unnest(tasks) from process
+             -- After the clock was set back, a dead process was last seen in the future.
+             where stopped_at is null and abs(extract(epoch from now() - seen_at)) < $11::float8
+                and (started_at, id) < ((select min(started_at) from (table seen union all table added) own), $1)"#,
             self.process.text(),
             presence.host,
             i64::from(presence.pid),
@@ -130,9 +143,10 @@ impl Ledger {
             seconds(PROCESS_RETENTION),
             schema_version(),
             time_zone::database().version,
+            &presence.tasks,
+            seconds(HEARTBEAT_TIMEOUT),
         );
-        self.execute(query).await?;
-        Ok(())
+        self.fetch_all(query).await
     }
 
     /// Sets this process's [`ProcessRecord::forwarded_at`].

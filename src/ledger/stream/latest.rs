@@ -29,7 +29,9 @@ impl Ledger {
     ) -> Result<(Vec<Claim>, Gaps), LedgerError> {
         let new = ClaimColumns::of(batch);
         let written = self.insert(terms, &new, token, true).await?;
-        let mut claim_results = self.claim_results(batch, &new, &written, token).await?;
+        let mut claim_results = self
+            .claim_results(terms, batch, &new, &written, token)
+            .await?;
         // A retry finds claims from an earlier try, whose position has not been checked.
         if written.some_are_behind || !written.is_all_of(&new) {
             let behind = self.supersede_stale_claims(&new.ids, token).await?;
@@ -92,7 +94,10 @@ fn gaps(before: Vec<(String, Option<i64>)>, batch: &[NewClaim], claim_results: &
                 let notification = &claim.notification;
                 let is_new = !matches!(
                     claim_result,
-                    Claim::Duplicate(_) | Claim::Conflict { .. } | Claim::TooOldToKnow
+                    Claim::Duplicate(_)
+                        | Claim::Conflict { .. }
+                        | Claim::TooOldToKnow
+                        | Claim::TooLate
                 );
                 let is_in_stream = notification.stream.as_deref() == Some(&*stream);
                 // It advances the stream when it comes due.

@@ -10,12 +10,9 @@ use super::checkpoint::{listable_from, settle_time};
 use super::scope::{LISTING_MARGIN, before};
 use super::{Purpose, ReconcileError, ReconcileRequest, Reconciler, RecordSource};
 use crate::domain::evidence::reconciliation::Reconciliation;
-use crate::periodic::repeat;
+use crate::periodic::{repeat, schedule};
 use crate::provider::Provider;
 use crate::provider::listing::ReconcileSchedule;
-
-/// How often a process checks whether a run is due.
-const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Reconciler {
     /// Runs until `stop`. Of all processes, one at a time works on a provider.
@@ -47,7 +44,7 @@ impl Reconciler {
             Ok(None) => {}
             Err(error) => tracing::error!(provider = %name, %error, "a reconciliation failed"),
         }
-        schedule.every.min(POLL_INTERVAL)
+        schedule.every.min(schedule::RECONCILIATION.period)
     }
 
     /// Compares the window that ends the log's settle time ago, and anything earlier that a downtime has skipped.

@@ -4,7 +4,7 @@
 //! names, such as the `closed_provider` table, say "closed" for unavailable.
 //!
 //! The ledger is authoritative, so no worker has to fail to learn what another one knows. Each process polls it before
-//! its first claim and then once a second. A local trip applies at once and is written with one statement.
+//! its first claim and then [at least once a second](super::poll). A local trip applies at once and is written with one statement.
 //!
 //! The same poll reads operators' pauses. A paused provider has a row like an unavailable one; a paused channel has no
 //! route to any provider. It also reads the blocked number ranges, and the providers and routes to avoid.
@@ -18,6 +18,7 @@ mod stand_in;
 mod state;
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
@@ -39,16 +40,17 @@ use crate::domain::send::schedule::Schedule;
 use crate::domain::stored_text::{RUN_DETAIL, response_status};
 use crate::ledger::control::blocks::BlockedRange;
 use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::status::pending::{PendingWork, PolledChannel};
 use crate::ledger::{Ledger, LedgerError};
 use crate::lock::Mutex;
-use crate::periodic::repeat;
+use crate::periodic::{repeat, schedule};
 use crate::provider::Provider;
 use crate::reconnect::retry;
 use crate::telemetry::metrics::{ByProvider, ByProviderCause, LabelValue, Metrics, channel};
 use pauses::PauseCache;
 
-/// Bounds how long a worker keeps using a provider that another worker has marked unavailable.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause between two polls, in a process without lanes.
+pub(super) const POLL_INTERVAL: Duration = schedule::POLL.period.saturating_mul(2);
 
 /// The time beyond the request timeout for recording a probe's outcome. If its worker dies, another probes after that.
 const PROBE_MARGIN: Duration = Duration::from_secs(10);
@@ -62,6 +64,8 @@ pub struct Breakers {
     blocks: RwLock<Vec<BlockedRange>>,
     avoidance: AvoidanceCache,
     pauses_read_at: Mutex<Option<Instant>>,
+    /// The last poll failed.
+    is_cut_off: AtomicBool,
     acceptances: AcceptanceBuffer,
     withheld: WithheldProbes,
 }
@@ -78,6 +82,7 @@ impl Breakers {
             blocks: RwLock::default(),
             avoidance: AvoidanceCache::default(),
             pauses_read_at: Mutex::default(),
+            is_cut_off: false.into(),
             acceptances: AcceptanceBuffer::default(),
             withheld: Mutex::default(),
         }
@@ -276,6 +281,14 @@ impl Breakers {
     /// # Errors
     /// When the database is unreachable; the local state is unchanged.
     pub async fn poll(&self) -> Result<(), LedgerError> {
+        self.poll_with(&[]).await.map(drop)
+    }
+
+    /// Like [`Breakers::poll`]. The same statement finds the pending work of these channels.
+    pub(super) async fn poll_with(
+        &self,
+        channels: &[PolledChannel<'_>],
+    ) -> Result<PendingWork, LedgerError> {
         let before: HashMap<Arc<str>, u64> = {
             let states = self.states.lock();
             let settled = states.iter().filter(|(_, state)| !state.is_writing);
@@ -284,7 +297,10 @@ impl Breakers {
                 .collect()
         };
         let began = Instant::now();
-        let found = self.ledger.availability_snapshot().await?;
+        let polled = self.ledger.poll(channels).await;
+        self.is_cut_off.store(polled.is_err(), Ordering::Relaxed);
+        // Timed pauses still end.
+        let (found, work) = polled.inspect_err(|_| self.update_gauges())?;
         let rows = found.unavailable;
         let changes = self.pauses.read(&found.pauses);
         *self.blocks.write().unwrap_or_else(PoisonError::into_inner) = found.blocks;
@@ -321,7 +337,7 @@ impl Breakers {
         }
         drop(states);
         self.update_gauges();
-        Ok(())
+        Ok(work)
     }
 
     /// Retries the first poll until it succeeds: nothing may be claimed before. Returns `false` on shutdown.
@@ -334,23 +350,25 @@ impl Breakers {
         retry(stop, || self.poll().boxed(), report).await.is_some()
     }
 
-    /// Polls once a second until shutdown, and then records the last acceptances: one may end an incident.
-    pub async fn keep_polling(self: Arc<Self>, stop: CancellationToken) {
-        repeat(stop, POLL_INTERVAL, self.clone(), |this| {
-            this.refresh().boxed()
-        })
+    /// Records acceptances and failures until shutdown, and then the last ones: one may end an incident.
+    pub async fn keep_recording(self: Arc<Self>, stop: CancellationToken) {
+        repeat(
+            stop,
+            schedule::PROVIDER_RESULTS.period,
+            self.clone(),
+            |this| this.record_results().boxed(),
+        )
         .await;
-        let _ = tokio::time::timeout(POLL_INTERVAL, self.flush_acceptances()).await;
+        let _ =
+            tokio::time::timeout(schedule::PROVIDER_RESULTS.period, self.flush_acceptances()).await;
     }
 
-    async fn refresh(&self) -> Duration {
-        // The readiness probe reports an unreachable ledger. Timed pauses still end, so update the gauges.
-        if self.poll().await.is_err() {
-            self.update_gauges();
-        } else if self.flush_acceptances().await.is_err() {
+    async fn record_results(&self) -> Duration {
+        // A failed write loses them, so they wait while polls fail.
+        if !self.is_cut_off.load(Ordering::Relaxed) && self.flush_acceptances().await.is_err() {
             self.metrics.ledger_errors.inc();
         }
-        POLL_INTERVAL
+        schedule::PROVIDER_RESULTS.period
     }
 
     /// Updates the gauges. A paused provider counts as paused only, even if it was unavailable before.

@@ -17,11 +17,9 @@ use crate::domain::health::route::{DeliveryRoute, Detour};
 use crate::domain::recipient::destination;
 use crate::ledger::{Ledger, LedgerError};
 use crate::lock::Mutex;
+use crate::periodic::schedule;
 use crate::provider::Provider;
 use crate::worker::lane::Lane;
-
-/// The pause between passes, and so the precision with which a receipt's arrival is timed.
-const INTERVAL: Duration = Duration::from_secs(5);
 
 /// A provider and a destination.
 type RouteKey = (Arc<str>, &'static str);
@@ -78,7 +76,7 @@ impl RouteMonitor {
             self.samples.clear();
             tracing::warn!(%error, "cannot measure how routes deliver");
         }
-        INTERVAL
+        schedule::ROUTES.period
     }
 
     async fn pass(&mut self) -> Result<(), LedgerError> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -17,7 +18,9 @@ use crate::domain::request::Requests;
 use crate::domain::request::delivery_resend::TURNED_OFF;
 use crate::ledger::request::delivery_resend::ResendingChannel;
 use crate::ledger::{Ledger, LedgerError};
+use crate::periodic::{interval, schedule};
 
+/// The pause while the [poll](super::poll) finds work.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause while resends are in flight, since a backlog may be waiting for them.
@@ -27,7 +30,12 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until `stop`, and then until the resends in flight are recorded.
-pub async fn resend_undelivered(lanes: Vec<Arc<Lane>>, ledger: Ledger, stop: CancellationToken) {
+pub async fn resend_undelivered(
+    lanes: Vec<Arc<Lane>>,
+    ledger: Ledger,
+    has_work: Arc<Notify>,
+    stop: CancellationToken,
+) {
     let resending = lanes
         .iter()
         .filter(|lane| lane.channel.has_delivery_resends());
@@ -49,6 +57,10 @@ pub async fn resend_undelivered(lanes: Vec<Arc<Lane>>, ledger: Ledger, stop: Can
                 POLL_INTERVAL
             });
             tokio::time::sleep(pause).await;
+            if pause == POLL_INTERVAL && scheduler.settings_due > Instant::now() {
+                let idle = interval(schedule::DELIVERY_RESENDS.period) - pause;
+                let _ = tokio::time::timeout(idle, has_work.notified()).await;
+            }
         }
     };
     stop.run_until_cancelled(passes).await;

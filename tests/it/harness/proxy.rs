@@ -94,6 +94,7 @@ pub struct Proxy {
 
 #[derive(Default)]
 struct Shared {
+    statements: std::sync::Mutex<Vec<String>>,
     connections: AtomicU64,
     /// The number of responses that traps have caught.
     caught: AtomicU64,
@@ -238,6 +239,11 @@ impl Proxy {
         let text: Arc<[u8]> = text.as_bytes().into();
         self.controls
             .send_modify(|controls| controls.trap = Some((text, then)));
+    }
+
+    /// The statements and pings that clients of Postgres have sent since the last call.
+    pub fn take_statements(&self) -> Vec<String> {
+        std::mem::take(&mut self.shared.statements.lock().expect("not poisoned"))
     }
 
     /// Connections made so far.
@@ -390,6 +396,12 @@ impl Pump {
             return false;
         }
         let run = frontend.feed(bytes);
+        let ping = (bytes == b"S\0\0\0\x04").then(|| "ping".to_owned());
+        self.shared
+            .statements
+            .lock()
+            .expect("not poisoned")
+            .extend(run.iter().cloned().chain(ping));
         let mut sprung = None;
         self.controls.send_if_modified(|controls| {
             let has_it = |statement: &String| {

@@ -8,7 +8,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::claim::gate_batch::{GateQuery, GateTerms};
 use nuncio::ledger::claim::{ClaimTerms, NewClaim};
 use nuncio::ledger::receipt::IncomingReceipt;
-use nuncio::ledger::status::pending::StreamCheck;
+use nuncio::ledger::status::pending::{PolledChannel, StreamCheck};
 use nuncio::ledger::transition::due::DueQuery;
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::telemetry::metrics::Metrics;
@@ -78,7 +78,11 @@ async fn polls_gates_and_single_receipts_reuse_their_plans() {
         let provider = "sms".into();
         let batch = [IncomingReceipt { provider, receipt }];
         recorder.receive(&batch).await.expect("recorded");
-        let poll = recorder.ledger.pending_work(&[("sms", StreamCheck::Skip)]);
+        let poll = recorder.ledger.poll(&[PolledChannel {
+            name: "sms",
+            streams: StreamCheck::Skip,
+            resend_timer: None,
+        }]);
         poll.await.expect("polled");
         let gate = recorder
             .ledger

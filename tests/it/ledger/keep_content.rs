@@ -115,7 +115,7 @@ async fn erased_content_still_supports_deduplication_conflicts_and_metadata_sear
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_content_counts_from_settlement_and_applies_to_existing_rows() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let config = config(&world, "1h");
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
@@ -139,7 +139,7 @@ async fn keep_content_counts_from_settlement_and_applies_to_existing_rows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn neither_an_operator_nor_an_older_version_can_resend_erased_content() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let config = config(&world, "0s");
     let worker = world.start(&config).await;
     let mut refused = code("login", "refused");
@@ -174,7 +174,7 @@ async fn neither_an_operator_nor_an_older_version_can_resend_erased_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_delete_quarantined_messages_after_their_retention() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let mut config = config(&world, "0s");
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
@@ -209,7 +209,7 @@ async fn workers_delete_quarantined_messages_after_their_retention() {
 
 #[tokio::test]
 async fn a_step_that_erases_only_new_rows_does_not_ask_for_another() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let (ledger, token) = (super::open(&world, 1), uuid::Uuid::new_v4());
     let claims = [super::claim("secret code")];
     ledger.claim(&super::terms(), &claims, token).await.unwrap();
@@ -224,7 +224,7 @@ async fn a_step_that_erases_only_new_rows_does_not_ask_for_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_parked_row_is_closed_and_erased_once_it_has_expired() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let park = r#"
         insert into entry (id, channel, key, recipient, content, provider, phase, attempt, sends, owner, parked_at,
             doubt_since, doubt_cause, doubt_generation, expires_at)
@@ -247,7 +247,7 @@ async fn a_parked_row_is_closed_and_erased_once_it_has_expired() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn find_compares_erased_texts_or_says_that_it_cannot() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let limited = Channel::new("staging", AtMostOnce, Supports::Replay)
         .setting("keep_content = \"0s\"")
         .setting("only_to = [\"+442079460019\"]");

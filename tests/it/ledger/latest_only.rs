@@ -176,7 +176,10 @@ async fn only_a_recipient_who_still_waits_is_left_to_the_poller() {
         diversion_look_back: Some(HOUR),
         ..codes()
     };
-    let claimed = Claim::Claimed { expires: None };
+    let claimed = Claim::Claimed {
+        expires: None,
+        at: None,
+    };
     for (key, recipient, age, expected) in [
         ("long ago", 0, 4000, &claimed),
         ("first", 0, 90, &claimed),

@@ -22,6 +22,7 @@ mod races;
 mod rate_schedule;
 mod reschedule;
 mod retention;
+mod round_trips;
 mod same_text;
 mod search_path;
 mod sequences;
@@ -87,6 +88,7 @@ fn terms() -> ClaimTerms {
         queued: false,
         records_recipients: false,
         is_from_caller: false,
+        deadline: None,
         diversion_look_back: None,
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::harness::{Channel, Flow, Proxy, Supports, World, wait_until};
 
-fn ledger_via(world: &World, proxy: &Proxy, pool: u32) -> Ledger {
+pub(super) fn ledger_via(world: &World, proxy: &Proxy, pool: u32) -> Ledger {
     let mut url = world.database.url.clone();
     url.set_ip_host(proxy.address.ip()).expect("a host");
     url.set_port(Some(proxy.address.port())).expect("a port");

@@ -88,7 +88,10 @@ async fn a_contested_key_has_one_winner_and_blocks_no_other_key() {
     };
     let ((first, second), ()) = tokio::join!(race, release);
     let (first, second) = (first.expect("claimed"), second.expect("claimed"));
-    let claimed = Claim::Claimed { expires: None };
+    let claimed = Claim::Claimed {
+        expires: None,
+        at: None,
+    };
     let duplicate = Claim::Duplicate(Phase::Sending);
     assert_eq!((&first[0], &second[1]), (&claimed, &claimed));
     let shared = (&first[1], &second[0]);
@@ -127,7 +130,13 @@ async fn only_one_of_two_sessions_settles_an_attempt() {
             .claim(&terms(), &[new], Uuid::new_v4())
             .await
             .expect("claimed");
-        assert_eq!(claimed, [Claim::Claimed { expires: None }]);
+        assert_eq!(
+            claimed,
+            [Claim::Claimed {
+                expires: None,
+                at: None
+            }]
+        );
         let (first, second) =
             apply_concurrently(&world, &[id], (&one, sent(id, 1)), (&two, queued(id, 1))).await;
         assert_eq!(first.len() + second.len(), 1, "{first:?} {second:?}");
@@ -228,8 +237,20 @@ async fn claims_of_the_same_keys_in_opposite_order_do_not_deadlock() {
         reversed.reverse();
         for pair in forward.iter().zip(&reversed) {
             match pair {
-                (Claim::Claimed { expires: None }, Claim::Duplicate(Phase::Sending))
-                | (Claim::Duplicate(Phase::Sending), Claim::Claimed { expires: None }) => {}
+                (
+                    Claim::Claimed {
+                        expires: None,
+                        at: None,
+                    },
+                    Claim::Duplicate(Phase::Sending),
+                )
+                | (
+                    Claim::Duplicate(Phase::Sending),
+                    Claim::Claimed {
+                        expires: None,
+                        at: None,
+                    },
+                ) => {}
                 other => panic!("{other:?}"),
             }
         }
@@ -252,8 +273,14 @@ async fn a_retried_claim_succeeds_only_with_its_token_and_first_attempt() {
         assert_eq!(
             results,
             [
-                Claim::Claimed { expires: None },
-                Claim::Claimed { expires: None },
+                Claim::Claimed {
+                    expires: None,
+                    at: None
+                },
+                Claim::Claimed {
+                    expires: None,
+                    at: None
+                },
                 duplicate.clone()
             ]
         );
@@ -391,7 +418,10 @@ async fn only_the_current_attempt_in_a_batch_writes_history() {
     let claimed = ledger.claim(&terms(), &[new], Uuid::new_v4()).await;
     assert_eq!(
         claimed.expect("claimed"),
-        [Claim::Claimed { expires: None }]
+        [Claim::Claimed {
+            expires: None,
+            at: None
+        }]
     );
     let late = queued(id, 2);
     let done = ledger

@@ -96,6 +96,7 @@ async fn texts_that_were_due_a_window_apart_pass_and_each_stops_its_own_repeats(
 
     let posted = ClaimTerms {
         is_from_caller: true,
+        deadline: None,
         ..codes()
     };
     insert(&texts.ledger, &posted, &text("posted", None)).await;

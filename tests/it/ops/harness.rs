@@ -105,6 +105,7 @@ pub fn terms(channel: Arc<str>) -> ClaimTerms {
         queued: false,
         records_recipients: false,
         is_from_caller: false,
+        deadline: None,
         diversion_look_back: None,
     }
 }
@@ -145,7 +146,11 @@ impl Harness {
         let claims = claims.unwrap();
         assert!(matches!(
             claims[0],
-            Claim::Claimed { expires: None } | Claim::Queued | Claim::Expired
+            Claim::Claimed {
+                expires: None,
+                at: None
+            } | Claim::Queued
+                | Claim::Expired
         ));
         id
     }

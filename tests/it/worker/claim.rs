@@ -341,6 +341,7 @@ async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
         queued: false,
         records_recipients: false,
         is_from_caller: false,
+        deadline: None,
         diversion_look_back: None,
     };
     let claim = async |texts: &[&str]| {
@@ -350,7 +351,13 @@ async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
     let conflict = |result: &Claim| matches!(result, Claim::Conflict { .. });
 
     let first = claim(&["good", "other", "good"]).await;
-    assert_eq!(first[0], Claim::Claimed { expires: None });
+    assert_eq!(
+        first[0],
+        Claim::Claimed {
+            expires: None,
+            at: None
+        }
+    );
     assert!(conflict(&first[1]), "{first:?}");
     assert_eq!(first[2], Claim::Duplicate(Sending));
 

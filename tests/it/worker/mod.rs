@@ -10,6 +10,7 @@ mod failure_isolation;
 mod gate;
 mod idle;
 mod in_flight;
+mod leases;
 mod ordering;
 mod orphans;
 mod panics;

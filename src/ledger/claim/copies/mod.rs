@@ -124,6 +124,17 @@ impl Ledger {
             {
                 return Ok(results);
             }
+            if terms.deadline.is_some() && terms.deadline <= Some(self.now().await?) {
+                for copy in results.iter_mut().flatten() {
+                    if matches!(
+                        copy.claim,
+                        Claim::Queued | Claim::Cancelled | Claim::InDoubt
+                    ) {
+                        copy.claim = Claim::TooLate;
+                    }
+                }
+                return Ok(results);
+            }
         }
     }
 

@@ -4,6 +4,7 @@ mod alerts;
 mod commands;
 mod metrics;
 mod purposes;
+mod schedule;
 
 use std::path::Path;
 

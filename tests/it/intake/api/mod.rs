@@ -279,6 +279,36 @@ async fn a_post_gets_503_without_the_database_and_can_be_retried() {
 }
 
 #[tokio::test]
+async fn a_refused_post_is_not_sent_when_its_claim_reaches_the_database_later() {
+    let world = World::new().await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = config(&world).database_via(proxy.address);
+    let mut worker = world.start_with_roles(&config, ROLES).await;
+    let shop = Application::connect(&mut worker, "secret").await;
+    let first = shop.post(&body("sms", "first")).await.json;
+    assert!(
+        !proxy.take_statements().concat().contains("is_scheduled"),
+        "the status was read"
+    );
+    let stored = sqlx::query_scalar("select accepted_at = $1::timestamptz from entry")
+        .bind(first["accepted_at"].as_str());
+    assert_eq!(
+        stored.fetch_one(&world.database.pool).await.ok(),
+        Some(true)
+    );
+
+    proxy.set_flow(Flow::Hold);
+    assert_eq!(shop.post(&body("sms", "late")).await.status, 503);
+    proxy.set_flow(Flow::Pass);
+    // The key is locked until the first claim has ended.
+    let accepted = wait_until("the request is accepted", async || {
+        Some(shop.post(&body("sms", "late")).await).filter(|it| it.status == 202)
+    });
+    assert_eq!(accepted.await.json["duplicate"], false);
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn a_claim_is_sent_even_if_the_client_disconnects() {
     let world = World::new().await;
     let proxy = Proxy::for_postgres(&world.database.url).await;

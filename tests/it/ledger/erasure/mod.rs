@@ -120,7 +120,7 @@ struct Scenario {
 
 impl Scenario {
     async fn run(provider: SocketAddr, secret: &str) -> Self {
-        let world = World::new().await;
+        let world = World::with_short_intervals().await;
         let channel = |name| {
             let channel = Channel::new(name, AtMostOnce, Supports::Nothing).provider_at(provider);
             channel.max_sends(2).setting("same_text_within = \"1d\"")
@@ -312,7 +312,7 @@ async fn rows_erased_by_a_running_earlier_release_are_scrubbed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_were_erased_before_the_upgrade_are_scrubbed() {
     for (release, erased) in [(SECOND, 1), (THIRD, 11)] {
-        let world = World::new().await;
+        let world = World::with_short_intervals().await;
         release.restore(&world).await;
         let worker = world
             .start_with_roles(&release.config(&world), "worker")
@@ -383,7 +383,7 @@ async fn an_event_that_is_committed_during_the_erasure_is_scrubbed() {
 
 #[tokio::test]
 async fn no_trigger_is_installed_while_a_backup_is_being_restored() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let without_foreign_keys = "do $$ declare key record; begin
         for key in select conrelid::regclass as on_table, conname from pg_constraint where confrelid = 'entry'::regclass
         loop execute format('alter table %s drop constraint %I', key.on_table, key.conname); end loop; end $$";
@@ -404,7 +404,7 @@ async fn no_trigger_is_installed_while_a_backup_is_being_restored() {
 
 #[tokio::test]
 async fn an_unmatched_receipt_loses_its_text_on_its_last_retry() {
-    let world = World::new().await;
+    let world = World::with_short_intervals().await;
     let ledger = crate::ledger::open(&world, 1);
     ledger.migrate().await.unwrap();
     let receipt = bounce(None, "unknown", SECRET);

@@ -110,7 +110,7 @@ async fn only_a_sent_and_not_undelivered_message_of_its_channel_and_recipient_ov
     let (ledger, old) = (ledger(&world), world.row("sms", "old").await.id);
     let is_overtaken = async |is_replay| {
         ledger
-            .is_overtaken(old, &american(0), Duration::from_secs(3600), is_replay)
+            .has_newer_sent(old, &american(0), Duration::from_secs(3600), is_replay)
             .await
             .unwrap()
     };

@@ -46,12 +46,16 @@ fn terms() -> ClaimTerms {
         queued: false,
         records_recipients: false,
         is_from_caller: false,
+        deadline: None,
         diversion_look_back: None,
         suppression: None,
     }
 }
 
-const CLAIMED: Claim = Claim::Claimed { expires: None };
+const CLAIMED: Claim = Claim::Claimed {
+    expires: None,
+    at: None,
+};
 
 async fn claim_batch(ledger: &Ledger, batch: &[NewClaim]) -> Vec<Claim> {
     let claimed = ledger.claim_latest(&terms(), batch, Uuid::new_v4()).await;

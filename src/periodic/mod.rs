@@ -1,4 +1,6 @@
-//! The loop of periodic tasks, and shorter intervals for tests.
+//! The [`schedule`] and the loop of periodic tasks, and shorter intervals for tests.
+
+pub mod schedule;
 
 use std::sync::LazyLock;
 use std::time::Duration;
