@@ -84,11 +84,11 @@ pub(super) fn bindings(channel: &mut Section<'_, '_>) -> Vec<Binding> {
 /// Needs no templates. Call it before [`read`].
 pub(super) fn has_skip_rule(channel: &Section<'_, '_>) -> bool {
     let rules = channel.peek("rules").and_then(|rules| rules.as_array());
-    let mut skips = rules
-        .into_iter()
-        .flatten()
-        .filter_map(|rule| rule.pointer("/skip"));
-    skips.any(|skip| skip.as_bool() == Some(true))
+    rules.into_iter().flatten().any(|rule| {
+        // An empty list skips its event too.
+        rule.pointer("/to/each").is_some()
+            || rule.pointer("/skip").and_then(|it| it.as_bool()) == Some(true)
+    })
 }
 
 /// `max_attachments` is the channel's, or 0.

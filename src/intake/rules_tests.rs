@@ -339,6 +339,8 @@ fn a_list_drops_its_invalid_entries_unless_it_has_no_valid_one() {
         (mixed, json!([]), Ok((1, ""))),
         ("['{{ event.id }}', { each = 'event.x' }]", json!([ann]), Err("bad_recipient")),
         (each, json!([]), Err("skipped")),
+        (mapped, json!([]), Err("skipped")),
+        (mapped, json!(null), Err("bad_recipient")),
         (each, json!(null), Err("render_failed")),
         (each, json!([null]), Err("render_failed")),
         (each, json!([""]), Err("bad_recipient")),

@@ -36,7 +36,8 @@ impl Rules {
             .filter(|(name, _)| RECIPIENT_FIELDS.contains(&name.as_str()));
         let is_empty = |item: &FieldTemplate| {
             if let FieldTemplate::Each(list) = item {
-                return list.evaluate_list(variables).is_ok_and(|it| it.is_empty());
+                return list.evaluate_list(variables).is_ok_and(|it| it.is_empty())
+                    && !list.reads_null(variables);
             }
             self.value(item, variables).is_ok_and(|it| it == "")
         };

@@ -264,6 +264,15 @@ impl Expression {
         Ok(strings)
     }
 
+    /// Whether a field that it names is null. Filters such as `map` take that for an empty list.
+    pub(super) fn reads_null(&self, variables: &Value) -> bool {
+        self.compiled.undeclared_variables(true).iter().any(|path| {
+            path.split('.')
+                .try_fold(self.scope.context(variables), |it, name| it.get_attr(name))
+                .is_ok_and(|it| it.is_none())
+        })
+    }
+
     pub(super) fn evaluate_list(&self, variables: &Value) -> Result<Vec<Value>, TemplateError> {
         let items = self
             .compiled
