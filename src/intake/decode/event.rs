@@ -15,7 +15,7 @@ use crate::intake::peek::PeekedFields;
 use crate::rules::{RenderedMessage, RuleError, Rules};
 
 /// Nothing in the event or its envelope is read as a key, or proves a duplicate, unless a rule says so. Only a rule
-/// without a key takes a post's `Idempotency-Key`.
+/// without a key takes a post's `Idempotency-Key` or CloudEvent id.
 pub(super) fn decode(
     channel: &Channel,
     rules: &Rules,
@@ -31,6 +31,10 @@ pub(super) fn decode(
     let of_message = Envelope {
         random_id: envelope.random_id,
         message_id: envelope.random_id.and_then(|_| envelope.message_id.clone()),
+        cloud_event: envelope
+            .random_id
+            .filter(|_| channel.key_optional)
+            .and_then(|_| cloud_event(text, envelope)),
         traceparent: envelope.traceparent.clone(),
         ..Envelope::default()
     };
@@ -60,6 +64,20 @@ pub(super) fn decode(
         detail: format!("{}: {}", rendered.rule, rejection.detail),
         ..rejection
     })
+}
+
+/// The source and id of a CloudEvent in either mode.
+fn cloud_event(text: &[u8], envelope: &Envelope) -> Option<(String, String)> {
+    #[derive(Default, Deserialize)]
+    struct CloudEvent {
+        source: String,
+        id: String,
+    }
+    if !is_structured_event(envelope) {
+        return envelope.cloud_event.clone();
+    }
+    let event = json::parse::<CloudEvent>(text).unwrap_or_default();
+    Some((event.source, event.id))
 }
 
 /// The time that a plain message would have without an `occurred_at`.

@@ -180,6 +180,23 @@ fn only_a_post_that_omits_its_key_gets_a_random_one_and_only_with_key_optional()
 }
 
 #[test]
+fn a_rule_without_a_key_takes_the_id_of_a_posted_cloud_event() {
+    let config = alerts("transactional", &format!("{OPTIONAL}{KEYLESS_RULE}")).expect("valid");
+    let body =
+        json!({"source": "/a", "id": "1", "to": "+442079460018", "text": "down"}).to_string();
+    for is_binary in [true, false] {
+        let envelope = Envelope {
+            random_id: Some(uuid::Uuid::new_v4()),
+            cloud_event: is_binary.then(|| ("/a".into(), "1".into())),
+            content_type: (!is_binary).then(|| "application/cloudevents+json".into()),
+            ..Envelope::default()
+        };
+        let decoded = decode(&config.channels[0], body.as_bytes(), &envelope);
+        assert_eq!(decoded.expect("valid").key, "/a 1");
+    }
+}
+
+#[test]
 fn at_most_once_channels_and_cancelling_rules_need_keys() {
     let cancel = format!("{OPTIONAL}[[channels.c.rules]]\ncancel = true");
     for (purpose, settings, expected) in [
