@@ -25,8 +25,14 @@ const DESCRIPTIONS: [&str; 7] = [
     "description",
 ];
 
-/// The squashed headers of vendors' suppression exports whose rows give no reason: Mailgun's unsubscribes and complaints.
-const VENDOR_HEADERS: [&str; 2] = ["addresstagscreatedat", "addresscountcreatedat"];
+/// The squashed headers of vendors' suppression exports whose rows may give no reason: Mailgun's unsubscribes, complaints and
+/// bounces, and SendGrid's blocks.
+const VENDOR_HEADERS: [&str; 4] = [
+    "addresstagscreatedat",
+    "addresscountcreatedat",
+    "addresscodeerrorcreatedat",
+    "statusreasonemailcreated",
+];
 
 /// Parts of the headings and values with which vendors explain an entry.
 const CAUSES: [&str; 6] = ["suppress", "unsub", "optout", "bounce", "complain", "spam"];
@@ -96,6 +102,8 @@ impl<'f> AmbiguitySurvey<'f> {
                 .iter()
                 .any(|kind| column.kind.is_none_or(|only| only == *kind))
                 && !(has_status && value == CellValue::Blank)
+                // Reasons may repeat, but say nothing about the other columns.
+                && (has_status || value == CellValue::Blank || !["reason", "error"].contains(&&*column.heading))
                 && !self.filter.understands(column.column.index, text);
             column.values.insert(value);
         }
@@ -138,7 +146,9 @@ impl SurveyedColumn {
     fn explains_entry(&self, cell: &str) -> bool {
         let is_filled = || CellValue::read(cell) != CellValue::Blank;
         match self.heading.as_str() {
-            "reason" | "error" | "bouncetype" => is_filled(),
+            "bouncetype" => is_filled(),
+            "reason" | "error" => names_cause(&squash(cell)) || starts_with_smtp_code(cell),
+            "status" | "code" => starts_with_smtp_code(cell),
             "type" | "source" | "event" => names_cause(&squash(cell)),
             other => other.ends_with("reason") && names_cause(other) && is_filled(),
         }
@@ -161,6 +171,15 @@ impl SurveyedColumn {
 
 fn names_cause(squashed: &str) -> bool {
     CAUSES.iter().any(|word| squashed.contains(word))
+}
+
+/// As in `550` or `5.1.1`.
+fn starts_with_smtp_code(cell: &str) -> bool {
+    let word = cell.split([' ', '-']).next().unwrap_or_default();
+    matches!(
+        word.as_bytes(),
+        [b'4' | b'5', b'0'..=b'9', b'0'..=b'9'] | [b'4' | b'5', b'.', _, b'.', ..]
+    )
 }
 
 impl CellValue {

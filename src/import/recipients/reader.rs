@@ -409,6 +409,7 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             ("status", "active cancelled", r#""status" ("active", "cancelled")"#),
+            ("status,reason", "active,signup cancelled,moved", r#""status" ("active", "cancelled")"#),
             ("plan", "active active", r#""plan" ("active")"#),
             ("Lettre", "Oui Non Oui", r#""Lettre" ("Non", "Oui")"#),
             ("news", "✓ ✗ ✓", r#""news" ("✓", "✗")"#),
@@ -431,6 +432,7 @@ mod tests {
         let table = [
             ("SuppressionReason,Origin,Stream", "HardBounce,Recipient,a HardBounce,Recipient,a ManualSuppression,Customer,b"),
             ("status,reason", "5.1.1,unknown 550,full 550,full"),
+            ("reason", "invalid invalid moved"),
             ("code,error", "550,unknown 550,unknown 552,full"),
             ("tags,created_at", "*,2026-02-10 news,2026-02-10 *,2026-02-10"),
             ("MEMBER_RATING,UNSUB_TIME", "2,2026-02-10 2,2026-02-11 3,2026-02-12"),
