@@ -485,6 +485,13 @@ CREATE FUNCTION public.is_behind_stream(seq bigint, id uuid, stream_seq bigint, 
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$ select stream_seq > seq or (stream_seq = seq and taken_by <> id) $$;
 
+CREATE FUNCTION public.is_claim_in_time(token uuid, deadline timestamp with time zone) RETURNS boolean
+    LANGUAGE plpgsql STRICT
+    AS $$ begin
+        perform pg_advisory_xact_lock(4850271, hashtext(token::text));
+        return clock_timestamp() < deadline;
+    end $$;
+
 CREATE FUNCTION public.is_content_erased(content bytea) RETURNS boolean
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -1638,7 +1645,8 @@ CREATE TABLE public.decided (
     proof text,
     provider_id text,
     outcome text,
-    why text
+    why text,
+    last_request_at timestamp with time zone
 )
 WITH (fillfactor='80');
 

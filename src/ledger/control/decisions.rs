@@ -50,6 +50,8 @@ pub struct DecisionItem {
     pub attempt: u32,
     /// The number of requests made for it.
     pub sends: u32,
+    /// Unlike `sends`, it changes with a replay.
+    pub last_request_at: Option<DateTime<Utc>>,
     pub action: Action,
     /// The proof that it was sent.
     pub proof: Option<String>,
@@ -148,10 +150,12 @@ impl Ledger {
                 returning id
             ), each as (
                 insert into decided (
-                    decision_id, place, notification_id, phase, attempt, sends, action, proof, provider_id)
-                select written.id, u.place, u.id, u.phase, u.attempt, u.sends, u.action, u.proof, u.provider_id
-                from written, unnest($4::uuid[], $5::text[], $6::int[], $7::int[], $8::text[], $9::text[], $10::text[])
-                    with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, place)
+                    decision_id, place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at)
+                select written.id, u.place, u.id, u.phase, u.attempt, u.sends, u.action, u.proof, u.provider_id,
+                    u.last_request_at
+                from written, unnest($4::uuid[], $5::text[], $6::int[], $7::int[], $8::text[], $9::text[], $10::text[],
+                        $14::timestamptz[])
+                    with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, last_request_at, place)
             ), outdated as (
                 -- An id is used again after a restore.
                 delete from decision_provider where decision_id = (select id from written)
@@ -175,6 +179,7 @@ impl Ledger {
             decision.provider,
             decision.quarantine_ids,
             decision.resend_search,
+            &Vec::from_iter(each.iter().map(|one| one.last_request_at)) as _,
         );
         self.fetch_one(query).await
     }
@@ -266,7 +271,7 @@ impl Ledger {
         limit: u32,
     ) -> Result<Vec<DecisionItem>, LedgerError> {
         let query = sqlx::query!(
-            "select place, notification_id, phase, attempt, sends, action, proof, provider_id from decided
+            "select place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at from decided
              where decision_id = $1 and outcome is null order by place limit $2",
             id,
             i64::from(limit),
@@ -279,6 +284,7 @@ impl Ledger {
                 phase: row.phase,
                 attempt: count(row.attempt),
                 sends: count(row.sends),
+                last_request_at: row.last_request_at,
                 action: Action::from_name(&row.action)?,
                 proof: row.proof,
                 provider_id: row.provider_id,

@@ -2,7 +2,6 @@
 
 use std::collections::{HashMap, HashSet};
 
-use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -37,6 +36,7 @@ pub(crate) async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsEr
             phase: change.row.phase.to_string(),
             attempt: change.row.attempt,
             sends: change.row.sends,
+            last_request_at: change.row.last_request_at,
             action: change.action,
             proof: change.proof.clone(),
             provider_id: change.provider_id.clone(),
@@ -156,9 +156,7 @@ impl Applier<'_> {
                     };
                     results.push((item.position, result, None));
                 }
-                Some(row) if is_unchanged(item, self.decision.at, &row) => {
-                    present.push((item, row))
-                }
+                Some(row) if is_unchanged(item, &row) => present.push((item, row)),
                 Some(_) | None => changed_since.push(item),
             }
         }
@@ -284,8 +282,16 @@ impl Applier<'_> {
         if sending.is_empty() {
             return Ok(HashSet::new());
         }
-        let attempts = self.ledger.take_over_for_operator(&sending).await?;
-        for (_, row) in present {
+        let mut attempts = self.ledger.take_over_for_operator(&sending).await?;
+        for (item, row) in present {
+            // The resolver had it in between, and may have replayed it. It gets the row back when this lease ends.
+            if item.action == Action::Resend
+                && attempts
+                    .get(&row.id)
+                    .is_some_and(|it| *it > row.attempt + 1)
+            {
+                attempts.remove(&row.id);
+            }
             if let Some(attempt) = attempts.get(&row.id) {
                 row.attempt = *attempt;
             }
@@ -324,14 +330,15 @@ impl Applier<'_> {
 }
 
 /// Whether a row is still as the operator saw it. A check by the resolver changes only the attempt, and does not count.
-fn is_unchanged(shown: &DecisionItem, shown_at: DateTime<Utc>, row: &Row) -> bool {
+fn is_unchanged(shown: &DecisionItem, row: &Row) -> bool {
     if shown.action == Action::Cancel {
         // A retry since then is no reason to let it be sent.
         return !row.phase.is_final();
     }
     let is_same = if row.phase == Phase::Sending {
         // A replay is no new send, but may have sent what the log lacked.
-        let is_outdated = shown.action == Action::Resend && row.last_request_at > Some(shown_at);
+        let is_outdated =
+            shown.action == Action::Resend && row.last_request_at > shown.last_request_at;
         row.in_doubt_since().is_some() && row.sends == shown.sends && !is_outdated
     } else {
         row.attempt == shown.attempt
