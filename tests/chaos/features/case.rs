@@ -136,6 +136,7 @@ pub const EVIDENCE_REGRESSIONS: [&[&str]; 10] = [
         "outbox",
         "reconcile",
         "resend-failures",
+        "bulk-resend",
     ],
     &[
         "at-least-once",

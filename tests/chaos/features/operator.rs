@@ -91,7 +91,10 @@ impl Operator<'_> {
         match level {
             "cancel" | "delete" => self.cancel(index).await,
             "bulk-cancel" => self.cancel_campaign(message).await,
-            "bulk-resend" => self.decide("--resend", &Fact::Resending).await,
+            "bulk-resend" => {
+                self.decide_from_log().await;
+                self.decide("--resend", &Fact::Resending).await;
+            }
             "bulk-close" => self.decide("--close", &Fact::MayEnd(Unconfirmed)).await,
             "opt-out" | "category-opt-out" => self.opt_out(message.recipient).await,
             "forget" => self.forget(message.recipient % LATE_STREAMS).await,
@@ -195,6 +198,19 @@ impl Operator<'_> {
     /// Decides about everything that is parked, even if it has moved on by then.
     async fn decide(&self, flag: &str, intent: &Fact) {
         self.resolve("--phase parked", flag, intent).await;
+    }
+
+    /// Competes with the resolver for what is in doubt.
+    async fn decide_from_log(&self) {
+        let case = &self.workload.case;
+        if !case.has("reconcile") || !case.has_complete_log() {
+            return;
+        }
+        for provider in self.workload.providers() {
+            let decision = format!("--provider {provider} --proof-listing --rest resend");
+            self.resolve("--phase sending,parked", &decision, &Fact::Resending)
+                .await;
+        }
     }
 
     async fn resend_failures(&self) {
@@ -451,6 +467,13 @@ impl Operator<'_> {
     async fn change_many(&self, command: &str) -> Option<Value> {
         for _ in 0..4 {
             let (_, plan) = self.change(&format!("{command} --dry-run")).await;
+            // The round's faults also make a log incomplete or unreachable.
+            if plan
+                .as_str()
+                .is_some_and(|error| error.contains("the log "))
+            {
+                continue;
+            }
             let count = plan["fit"]
                 .as_u64()
                 .unwrap_or_else(|| panic!("{command}: {plan}"));
