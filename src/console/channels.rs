@@ -91,7 +91,7 @@ struct ChannelPage<'a> {
 
 /// The channel or one of its providers, as something to pause, resume or test.
 #[derive(Serialize)]
-struct PauseControl<'a> {
+pub(super) struct PauseControl<'a> {
     part: &'static str,
     name: &'a str,
     paused: bool,
@@ -173,13 +173,7 @@ pub(super) async fn one(
     let providers = console.names.providers_of(&name).iter();
     let providers = providers.map(|provider| (PauseTarget::Provider, provider));
     let targets = std::iter::once((PauseTarget::Channel, &name)).chain(providers);
-    let controls = targets.map(|(part, name)| PauseControl {
-        part: part.as_str(),
-        name,
-        paused: status.outages.pause(part, name).is_some(),
-        closed: part == PauseTarget::Provider && status.outages.provider(name).is_some(),
-        stops: affected_channels(&console.names, part, name),
-    });
+    let controls = targets.map(|(part, name)| console.pause_control(&status, part, name));
     let refusals = console
         .ledger
         .intake_refusals(std::slice::from_ref(&name), None);
@@ -256,6 +250,21 @@ impl Console {
             delivery,
         };
         Ok(ConsolePage::new("start", &title, page))
+    }
+
+    pub(super) fn pause_control<'a>(
+        &'a self,
+        status: &StatusSnapshot,
+        part: PauseTarget,
+        name: &'a str,
+    ) -> PauseControl<'a> {
+        PauseControl {
+            part: part.as_str(),
+            name,
+            paused: status.outages.pause(part, name).is_some(),
+            closed: part == PauseTarget::Provider && status.outages.provider(name).is_some(),
+            stops: affected_channels(&self.names, part, name),
+        }
     }
 
     async fn balance_rows(

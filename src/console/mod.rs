@@ -16,6 +16,7 @@ mod findings;
 mod forms;
 mod health;
 pub mod inbox;
+mod incident;
 mod list;
 mod notification;
 mod pause;
@@ -150,7 +151,7 @@ fn routes(console: Arc<Console>) -> Router {
         .route("/", get(channels::start))
         .route("/channels/{name}", get(channels::one))
         .route("/findings", get(findings::list))
-        .route("/incidents/{id}", get(findings::show))
+        .route("/incidents/{id}", get(incident::show))
         .route("/stats", get(stats::show))
         .route("/reconciliation", get(reconciliation::list))
         .route("/reconciliation/{provider}", get(reconciliation::show))

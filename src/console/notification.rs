@@ -102,7 +102,7 @@ impl Console {
         };
         Ok(
             ConsolePage::new("notification", format::key(&row.key), page)
-                .with_context(context! { logs => Serde(self.logs.deciding([row])) }),
+                .with_context(context! { incidents => Serde(self.incidents_of(row).await?), logs => Serde(self.logs.deciding([row])) }),
         )
     }
 }

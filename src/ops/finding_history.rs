@@ -115,21 +115,18 @@ pub(crate) async fn read(
 /// One incident, with all its findings and the counts of its messages.
 pub(crate) async fn read_incident(
     ledger: &Ledger,
-    id: Uuid,
-) -> Result<Option<IncidentView<PastFinding>>, LedgerError> {
-    let Some(incident) = ledger.incident(id).await? else {
-        return Ok(None);
-    };
+    incident: &Incident,
+) -> Result<IncidentView<PastFinding>, LedgerError> {
     let (ids, now) = (
         Vec::from_iter(incident.findings.iter().map(|it| it.id)),
         ledger.now().await?,
     );
     let findings = describe(ledger, ledger.findings_by_id(&ids).await?, now).await?;
-    let messages = IncidentCost::read(ledger, &incident).await?;
-    Ok(Some(IncidentView {
+    let messages = IncidentCost::read(ledger, incident).await?;
+    Ok(IncidentView {
         messages,
-        ..IncidentView::new(&incident, findings, now)
-    }))
+        ..IncidentView::new(incident, findings, now)
+    })
 }
 
 async fn describe(

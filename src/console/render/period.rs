@@ -49,6 +49,15 @@ impl Period {
         period.ok_or_else(|| ConsoleError::bad_request(unknown_name("period", name, names)))
     }
 
+    /// The shortest that reaches back to `start`, or else the longest.
+    pub fn since(start: DateTime<Utc>, now: DateTime<Utc>) -> Self {
+        let [.., longest] = PERIODS;
+        PERIODS
+            .into_iter()
+            .find(|period| period.start(now) < start)
+            .unwrap_or(longest)
+    }
+
     /// Rounded down to a whole step, so that a chart and the figures beside it count the same notifications.
     pub fn start(self, now: DateTime<Utc>) -> DateTime<Utc> {
         let start = now - self.length;

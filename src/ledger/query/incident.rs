@@ -30,6 +30,26 @@ impl Ledger {
         &self,
         incident: &Incident,
     ) -> Result<Vec<AffectedMessage>, LedgerError> {
+        self.read_affected(incident, None).await
+    }
+
+    /// Whether an incident counts a message that was open after it began. This skips the search for the others.
+    pub(crate) async fn is_affected(
+        &self,
+        incident: &Incident,
+        id: Uuid,
+    ) -> Result<bool, LedgerError> {
+        let found = self.read_affected(incident, Some(id)).await?;
+        Ok(found
+            .iter()
+            .any(|it| it.effect().is_some() || it.has(Effect::Duplicate)))
+    }
+
+    async fn read_affected(
+        &self,
+        incident: &Incident,
+        only: Option<Uuid>,
+    ) -> Result<Vec<AffectedMessage>, LedgerError> {
         let queues = || {
             incident
                 .channels
@@ -77,8 +97,10 @@ impl Ledger {
                             and (delivery = 'forwarded' or delivery_at > greatest(accepted_at, send_at) + interval '1 minute'))
                     limit $6)
              ), found as (
-                select id from of_channels where $10::text is null
-                union select notification_id from lost_claim where process = $10
+                select id from of_channels where $10::text is null and $13::uuid is null
+                union select id from entry where id = $13 and $10 is null
+                    and (parked_at < $4 or settled_at < $4 and delivery = 'delivered' and not $12) is not true
+                union select notification_id from lost_claim where process = $10 and notification_id = coalesce($13, notification_id)
              )
              select n.id as "id!", channel as "channel!", phase as "phase!: Phase", delivery as "delivery: Delivery",
                 case when $11::text is not null then recipient end as recipient,
@@ -118,6 +140,7 @@ impl Ledger {
             process,
             provider,
             has_deferrals,
+            only,
         );
         let messages = self
             .fetch_all(query)

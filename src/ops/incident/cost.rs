@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use uuid::Uuid;
 
 use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::effect::Effect;
 use crate::domain::health::incident::fault::Fault;
+use crate::domain::phase::Phase;
 use crate::ledger::query::incident::MAX_AFFECTED;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format::number;
@@ -29,6 +31,9 @@ pub(crate) struct IncidentCost {
     was_intake_down: bool,
     /// The command that resends what failed, if anything did.
     pub resend: Option<String>,
+    /// Those that are being sent, in doubt or parked.
+    #[serde(skip)]
+    pub unsettled: Vec<Uuid>,
 }
 
 #[derive(Clone, Serialize)]
@@ -84,6 +89,11 @@ impl IncidentCost {
             in_queue,
             is_partial: messages.len() >= MAX_AFFECTED,
             was_intake_down: matches!(incident.fault(), Some(Fault::Database | Fault::Broker)),
+            unsettled: messages
+                .iter()
+                .filter(|it| matches!(it.phase, Phase::Sending | Phase::Parked))
+                .map(|it| it.id)
+                .collect(),
             resend: has_failures
                 .then(|| format!("nuncio resolve --incident {id} --resend --reason TEXT")),
         }))
@@ -205,6 +215,7 @@ mod tests {
                 is_partial: false,
                 was_intake_down: false,
                 resend: None,
+                unsettled: Vec::new(),
             };
             assert_eq!(cost.describe(), expected);
         }

@@ -1,5 +1,6 @@
-//! The action on an incident's page.
+//! An incident's page, and the links to it.
 
+use super::rows::{Parked, park};
 use super::{ConsoleClient, address, config, token_config};
 use crate::harness::World;
 use crate::ops::health::{Sent, harness};
@@ -39,6 +40,25 @@ async fn the_resend_of_an_incident_is_previewed_and_confirmed_like_any_bulk_deci
         page.contains(&format!(r#"name="incident" value="{id}""#)),
         "{page}"
     );
+
+    for expected in ["class=\"chart", "Pause provider", "Pause channel sms"] {
+        assert!(page.contains(expected), "{expected}: {page}");
+    }
+    let messages = park(&world, "timeout", &["during", "before"].map(Parked::new)).await;
+    let earlier =
+        sqlx::query("update entry set parked_at = now() - interval '1 day' where key = 'before'");
+    earlier.execute(&h.pool).await.expect("updated");
+    for (message, is_affected) in messages.iter().zip([true, false]) {
+        let page = console
+            .get(&format!("/notifications/{message}"), &ann[..1])
+            .await
+            .text;
+        assert_eq!(
+            page.contains(&format!("/incidents/{id}")),
+            is_affected,
+            "{page}"
+        );
+    }
 
     let form = [
         ("decision", "resend"),

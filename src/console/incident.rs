@@ -1,0 +1,171 @@
+//! The page of an incident, to which its posts and its messages link.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use chrono::{DateTime, Utc};
+use minijinja::value::Serde;
+use minijinja::{Value, context};
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::Console;
+use super::render::overdue;
+use super::render::page::{ConsoleError, ConsolePage};
+use super::render::paging::FETCH;
+use super::render::period::Period;
+use super::render::problem_card::StatusProblem;
+use crate::domain::health::FindingCode;
+use crate::domain::health::incident::Incident;
+use crate::domain::stats::GroupKey;
+use crate::ledger::LedgerError;
+use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::query::filter::Filter;
+use crate::ledger::query::row::Row;
+use crate::ops::finding_history::{self, PastFinding};
+use crate::ops::incident::{IncidentView, current};
+
+/// A message is compared with this many of the incidents of its lifetime.
+const MAX_CANDIDATES: u32 = 50;
+
+#[derive(Serialize)]
+struct IncidentPage {
+    now: DateTime<Utc>,
+    #[serde(flatten)]
+    incident: IncidentView<PastFinding>,
+    runbook: &'static str,
+}
+
+pub(super) async fn show(
+    State(console): State<Arc<Console>>,
+    Path(id): Path<String>,
+) -> Result<ConsolePage, ConsoleError> {
+    let ledger = &console.ledger;
+    let record = ledger
+        .incident(Uuid::try_parse(&id).unwrap_or_default())
+        .await?;
+    let record = record
+        .ok_or_else(|| ConsoleError::not_found("There is no such incident, or it was pruned."))?;
+    let (incident, now) = (
+        finding_history::read_incident(ledger, &record).await?,
+        ledger.now().await?,
+    );
+    let runbook = match FindingCode::from_name(&incident.key.code) {
+        Some(code) if incident.ended_at.is_none() || !incident.is_group => {
+            code.definition().runbook
+        }
+        Some(_) | None => "runbook.md#task-after-an-outage",
+    };
+    let scope = chart_scope(&record);
+    let overdue = console.overdue(&overdue::filter(&scope)).await?;
+    let delivery = console
+        .delivery(&scope, &[], Period::since(record.began_at, now), &overdue)
+        .await?;
+    let in_doubt = Filter {
+        ids: Some(
+            incident
+                .messages
+                .iter()
+                .flat_map(|it| it.unsettled.clone())
+                .collect(),
+        ),
+        ..Filter::default()
+    };
+    let extra = context! {
+        scope => Serde(&scope),
+        delivery => Serde(&delivery),
+        logs => Serde(console.logs.deciding(&ledger.rows(&in_doubt, FETCH).await?)),
+        ..console.next_steps(&record).await?
+    };
+    let title = incident.title.clone();
+    let page = ConsolePage::new(
+        "incident",
+        title,
+        IncidentPage {
+            now,
+            incident,
+            runbook,
+        },
+    );
+    Ok(page.with_context(extra).in_section("findings").live())
+}
+
+/// A provider's or a route's incident spans channels.
+fn chart_scope(incident: &Incident) -> GroupKey {
+    let key = &incident.key;
+    let destination = incident.route().and_then(|(_, destination)| destination);
+    GroupKey {
+        channel: key
+            .channel
+            .clone()
+            .filter(|_| key.provider.is_none() || !incident.is_group()),
+        provider: key.provider.clone(),
+        country: key.country.clone(),
+        domain: destination.filter(|it| it.contains('.')).map(str::to_owned),
+        ..GroupKey::default()
+    }
+}
+
+impl Console {
+    /// What the overview says about an open incident, and what an operator can pause or probe.
+    async fn next_steps(&self, incident: &Incident) -> Result<Value, LedgerError> {
+        if incident.ended_at.is_some() {
+            return Ok(context! {});
+        }
+        let status = self.status().await?;
+        let all = current::<StatusProblem>(
+            &self.ledger,
+            &self.names,
+            &status,
+            &status.findings(&self.names),
+        )
+        .await?;
+        let troubles = all
+            .into_iter()
+            .filter(|it| it.id == Some(incident.id))
+            .flat_map(|it| it.findings);
+        let providers = incident
+            .key
+            .provider
+            .iter()
+            .map(|name| (PauseTarget::Provider, name));
+        let channels = self
+            .names
+            .channels
+            .keys()
+            .filter(|name| {
+                incident.channels.contains_key(*name) || incident.key.channel.as_ref() == Some(name)
+            })
+            .map(|name| (PauseTarget::Channel, name));
+        let controls = providers
+            .chain(channels)
+            .map(|(part, name)| self.pause_control(&status, part, name));
+        Ok(
+            context! { troubles => Serde(Vec::from_iter(troubles)), can_stop => Serde(Vec::from_iter(controls)) },
+        )
+    }
+
+    /// The incidents that count this message.
+    pub(super) async fn incidents_of(
+        &self,
+        row: &Row,
+    ) -> Result<Vec<IncidentView<()>>, LedgerError> {
+        let settled_at = row.settled_at.filter(|_| !row.resend.is_waiting);
+        let end = settled_at.map_or(row.now, |at| at.max(row.delivery_at.unwrap_or(at)));
+        // A message that waited in RabbitMQ was accepted after the recovery.
+        let start = row.accepted_at - chrono::TimeDelta::days(1);
+        let mut found = Vec::new();
+        for incident in self
+            .ledger
+            .incident_history(start, end, MAX_CANDIDATES)
+            .await?
+        {
+            if incident.channels.contains_key(&row.channel)
+                && self.ledger.is_affected(&incident, row.id).await?
+            {
+                found.push(IncidentView::new(&incident, Vec::new(), row.now));
+            }
+        }
+        Ok(found)
+    }
+}
