@@ -1,10 +1,10 @@
-//! The health result that the pages share.
+//! The health result that the pages share, and their connections.
 
 use reqwest::Method;
 
 use super::rows::{Parked, park};
 use super::{ConsoleClient, address, config, token_config};
-use crate::harness::{World, wait_until};
+use crate::harness::{Proxy, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_share_one_health_result_until_an_operator_acts() {
@@ -45,4 +45,17 @@ async fn pages_share_one_health_result_until_an_operator_acts() {
     ];
     let exit = world.nuncio(&config, &pause).await;
     assert_eq!(parked().await, world.rows().await.len(), "{exit:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_page_after_a_database_outage_loads() {
+    let world = World::new().await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = config(&world, "").database_via(proxy.address);
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    assert_eq!(console.get("/", &[]).await.status, 200);
+    proxy.cut();
+    let page = console.get("/", &[]).await;
+    assert_eq!(page.status, 200, "{}", page.text);
 }
