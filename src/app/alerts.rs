@@ -19,7 +19,7 @@ use crate::domain::health::alert::{
     DATABASE_UNREACHABLE, HEALTH_UNKNOWN, MAX_ALERT_AGE, retry_delay,
 };
 use crate::domain::health::history::{FindingChange, FindingEvent, FindingKey};
-use crate::domain::health::local::{LocalFindings, REPEAT_AFTER};
+use crate::domain::health::local::{LocalFindings, REPEAT_AFTER, is_posted_by_incident};
 use crate::ledger::LedgerError;
 use crate::ledger::status::alerts::DueAlert;
 use crate::ops::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
@@ -209,10 +209,8 @@ impl RunningProcess {
                 }))
             };
             for change in &changes.for_all {
-                // A chat gets the end of the outage once, from its incident, which has the counts.
-                let is_outage_end = change.event == FindingEvent::Ended
-                    && change.finding.key.code == DATABASE_UNREACHABLE;
-                if !is_outage_end || !alerts.queue.by_incident || alerts.is_pager() {
+                let is_chat = alerts.queue.by_incident && !alerts.is_pager();
+                if !is_chat || !is_posted_by_incident(change, *self.has_older_process.borrow()) {
                     push(change, change.at + MAX_ALERT_AGE);
                 }
             }

@@ -131,6 +131,8 @@ impl RunningProcess {
         }
         let sources = status.sources(names, self.config.broker.is_enabled());
         let mut evaluation = status.evaluation(names, &findings, &sources);
+        self.has_older_process
+            .send_replace(evaluation.has_older_process);
         evaluation.database_failed_at = *self.database_failed_at.borrow();
         for (channel, consumer) in &self.health.consumers {
             let backlog = consumer.backlog.lock().zip(data.now);

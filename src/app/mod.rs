@@ -109,6 +109,8 @@ struct RunningProcess {
     alarm: watch::Sender<Option<String>>,
     /// When the process lost the database, until an evaluation has recorded that.
     database_failed_at: watch::Sender<Option<DateTime<Utc>>>,
+    /// The last evaluation saw a running process of 0.6.0 or earlier.
+    has_older_process: watch::Sender<bool>,
     /// The housekeeping that this process is configured for, and whether it holds each lease.
     leases: watch::Sender<BTreeMap<String, bool>>,
     wakeups: Wakeups,
@@ -161,6 +163,7 @@ pub async fn run(
         topology: Arc::new(Topology::new(config.broker.clone())),
         alarm: watch::Sender::default(),
         database_failed_at: watch::Sender::default(),
+        has_older_process: watch::Sender::default(),
         config: Arc::new(config),
         metrics,
         queues: watch::Sender::default(),

@@ -19,7 +19,7 @@ pub struct IntakeFailures {
     pub in_a_row: i64,
     /// When the first that either figure counts failed.
     pub since: DateTime<Utc>,
-    /// A notification was accepted after the last failure, which is a minute old.
+    /// A notification was accepted after the last failure, and the statistics reach a minute beyond that failure.
     pub is_repaired: bool,
     /// The rest is about the latest. It was refused if it is not in quarantine.
     pub is_quarantined: bool,
@@ -64,7 +64,7 @@ impl Ledger {
                 where state = 'held' and reason <> all($3) and last_at >= since and first_at <= until
                 group by channel, reason, date_trunc('second', last_at)
              ), accepted as materialized (
-                select channel, count, coalesce((
+                select channel, until, count, coalesce((
                     -- Statistics have only the minute of the last one.
                     select accepted_at from (
                         select channel, accepted_at from entry where accepted_at between minute and minute + interval '1 minute'
@@ -78,7 +78,7 @@ impl Ledger {
                 where channel in (select channel from failed)
              )
              select channel as "channel!", recent as "recent!", a.count as "accepted!", in_a_row as "in_a_row!",
-                since as "since!", in_a_row = 0 and at < now() - interval '1 minute' as "is_repaired!",
+                since as "since!", in_a_row = 0 and at < until - interval '1 minute' as "is_repaired!",
                 is_quarantined as "is_quarantined!", reason as "reason!", detail as "detail?"
              from accepted a, lateral (
                 select coalesce(sum(count) filter (where at > now() - interval '1 hour'), 0)::bigint as recent,

@@ -1,12 +1,15 @@
 //! Plans the resend of what failed in an incident, on all its channels.
 
+use std::collections::HashSet;
+
 use uuid::Uuid;
 
 use super::plan::{MAX_NOTIFICATIONS, rows};
 use super::{BulkPlan, BulkRequest};
 use crate::config::ConfiguredNames;
 use crate::domain::health::incident::Incident;
-use crate::domain::health::incident::effect::Effect;
+use crate::domain::health::incident::effect::{AffectedMessage, Effect};
+use crate::domain::health::incident::fault::Fault;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ops::OpsError;
@@ -52,6 +55,13 @@ impl BulkPlan {
                 }
             }
         }
+        let mut others = failures_elsewhere(ledger, &incident, &messages).await?;
+        others.retain(|it| only.is_none_or(|only| it.has(only)));
+        let filter = request.filter.among(others.iter().map(|it| it.id));
+        self.leave_out(
+            "They failed to other destinations, which this incident does not cover.",
+            ledger.count_rows(&filter, MAX_NOTIFICATIONS).await?,
+        );
         Ok(())
     }
 
@@ -67,10 +77,34 @@ impl BulkPlan {
             Effect::Overtaken => "A newer message has overtaken them.",
             Effect::Late | Effect::Duplicate | Effect::Failed | Effect::Undelivered => return,
         };
+        self.leave_out(why, count);
+    }
+
+    fn leave_out(&mut self, why: &'static str, count: usize) {
         if count > 0 {
             *self.refused.entry(Declined::new(why, &[])).or_default() += count;
         }
     }
+}
+
+/// What a route's incident would resend besides its `own` messages, if it covered all the provider's destinations.
+async fn failures_elsewhere(
+    ledger: &Ledger,
+    incident: &Incident,
+    own: &[AffectedMessage],
+) -> Result<Vec<AffectedMessage>, OpsError> {
+    let Some((provider, Some(_))) = incident.route() else {
+        return Ok(Vec::new());
+    };
+    let mut wide = incident.clone();
+    wide.fault = Some(Fault::Route {
+        provider: provider.to_owned(),
+        destination: None,
+    });
+    let own: HashSet<Uuid> = own.iter().map(|it| it.id).collect();
+    let mut messages = ledger.affected_messages(&wide).await?;
+    messages.retain(|it| !own.contains(&it.id) && it.effect().is_some_and(Effect::is_resendable));
+    Ok(messages)
 }
 
 /// Warns until an incident's route has recovered, or its latest result is a success.

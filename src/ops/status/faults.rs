@@ -18,8 +18,11 @@ use crate::ledger::{Ledger, LedgerError};
 /// A route may have failed on a quiet channel this long before a finding's first failure.
 const ROUTE_LEAD_TIME: TimeDelta = TimeDelta::minutes(15);
 
-/// A destination with this percentage of a finding's failures is its cause. Statistics name only large domains.
+/// A destination with this percentage of a finding's failures may be its cause. Statistics name only large domains.
 const DOMINANT_PERCENT: usize = 90;
+
+/// Healthy destinations have more successes than this for each failure. `undelivered` warns from one failure in four.
+const SUCCESSES_PER_FAILURE: usize = 3;
 
 /// How long the resolver has to settle a crash in silence: a `resend.within` of five minutes, and the resend.
 const CRASH_GRACE: TimeDelta = TimeDelta::minutes(6);
@@ -104,10 +107,9 @@ impl StatusSnapshot {
         });
         let error_code = commonest(failures.iter().map(|it| it.error_code.as_deref()))
             .and_then(|(code, _)| code);
-        failures.retain(|it| it.error_code.as_deref() == error_code);
-        let dominant = commonest(failures.iter().map(|it| it.destination))
-            .filter(|(_, count)| count * 100 >= failures.len() * DOMINANT_PERCENT);
-        let destination = named.or(dominant.map(|(name, _)| name));
+        let mut recent = results(None);
+        recent.retain(|it| it.at >= since);
+        let destination = named.or_else(|| infer_destination(code, &failures, &recent));
         let first = results(destination)
             .into_iter()
             .filter(|it| (since - ROUTE_LEAD_TIME..since).contains(&it.at))
@@ -176,6 +178,20 @@ impl StatusSnapshot {
     }
 }
 
+/// The destination of nearly all `failures`, if the provider's `results` show that the others are healthy or unused.
+fn infer_destination(
+    code: FindingCode,
+    failures: &[&RouteResult],
+    results: &[&RouteResult],
+) -> Option<&'static str> {
+    let (name, _) = commonest(failures.iter().map(|it| it.destination))
+        .filter(|(_, count)| count * 100 >= failures.len() * DOMINANT_PERCENT)?;
+    let others = || results.iter().filter(|it| it.destination != name);
+    let failed = others().filter(|it| it.failure == Some(code)).count();
+    let succeeded = others().filter(|it| it.disproves(code.as_str())).count();
+    (others().next().is_none() || succeeded > failed * SUCCESSES_PER_FAILURE).then_some(name)
+}
+
 fn intake_sign(finding: &HealthFinding) -> Option<FaultSign> {
     let is_intake = matches!(
         finding.code,
@@ -215,35 +231,38 @@ mod tests {
             ("c", &["q"], ""),
         ]);
         let gmail = ("gmail.com", "5.7.1", 9);
-        for (domain, other, expected) in [
-            (
-                None,
-                ("web.de", "5.7.1", 1),
-                "p's route to `gmail.com` failed to deliver (5.7.1)",
-            ),
-            (
-                None,
-                ("web.de", "4.2.2", 8),
-                "p's route to `gmail.com` failed to deliver (5.7.1)",
-            ),
-            (None, ("web.de", "5.7.1", 2), "p failed to deliver (5.7.1)"),
+        let narrow = "p's route to `gmail.com` failed to deliver (5.7.1)";
+        let wide = "p failed to deliver (5.7.1)";
+        // An empty code is a message without a receipt.
+        for (domain, other, delivered_elsewhere, expected) in [
+            (None, ("web.de", "5.7.1", 0), 0, narrow),
+            (None, ("web.de", "5.7.1", 1), 4, narrow),
+            (None, ("web.de", "5.7.1", 1), 3, wide),
+            (None, ("web.de", "5.7.1", 1), 0, wide),
+            (None, ("web.de", "", 1), 0, wide),
+            (None, ("web.de", "4.2.2", 8), 99, wide),
+            (None, ("web.de", "5.7.1", 2), 99, wide),
             (
                 Some("web.de"),
                 ("web.de", "@all", 2),
+                0,
                 "p's route to `web.de` failed to deliver (?all)",
             ),
             (
                 Some("ann.example"),
                 ("other", "550", 2),
+                0,
                 "p's route to other destinations failed to deliver (550)",
             ),
         ] {
             let mut status = StatusSnapshot::default();
-            for (destination, code, count) in [gmail, other] {
+            for (destination, code, count) in [gmail, other, ("gmx.de", "250", delivered_elsewhere)]
+            {
                 let result = RouteResult {
                     provider: "p".into(),
                     destination,
-                    failure: Some(FindingCode::Undelivered),
+                    failure: (!matches!(code, "" | "250")).then_some(FindingCode::Undelivered),
+                    is_delivered: code == "250",
                     error_code: Some(code.into()),
                     ..RouteResult::default()
                 };

@@ -142,6 +142,28 @@ fn refusals_are_critical_while_they_outnumber_or_follow_accepted_messages() {
 }
 
 #[test]
+fn lagging_statistics_do_not_make_an_intake_look_repaired() {
+    on_a_fresh_ledger(async |h| {
+        Sent::new(1, None).ago(10).insert(&h).await;
+        collect(&h).await;
+        let refuse = "insert into intake_refusal
+            select 'sms', 'not_json', min(accepted_at) - interval '1 second', 9, '{}', 9 from entry";
+        execute(&h, refuse).await;
+        let sms = ["sms".to_owned()];
+        for (seconds, is_repaired) in [(59, false), (61, true)] {
+            let lag = "update stats_state set counted_until = hour + $1 * interval '1 second' from intake_refusal";
+            sqlx::query(lag)
+                .bind(seconds)
+                .execute(&h.pool)
+                .await
+                .unwrap();
+            let failures = h.ledger.intake_failures(&sms, &sms).await.unwrap();
+            assert_eq!(failures[0].is_repaired, is_repaired, "{seconds}");
+        }
+    });
+}
+
+#[test]
 fn a_quiet_channel_is_critical_after_five_quarantined_messages_in_a_row() {
     on_a_fresh_ledger(async |h| {
         let quarantine = async |reason: &str, count: i32| {

@@ -116,6 +116,11 @@ impl Evaluation {
             ROUTE_CODES.contains(&ack.code)
                 && ack.provider.as_deref() == fault.provider()
                 && absent_since - ack.at < ACKNOWLEDGEMENT_DELAY
+                // An acknowledgement on any channel also hides the finding that names none.
+                && incident.findings.iter().any(|it| {
+                    it.key.code == ack.code.as_str()
+                        && (it.key.channel.is_none() || it.key.channel == ack.channel)
+                })
         });
         match fault {
             Fault::Provider { provider } => match self.providers.get(provider) {

@@ -30,7 +30,7 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
             "older" => evaluation.has_older_process = true,
             "acknowledged" => evaluation.acknowledgements.push(Acknowledgement {
                 code: FindingCode::Undelivered,
-                channel: None,
+                channel: Some("sms".into()),
                 provider: Some("twilio".into()),
                 headline: String::new(),
                 at: now,
@@ -40,7 +40,7 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
             _ if word.starts_with('>') => {
                 let name = word.trim_matches(['>', '?']).to_owned();
                 let fault = match &*last.code {
-                    "undelivered" => Fault::Route {
+                    "undelivered" | "refusals" => Fault::Route {
                         provider: "twilio".into(),
                         destination: Some(name).filter(|it| it != "*"),
                     },
@@ -332,6 +332,18 @@ fn neither_an_acknowledgement_nor_a_day_proves_that_a_route_has_recovered() {
             (incident.changes[1].event, incident.recovered_at.is_some()),
             (event, is_proven)
         );
+    }
+}
+
+#[test]
+fn acknowledging_another_finding_does_not_hide_a_recovery() {
+    for (finding, is_proven) in [
+        ("undelivered/codes/twilio! >FR", true),
+        ("refusals/sms/twilio! >FR", true),
+        ("undelivered//twilio! >FR", false),
+    ] {
+        let incident = play(&[(1, finding), (9, "acknowledged")], 20).0.remove(0);
+        assert_eq!(incident.recovered_at.is_some(), is_proven, "{finding}");
     }
 }
 

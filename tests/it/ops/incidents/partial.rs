@@ -1,4 +1,4 @@
-//! Faults that leave other messages alone: one country, half of the requests, and one template.
+//! Faults that leave other messages alone: one country or mail domain, half of the requests, and one template.
 
 use serde_json::{Value, json};
 
@@ -65,6 +65,38 @@ async fn a_failing_country_is_one_incident_across_channels_and_outlasts_the_nigh
         resent,
         Vec::from_iter((0..23).map(|number| format!("+3361234{number:04}")))
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_mail_domain_counts_and_resends_its_own_messages_on_all_channels() {
+    let mut shop = Shop::open(SLACK, "").await;
+    shop.add_email().await;
+    let blocked = Vec::from_iter((10..35).map(|number| format!("u{number}@gmail.com")));
+    for (index, to) in blocked.iter().enumerate() {
+        let channel = if index < 3 { "invoices" } else { "logins" };
+        shop.email(channel, to, "Bounce").await;
+    }
+    for number in 0..5 {
+        let record_type = if number < 4 { "Delivery" } else { "Bounce" };
+        shop.email("logins", &format!("u{number}@example.com"), record_type)
+            .await;
+    }
+    insta::assert_snapshot!(stable(&shop.posts(1).await), @r#"{"text":"nuncio CRITICAL: postmark's route to `gmail.com` has failed to deliver (Blocked) since TIME UTC. 25 messages were not delivered. Next: `nuncio list --stuck`"}"#);
+
+    let resend = format!(
+        "resolve --incident {} --resend --reason fixed --by ann",
+        open_incidents(&shop).await[0]["id"].as_str().unwrap()
+    );
+    let preview = shop.nuncio(&format!("{resend} --dry-run --json")).await;
+    assert_eq!(
+        serde_json::from_str::<Value>(&preview).unwrap()["refused"],
+        json!({ "They failed to other destinations, which this incident does not cover.": 1 })
+    );
+    shop.nuncio(&format!("{resend} --yes --expect 25")).await;
+    shop.world.wait_until_terminal(30).await;
+    let mut resent = shop.received().split_off(30);
+    resent.sort();
+    assert_eq!(resent, blocked);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -100,11 +100,53 @@ impl Shop {
         shop
     }
 
+    /// Adds the email channels `logins` and `invoices`, with a mock of Postmark.
+    pub async fn add_email(&mut self) {
+        let recipients = self.received.clone();
+        let accept = move |Json(email): Json<Value>| async move {
+            let to = email["To"].as_str().unwrap().to_owned();
+            recipients.lock().unwrap().push(to);
+            Json(json!({ "MessageID": Uuid::new_v4() }))
+        };
+        let empty_log = async || Json(json!({ "TotalCount": 0, "Messages": [] }));
+        let router = Router::new()
+            .route("/email", axum::routing::post(accept))
+            .fallback(empty_log);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let postmark = listener.local_addr().unwrap();
+        tokio::spawn(axum::serve(listener, router).into_future());
+        let channel = "kind = 'email'\nproviders = ['postmark']\nfrom = 'shop@example.com'\npolicy = 'at-most-once'";
+        *self.config.whole.as_mut().unwrap() += &format!(
+            "[channels.logins]\n{channel}\n[channels.invoices]\n{channel}\n\
+             [providers.postmark]\nkind = 'postmark'\nserver_token = 'SWORDFISH'\ntest_url = 'http://{postmark}'\n\
+             receipts = {{ user = 'nuncio', password = 'SWORDFISH-SWORDFISH' }}\n"
+        );
+        self.pass(0, "").await;
+    }
+
+    /// Sends an email, and posts its receipt: a `Delivery`, or a `Bounce` of the type `Blocked`.
+    pub async fn email(&mut self, channel: &str, to: &str, record_type: &str) {
+        let email = json!({ "key": to, "to": to, "subject": "Hello", "text": "Hello" });
+        assert_eq!(self.post(channel, email).await, 202);
+        let row = self
+            .world
+            .wait_for_row("is sent", channel, to, |row| row.provider_id.is_some())
+            .await;
+        let bounce = (record_type == "Bounce").then_some("Blocked");
+        let event =
+            json!({ "RecordType": record_type, "Type": bounce, "MessageID": row.provider_id });
+        let request = crate::harness::reqwest_client()
+            .post(self.url("listening for receipts").await + "/receipts/postmark")
+            .basic_auth("nuncio", Some("SWORDFISH-SWORDFISH"))
+            .body(event.to_string());
+        assert!(request.send().await.unwrap().status().is_success());
+    }
+
     pub fn fail(&self, fault: Option<(u16, u32)>) {
         *self.fault.lock().unwrap() = fault;
     }
 
-    /// The recipients of the messages that Twilio has accepted.
+    /// The recipients of the messages that the providers have accepted.
     pub fn received(&self) -> Vec<String> {
         self.received.lock().unwrap().clone()
     }
