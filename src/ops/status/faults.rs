@@ -75,7 +75,7 @@ impl StatusSnapshot {
         findings
             .iter()
             .filter_map(|it| self.route_sign(names, it).or_else(|| intake_sign(it)))
-            .chain(self.crash_signs())
+            .chain(self.crash_signs(findings))
             .collect()
     }
 
@@ -137,7 +137,7 @@ impl StatusSnapshot {
         })
     }
 
-    fn crash_signs(&self) -> Vec<FaultSign> {
+    fn crash_signs(&self, findings: &[HealthFinding]) -> Vec<FaultSign> {
         let (all, mut signs) = (&self.faults.lost_claims, Vec::<FaultSign>::new());
         for lost in all {
             let crash = all.iter().filter(|it| it.process == lost.process);
@@ -149,13 +149,21 @@ impl StatusSnapshot {
                     Some(lost.provider.clone()),
                 ),
             ];
-            for (_, code, provider) in left.into_iter().filter(|(count, ..)| *count > 0) {
+            let is_pending = lost.parked == 0 && self.health.now < Some(lost.at + CRASH_GRACE);
+            for (count, code, provider) in left {
                 let finding = FindingKey {
                     code: code.to_string(),
                     channel: Some(lost.channel.clone()),
                     provider,
                     ..FindingKey::default()
                 };
+                // The finding was read first, and the resolver may have settled its messages since.
+                let may_be_stale = is_pending
+                    && code == FindingCode::InDoubt
+                    && findings.iter().any(|it| it.key() == finding);
+                if count == 0 && !may_be_stale {
+                    continue;
+                }
                 // If several crashes add up to a critical finding, only the first one pages.
                 let is_first = signs.iter().all(|it| it.finding != finding);
                 let process = lost.process.clone();
@@ -169,7 +177,7 @@ impl StatusSnapshot {
                     since: Some(lost.at),
                     channels: crash.clone().map(|it| it.channel.clone()).collect(),
                     count: crash.clone().map(|it| it.count.unsigned_abs()).sum(),
-                    is_pending: lost.parked == 0 && self.health.now < Some(lost.at + CRASH_GRACE),
+                    is_pending,
                     ..FaultSign::new(Fault::Crash { process }, finding)
                 });
             }
@@ -288,6 +296,22 @@ mod tests {
     }
 
     #[test]
+    fn a_crash_that_is_settled_while_the_snapshot_is_read_stays_pending() {
+        let mut status = StatusSnapshot::default();
+        status.health.now = Some(DateTime::UNIX_EPOCH);
+        status.faults.lost_claims.push(LostClaims {
+            channel: "sms".into(),
+            ..LostClaims::default()
+        });
+        let finding = HealthFinding {
+            channel: Some("sms".into()),
+            ..HealthFinding::new(FindingCode::InDoubt, Default::default())
+        };
+        assert!(status.crash_signs(&[finding])[0].is_pending);
+        assert!(status.crash_signs(&[]).is_empty());
+    }
+
+    #[test]
     fn a_crash_is_pending_for_six_minutes_unless_a_message_is_parked() {
         for (minutes, in_doubt, parked, expected) in [
             (5, 32, 0, Some(true)),
@@ -304,7 +328,7 @@ mod tests {
                 ..LostClaims::default()
             });
             assert_eq!(
-                status.crash_signs().pop().map(|it| it.is_pending),
+                status.crash_signs(&[]).pop().map(|it| it.is_pending),
                 expected,
                 "{minutes}"
             );

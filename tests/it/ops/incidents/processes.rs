@@ -20,8 +20,15 @@ struct Site {
 
 impl Site {
     async fn new() -> Self {
+        Self::with(Supports::Nothing).await
+    }
+
+    async fn with(supports: Supports) -> Self {
         let (world, chat) = tokio::join!(World::with_short_intervals(), Chat::serve());
-        let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts("200s", "300s");
+        let mut channel = Channel::new("sms", AtMostOnce, supports)
+            .timeouts("200s", "300s")
+            .with_punctual_log();
+        (channel.settle, channel.retention) = ("30m".into(), "24h".into());
         let mut config = world.config().channel(channel).grace("210s");
         config.end = format!("[alerts]\nurl = '{}'\nformat = 'slack'\n", chat.url);
         Self {
@@ -55,8 +62,8 @@ impl Site {
         self.world.sandbox.counts().await.values().sum()
     }
 
-    /// Kills a worker once the provider has these messages, and before it responds.
-    async fn crash_with(&self, keys: &[&str]) {
+    /// Kills a worker once the provider has these requests, and before it responds.
+    async fn crash_with(&self, keys: &[&str], fault: Fault) {
         let (world, publisher) = (&self.world, self.world.publisher(&self.config).await);
         // A process that is killed while it posts would delay that post.
         let mut config = self.config.clone();
@@ -64,12 +71,73 @@ impl Site {
         let mut worker = world.start_with_roles(&config, "worker").await;
         for key in keys {
             let reference = World::reference("sms", key);
-            world.sandbox.script([(reference, vec![Fault::Hang])]).await;
+            world.sandbox.script([(reference, vec![fault])]).await;
             publisher.send("sms", key).await;
-            world.sandbox.wait_for_sends(reference, 1).await;
+            world.sandbox.wait_for_requests(reference, 1).await;
         }
         worker.kill().await;
-        world.advance_time(Duration::from_secs(3600)).await;
+        world.advance_time(Duration::from_secs(360)).await;
+    }
+
+    /// Crashes with two messages that the log lacks, and waits until the finding `in_doubt` is recorded.
+    async fn crash_into_doubt(&self) {
+        self.crash_with(&["a", "b"], Fault::HangBefore).await;
+        wait_for(&self.world, "select count(*) = 2 from lost_claim").await;
+        self.execute("update entry set doubt_since = doubt_since - interval '6 min'")
+            .await;
+        self.wait_for_doubt("began").await;
+    }
+
+    /// Ages the findings until `in_doubt` has this event.
+    async fn wait_for_doubt(&self, event: &str) {
+        let h = harness(&self.world);
+        let query = "select from finding_change c join finding f on f.id = finding_id where code = 'in_doubt' and event = $1";
+        wait_until(event, async || {
+            age(&h, 1).await;
+            sqlx::query(query)
+                .bind(event)
+                .fetch_optional(&h.pool)
+                .await
+                .unwrap()
+        })
+        .await;
+    }
+
+    /// Lets an hour pass, once the resolver waits for the log.
+    async fn pass_settle_time(&self) {
+        wait_for(
+            &self.world,
+            "select count(*) = 2 from entry where due_at > now() + interval '10 min'",
+        )
+        .await;
+        self.world.advance_time(Duration::from_secs(3600)).await;
+    }
+
+    /// Waits until both messages have this phase, and `in_doubt` has ended.
+    async fn wait_until_settled(&self, phase: Phase) {
+        for key in ["a", "b"] {
+            self.world
+                .wait_for_row("is settled", "sms", key, |row| row.phase == phase)
+                .await;
+        }
+        self.wait_for_doubt("ended").await;
+    }
+
+    async fn execute(&self, statements: &'static str) {
+        sqlx::raw_sql(statements)
+            .execute(&self.world.database.pool)
+            .await
+            .unwrap();
+    }
+
+    /// Of each incident about messages in doubt or parked: its findings, and what is posted.
+    async fn doubt_incidents(&self) -> Vec<String> {
+        let query = "select concat(jsonb_path_query_array(record, '$.findings.key.code'), jsonb_path_query_array(record, '$.changes.event'))
+            from incident where record#>>'{key,code}' in ('in_doubt', 'parked')";
+        sqlx::query_scalar(query)
+            .fetch_all(&self.world.database.pool)
+            .await
+            .unwrap()
     }
 
     /// Cuts a worker off while three messages and one that expires are published. Returns the post about the end.
@@ -110,7 +178,7 @@ async fn each_crash_is_one_incident_that_ends_when_none_of_its_messages_is_left(
         (&["first/1", "first/2", "first/3"][..], "with 3"),
         (&["second"], "with 1"),
     ] {
-        site.crash_with(keys).await;
+        site.crash_with(keys, Fault::Hang).await;
         for key in keys {
             site.world
                 .wait_for_row("is parked", "sms", key, |row| row.phase == Phase::Parked)
@@ -139,6 +207,41 @@ async fn each_crash_is_one_incident_that_ends_when_none_of_its_messages_is_left(
     "nuncio WARNING: a worker died with 1 message in flight at TIME UTC. 1 message is parked. Next: `nuncio list --stuck`"
     "nuncio RESOLVED: a worker died with 3 messages in flight, and none is left to settle. 3 messages ended in doubt. Still open: Notifications are parked. Next: `nuncio findings`"
     "#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_crash_leaves_in_doubt_and_then_parked_is_one_incident() {
+    let site = Site::with(Supports::FuzzyLookup).await;
+    let _resolver = site.world.start_with_roles(&site.config, "resolver").await;
+    site.crash_into_doubt().await;
+    site.execute(
+        "update lost_claim set at = at - interval '6 min';
+        update process set seen_at = seen_at - interval '6 min' where id in (select process from lost_claim)",
+    ).await;
+    let post = site.post_with("died with 2 messages in flight").await;
+    assert!(post.contains("2 messages still wait"), "{post}");
+    // A log by recipient is read twice, a settle time apart.
+    for _ in 0..2 {
+        site.pass_settle_time().await;
+    }
+    site.wait_until_settled(Phase::Parked).await;
+    assert_eq!(
+        site.doubt_incidents().await,
+        [r#"["in_doubt", "parked"]["began"]"#]
+    );
+    assert_eq!(site.received().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crash_that_the_resolver_settles_stays_silent() {
+    let site = Site::with(Supports::Lookup).await;
+    let _resolver = site.world.start_with_roles(&site.config, "resolver").await;
+    site.crash_into_doubt().await;
+    let _worker = site.world.start_with_roles(&site.config, "worker").await;
+    site.pass_settle_time().await;
+    site.wait_until_settled(Phase::Sent).await;
+    assert_eq!(site.doubt_incidents().await, [""; 0]);
+    assert_eq!(site.received().await, 2);
 }
 
 const COST: &str = "3 messages were sent late, and 1 expired.";
