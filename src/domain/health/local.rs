@@ -55,7 +55,9 @@ impl LocalFindings {
         let evaluation = evaluation(code.as_slice());
         // Only an uninterrupted failure begins one, since every start has a short one.
         self.open.retain(|record| {
-            record.ended_at.is_none() && (record.tracking.is_confirmed || code.is_some())
+            // Time without the database does not count towards `health_unknown`.
+            let continues = code.is_some_and(|it| it == HEALTH_UNKNOWN || it == record.key.code);
+            record.ended_at.is_none() && (record.tracking.is_confirmed || continues)
         });
         let for_all = evaluation.apply(&mut self.open, now, new_id);
         let mut for_pagers = evaluation.apply(&mut self.inherited, now, Uuid::nil);
@@ -125,6 +127,22 @@ fn evaluation(codes: &[&str]) -> Evaluation {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_outage_just_after_the_start_is_not_also_reported_as_unknown_health() {
+        let (mut local, mut began) = (LocalFindings::new(DateTime::UNIX_EPOCH), Vec::new());
+        for second in 0..50 {
+            let code = if (1..40).contains(&second) {
+                DATABASE_UNREACHABLE
+            } else {
+                HEALTH_UNKNOWN
+            };
+            let now = DateTime::UNIX_EPOCH + TimeDelta::seconds(second);
+            let changes = local.observe(Some(code), now, Uuid::new_v4).for_all;
+            began.extend(changes.into_iter().map(|it| it.finding.key.code));
+        }
+        assert_eq!(began, [DATABASE_UNREACHABLE]);
+    }
 
     #[test]
     fn the_end_of_a_database_outage_is_left_to_its_incident_unless_an_older_process_runs() {
