@@ -241,7 +241,7 @@ async fn plan_takes_the_settings_of_a_channel_unless_options_override_them() {
     let limits = "--tries 20";
     let codes = format!(
         "{limits} --margin 24s --act-after 44s --dedupe replay:24h --look-up by-reference:5m,30d \
-         --resend-within 20s --expires-after 10m"
+         --resend-within 20s --resend-after-error 4s --expires-after 10m"
     );
     assert_eq!(plan("--channel sms-codes").await, plan(&codes).await);
     assert_eq!(
