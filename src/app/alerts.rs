@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::RunningProcess;
+use super::periodic::host_name;
 use crate::config::AlertsConfig;
 use crate::domain::health::alert::{
     DATABASE_UNREACHABLE, HEALTH_UNKNOWN, MAX_ALERT_AGE, retry_delay,
@@ -187,6 +188,12 @@ impl RunningProcess {
             .await
     }
 
+    /// The next evaluation of health records an incident from the earliest such time.
+    pub(super) fn record_database_failure(&self, at: DateTime<Utc>) {
+        self.database_failed_at
+            .send_modify(|known| *known = Some(known.unwrap_or(at).min(at)));
+    }
+
     fn watch_ledger(&self, watch: &mut LedgerWatch) -> Duration {
         let code = if self.health.ledger.load(Ordering::Relaxed) {
             (!self.health.delivery().is_known()).then_some(HEALTH_UNKNOWN)
@@ -197,7 +204,7 @@ impl RunningProcess {
         if code == Some(DATABASE_UNREACHABLE)
             && let Some(outage) = watch.findings.confirmed(DATABASE_UNREACHABLE)
         {
-            self.database_failed_at.send_replace(Some(outage.began_at));
+            self.record_database_failure(outage.began_at);
         }
         changes.for_all.iter().for_each(log_change);
         for (alerts, queue) in self.config.alerts.iter().zip(&watch.queues) {
@@ -237,7 +244,7 @@ impl RunningProcess {
         let deployment = deployment_key(self.config.database.url.expose_secret());
         while let Some(LocalAlert { change, expires_at }) = queue.recv().await {
             for attempt in (1..).take_while(|_| Utc::now() < expires_at) {
-                let body = Post::of_local(&change, &deployment)
+                let body = Post::of_local(&change, &deployment, &host_name())
                     .body(&alerts)
                     .unwrap_or_else(|| finding_body(&change, None));
                 let retry_in = self

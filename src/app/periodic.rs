@@ -20,6 +20,11 @@ use crate::resolver::{Resolver, Scheduler};
 /// Linux's limit for a host name.
 const MAX_HOST_LEN: usize = 64;
 
+pub(super) fn host_name() -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    sanitize(&host, MAX_HOST_LEN)
+}
+
 impl RunningProcess {
     /// This process, with the task's share of the pool.
     pub(super) fn for_task(&self, task: &Task) -> Self {
@@ -57,11 +62,10 @@ impl RunningProcess {
     /// Records this process's presence periodically, so that a crash loop can be traced to its host, and updates its
     /// leases.
     pub(super) fn start_presence(&self, roles: &[Role]) {
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let roles = roles.iter().filter_map(ValueEnum::to_possible_value);
         let roles: Vec<String> = roles.map(|role| role.get_name().to_owned()).collect();
         let info = ProcessInfo {
-            host: sanitize(&host, MAX_HOST_LEN),
+            host: host_name(),
             pid: std::process::id(),
             version: env!("NUNCIO_VERSION"),
             roles: roles.join(","),

@@ -1,7 +1,8 @@
 //! Startup order: probes and the console first, then the database, then the roles that need it.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use futures_util::FutureExt;
@@ -287,14 +288,26 @@ impl RunningProcess {
             self.ledger.beat().await?;
             self.ledger.record_templates(templates).await
         };
+        let has_waited = AtomicBool::new(false);
         let should_retry = |error: &LedgerError| {
             if error.is_transient() {
+                has_waited.store(true, Ordering::Relaxed);
                 tracing::warn!(%error, "waiting for the database");
             }
             error.is_transient()
         };
+        let began = Instant::now();
         let prepared = retry(&self.stop, || prepare().boxed_local(), should_retry);
-        self.stop.run_until_cancelled(prepared).await?
+        let prepared = self.stop.run_until_cancelled(prepared).await??;
+        if prepared.is_ok() && has_waited.into_inner() {
+            // The processes that saw this outage begin may all be gone.
+            match self.ledger.heartbeats_lost_at(began.elapsed()).await {
+                Ok(Some(at)) => self.record_database_failure(at),
+                Ok(None) => {}
+                Err(error) => tracing::warn!(%error, "cannot tell when the database outage began"),
+            }
+        }
+        Some(prepared)
     }
 
     /// Events are enabled before the first claim and stopped after the drain, so that none is missed.

@@ -17,7 +17,7 @@ use super::{FindingCode, Level};
 use crate::domain::send::outcome::codes;
 
 /// A finding is reported once it is seen again this much later. A restart or a reconnect takes less.
-const CONFIRM_AFTER: TimeDelta = TimeDelta::seconds(30);
+pub(crate) const CONFIRM_AFTER: TimeDelta = TimeDelta::seconds(30);
 
 /// Several times the longest pause between evaluations, and between the probes of an unavailable provider.
 pub(super) const CLEAR_AFTER: TimeDelta = TimeDelta::minutes(5);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::{Builder, Uuid, Version};
 
+use crate::domain::health::history::CONFIRM_AFTER;
 use crate::ledger::schema::schema_version;
 use crate::ledger::{Ledger, LedgerError, seconds};
 use crate::time_zone;
@@ -147,6 +148,27 @@ impl Ledger {
             seconds(HEARTBEAT_TIMEOUT),
         );
         self.fetch_all(query).await
+    }
+
+    /// When the heartbeats of all processes older than `age` ended, if the last of them recorded no shutdown, and the
+    /// silence has lasted long enough for an alert. A restore loses heartbeats, so a ledger with a new gap has no such time.
+    pub async fn heartbeats_lost_at(
+        &self,
+        age: Duration,
+    ) -> Result<Option<DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select max(seen_at) from (
+                select seen_at, stopped_at from process where started_at < now() - make_interval(secs => $1)
+                order by seen_at desc limit 1) last
+             where stopped_at is null and seen_at <= now() - make_interval(secs => $2)
+                -- An older crash is hardly part of this outage.
+                and seen_at > now() - make_interval(secs => $1 + $3)
+                and not exists (select from gap where until > seen_at)",
+            seconds(age),
+            CONFIRM_AFTER.as_seconds_f64(),
+            seconds(PROCESS_RETENTION),
+        );
+        self.fetch_one(query).await
     }
 
     /// Sets this process's [`ProcessRecord::forwarded_at`].

@@ -2,6 +2,7 @@
 
 use url::Url;
 
+use crate::domain::health::alert::plain_name;
 use crate::domain::health::history::{FindingChange, FindingEvent, FindingRecord, Tracking};
 use crate::domain::health::incident::{Incident, IncidentChange};
 use crate::domain::health::{FindingCode, Level};
@@ -82,12 +83,18 @@ impl Post {
     }
 
     /// For a process that cannot use the ledger. All those of a `deployment` share the key, and so one page.
-    pub(crate) fn of_local(change: &FindingChange, deployment: &str) -> Self {
+    pub(crate) fn of_local(change: &FindingChange, deployment: &str, host: &str) -> Self {
         Self {
             key: format!("{}-{deployment}", change.finding.key.code),
             event: change.event,
             level: Some(change.finding.level),
-            text: format!("{} Next: `{}`", change.summary(), change.next_command()),
+            text: format!(
+                "{} Reported by `{}` (pid {}). Next: `{}`",
+                change.summary(),
+                plain_name(host.split('.').next().unwrap_or(host)),
+                std::process::id(),
+                change.next_command()
+            ),
             link: None,
         }
     }

@@ -254,10 +254,55 @@ async fn the_end_of_a_database_outage_has_its_counts() {
     let post = site
         .outage(&proxy, &config, "cannot write to the database")
         .await;
+    site.post_with("Reported by `").await;
     assert!(
         post.contains("the database is back") && post.contains(COST),
         "{post}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_outage_outlasts_the_worker_that_saw_it_begin() {
+    let site = Site::new().await;
+    let (world, publisher) = (&site.world, site.world.publisher(&site.config).await);
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    proxy.set_flow(Flow::Refuse);
+    site.execute(LOST_WORKER).await;
+    publisher.send("sms", "a").await;
+    let mut worker = world.spawn(&site.config.clone().database_via(proxy.address), &[]);
+    worker.wait_for_log("waiting for the database").await;
+    proxy.set_flow(Flow::Pass);
+    wait_for(
+        world,
+        "exists (select from incident, process p where p.id = 'lost' and (record->>'began_at')::timestamptz = seen_at)",
+    )
+    .await;
+    site.post_with("the database is back").await;
+}
+
+const LOST_WORKER: &str = "insert into process (id, host, pid, version, roles, started_at, seen_at)
+    values ('lost', 'web-1', 1, '0.7.0', 'worker', now() - interval '1 day', now() - interval '10 min')";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_recent_and_lasting_loss_of_all_heartbeats_dates_an_outage() {
+    let site = Site::new().await;
+    let ledger = harness(&site.world).ledger;
+    #[rustfmt::skip]
+    let table = [
+        ("update process set stopped_at = seen_at", false),
+        ("update process set seen_at = now()", false),
+        ("update process set seen_at = now() - interval '2 h'", false),
+        ("insert into process select 'survivor', host, pid, version, roles, started_at, now() from process", false),
+        ("insert into process select 'successor', host, pid, version, roles, now(), now() from process", true),
+        ("insert into gap values (now() - interval '10 min', now(), now(), 'test')", false),
+    ];
+    for (change, expected) in table {
+        for statement in ["delete from process", LOST_WORKER, change] {
+            site.execute(statement).await;
+        }
+        let at = ledger.heartbeats_lost_at(Duration::from_secs(60)).await;
+        assert_eq!(at.unwrap().is_some(), expected, "{change}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
