@@ -304,7 +304,17 @@ fn only_each_takes_recipients_from_a_list() {
         (
             each,
             json!([["a@example.org"]]),
-            Err("not a list of strings"),
+            Err("has no valid address: cc[0] is not a string"),
+        ),
+        (
+            each,
+            json!(["", null]),
+            Err("has no valid address: cc[1] is null"),
+        ),
+        (
+            each,
+            Value::from_iter([Some("a@example.org")].into_iter().chain([None; 101])),
+            Err("has over 100 invalid entries"),
         ),
         (each, json!(["a@example.org, b@example.org"]), Err("cc")),
         ("'{{ event.x }}'", two, Err("cc = { each =")),
@@ -328,6 +338,11 @@ fn a_list_drops_its_invalid_entries_unless_it_has_no_valid_one() {
     let (ann, bob, each) = ("ann@example.org", "bob@example.org", "{ each = 'event.x' }");
     let mapped = "{ each = \"event.x | map(attribute='mail')\" }";
     let mixed = "['c@example.org', { each = 'event.x' }]";
+    let selected = "{ each = \"event.x | selectattr('admin') | map(attribute='mail')\" }";
+    let optional = &*selected.replace(
+        "| selectattr",
+        "| selectattr('admin', 'defined') | selectattr",
+    );
     let flood = Value::from_iter([ann].into_iter().chain(["x"; 101]));
     #[rustfmt::skip]
     let table = [
@@ -340,6 +355,16 @@ fn a_list_drops_its_invalid_entries_unless_it_has_no_valid_one() {
         ("['{{ event.id }}', { each = 'event.x' }]", json!([ann]), Err("bad_recipient")),
         (each, json!([]), Err("skipped")),
         (mapped, json!([]), Err("skipped")),
+        ("{ each = \"event.x | map(attribute='user.mail')\" }", json!([{"user": {"mail": ann}}, {"user": null}, {}]), Ok((1, "to[1] to[2]"))),
+        ("{ each = \"event.x | map('lower')\" }", json!([null, ann]), Ok((1, "to[0]"))),
+        ("{ each = 'event.x or []' }", json!(null), Err("skipped")),
+        ("{ each = 'event.x | default([])' }", json!(null), Err("skipped")),
+        ("{ each = \"event.x.all | reject('eq', event.x.author)\" }", json!({"all": [], "author": null}), Err("skipped")),
+        (selected, json!([]), Err("skipped")),
+        (selected, json!([{"mail": ann, "admin": false}, {"mail": bob}]), Err("skipped")),
+        (selected, json!([{"mail": ann, "admin": true}, {"mail": bob}]), Ok((1, ""))),
+        (selected, json!([{"mail": ann, "is_admin": true}]), Err("bad_recipient")),
+        (optional, json!([{"mail": ann}]), Err("skipped")),
         (mapped, json!(null), Err("bad_recipient")),
         (each, json!(null), Err("render_failed")),
         (each, json!([null]), Err("render_failed")),

@@ -1,8 +1,12 @@
 //! Recipients that `each` takes from an event's list. One invalid entry must not stop the email for the others.
 
-use minijinja::Value;
+use std::borrow::Cow;
+
+use minijinja::value::{Rest, ValueOrKwargs};
+use minijinja::{Error, ErrorKind, State, Value, filters};
 use serde_json::Value as Json;
 
+use super::scope::{IS_LIST, REQUIRES_ATTRIBUTES};
 use super::templates::TemplateError;
 use super::{FieldTemplate, RECIPIENT_FIELDS, Rule, Rules};
 use crate::domain::message::copies::DroppedRecipient;
@@ -36,8 +40,7 @@ impl Rules {
             .filter(|(name, _)| RECIPIENT_FIELDS.contains(&name.as_str()));
         let is_empty = |item: &FieldTemplate| {
             if let FieldTemplate::Each(list) = item {
-                return list.evaluate_list(variables).is_ok_and(|it| it.is_empty())
-                    && !list.reads_null(variables);
+                return list.is_empty_list(variables);
             }
             self.value(item, variables).is_ok_and(|it| it == "")
         };
@@ -74,11 +77,18 @@ impl Rules {
                 index += 1;
             }
             if valid.is_empty() || invalid.len() > MAX_DROPPED {
-                recipients.extend(
-                    list.evaluate_strings(variables)?
-                        .into_iter()
-                        .map(Json::from),
-                );
+                let strings = list.evaluate_strings(variables).map_err(|error| {
+                    let Some((index, why)) = invalid.first() else {
+                        return error;
+                    };
+                    let problem = if valid.is_empty() {
+                        "no valid address"
+                    } else {
+                        &format!("over {MAX_DROPPED} invalid entries")
+                    };
+                    list.error(&format!("has {problem}: {name}[{index}] {why}"))
+                });
+                recipients.extend(strings?.into_iter().map(Json::from));
                 continue;
             }
             recipients.append(&mut valid);
@@ -100,4 +110,49 @@ fn read_entry(entry: &Value, smtputf8: bool) -> Result<Option<&str>, &'static st
         Some(text) if text.contains('\0') => Err("contains U+0000"),
         Some(text) => recipient::read_new(Kind::Email, text, None, smtputf8).map(|_| Some(text)),
     }
+}
+
+/// In a list of recipients, an entry that lacks what `map` needs becomes missing, and so fails alone.
+pub(super) fn map(
+    state: &mut State,
+    list: Value,
+    arguments: Rest<ValueOrKwargs>,
+) -> Result<Vec<Value>, Error> {
+    if state.lookup(IS_LIST).is_none() || !list.is_true() {
+        return filters::map(state, list, arguments);
+    }
+    let mut mapped = Vec::new();
+    for entry in list.try_iter()? {
+        match filters::map(state, vec![entry].into(), Rest(arguments.0.clone())) {
+            Err(error) if error.kind() == ErrorKind::UndefinedError => {
+                mapped.push(Value::UNDEFINED)
+            }
+            result => mapped.extend(result?),
+        }
+    }
+    Ok(mapped)
+}
+
+/// Under [`REQUIRES_ATTRIBUTES`], fails if no entry has the attribute, which suggests a misspelling.
+pub(super) fn selectattr(
+    state: &mut State,
+    list: Value,
+    attribute: Cow<'_, str>,
+    test: Option<Cow<'_, str>>,
+    arguments: Rest<ValueOrKwargs>,
+) -> Result<Vec<Value>, Error> {
+    let defined = Some("defined".into());
+    if state.lookup(REQUIRES_ATTRIBUTES).is_some() && list.is_true() && test != defined {
+        let found = filters::selectattr(
+            state,
+            list.clone(),
+            attribute.clone(),
+            defined,
+            Rest(Vec::new()),
+        )?;
+        if found.is_empty() {
+            return Err(ErrorKind::UndefinedError.into());
+        }
+    }
+    filters::selectattr(state, list, attribute, test, arguments)
 }

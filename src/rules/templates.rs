@@ -1,10 +1,11 @@
 //! Compiles, checks and renders the templates of a channel's rules.
 
+use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::sync::LazyLock;
 
 use minijinja::machinery::{Instruction, get_compiled_template};
-use minijinja::value::ValueKind;
+use minijinja::value::{ValueKind, merge_maps};
 use minijinja::{
     AutoEscape, Environment, Error, ErrorKind, Output, State, UndefinedBehavior, Value,
 };
@@ -257,26 +258,55 @@ impl Expression {
     pub(super) fn evaluate_strings(&self, variables: &Value) -> Result<Vec<String>, TemplateError> {
         let mut strings = Vec::new();
         for item in self.evaluate_list(variables)? {
-            let wrong_type = || TemplateError::new(&self.description, &invalid(NOT_STRINGS));
-            let text = item.as_str().ok_or_else(wrong_type)?.trim();
+            let text = item.as_str().ok_or_else(|| self.error(NOT_STRINGS))?.trim();
             strings.extend((!text.is_empty()).then(|| text.to_owned()));
         }
         Ok(strings)
     }
 
-    /// Whether a field that it names is null. Filters such as `map` take that for an empty list.
-    pub(super) fn reads_null(&self, variables: &Value) -> bool {
-        self.compiled.undeclared_variables(true).iter().any(|path| {
+    /// Whether it gives an empty list, and not merely for lack of a field: filters such as `map` take null for an empty
+    /// list, and `selectattr` finds nothing under a misspelled name.
+    pub(super) fn is_empty_list(&self, variables: &Value) -> bool {
+        let is_null = |path: &str| {
             path.split('.')
                 .try_fold(self.scope.context(variables), |it, name| it.get_attr(name))
                 .is_ok_and(|it| it.is_none())
-        })
+        };
+        // `event.x or []` and `event.x | default([])` expect the null.
+        let source = String::from_iter(self.description.split_whitespace());
+        let is_filtered = |path: &str| {
+            source
+                .split(&format!("{path}|"))
+                .skip(1)
+                .any(|it| !it.starts_with("default(") && !it.starts_with("d("))
+        };
+        self.evaluate_list(variables).is_ok_and(|it| it.is_empty())
+            && !self
+                .compiled
+                .undeclared_variables(true)
+                .iter()
+                .any(|path| is_filtered(path) && is_null(path))
+            && self
+                .evaluate_with(scope::REQUIRES_ATTRIBUTES, variables)
+                .is_ok()
+    }
+
+    fn evaluate_with(&self, flag: &str, variables: &Value) -> Result<Value, Error> {
+        let flags = Value::from(BTreeMap::from([(flag, true)]));
+        self.compiled
+            .eval(merge_maps([self.scope.context(variables), flags]))
+    }
+
+    pub(super) fn error(&self, problem: &str) -> TemplateError {
+        TemplateError {
+            is_missing: false,
+            detail: format!("{} {problem}", self.description),
+        }
     }
 
     pub(super) fn evaluate_list(&self, variables: &Value) -> Result<Vec<Value>, TemplateError> {
         let items = self
-            .compiled
-            .eval(self.scope.context(variables))
+            .evaluate_with(scope::IS_LIST, variables)
             .and_then(|list| {
                 if list.is_undefined() || list.is_none() {
                     return Err(ErrorKind::UndefinedError.into());
