@@ -34,6 +34,15 @@ const VENDOR_HEADERS: [&str; 4] = [
     "statusreasonemailcreated",
 ];
 
+/// The squashed sources that SparkPost gives its suppressions.
+const VENDOR_SOURCES: [&str; 5] = [
+    "bouncerule",
+    "spamcomplaint",
+    "unsubscribelink",
+    "fbl",
+    "listunsubscribe",
+];
+
 /// Parts of the headings and values with which vendors explain an entry.
 const CAUSES: [&str; 6] = ["suppress", "unsub", "optout", "bounce", "complain", "spam"];
 
@@ -149,7 +158,9 @@ impl SurveyedColumn {
             "bouncetype" => is_filled(),
             "reason" | "error" => names_cause(&squash(cell)) || starts_with_smtp_code(cell),
             "status" | "code" => starts_with_smtp_code(cell),
-            "type" | "source" | "event" => names_cause(&squash(cell)),
+            "type" | "event" => names_cause(&squash(cell)),
+            // Not any mention of a cause: people also opt in on an "unsubscribe-page".
+            "source" => VENDOR_SOURCES.contains(&&*squash(cell)),
             other => other.ends_with("reason") && names_cause(other) && is_filled(),
         }
     }
@@ -157,7 +168,12 @@ impl SurveyedColumn {
     fn is_ambiguous(&self, rows: usize, has_status: bool) -> bool {
         let count = self.values.len();
         // A short file cannot repeat much.
-        let is_flag = count < rows || self.heading.contains("status") || names_cause(&self.heading);
+        let is_flag = count < rows
+            || self.heading == "state"
+            || CAUSES
+                .iter()
+                .chain(&["status"])
+                .any(|word| self.heading.contains(word));
         // If no known status decides, `active` in every row matters too.
         let is_informative =
             count > 1 || !has_status && matches!(self.values.first(), Some(CellValue::Text(_)));
@@ -170,7 +186,11 @@ impl SurveyedColumn {
 }
 
 fn names_cause(squashed: &str) -> bool {
-    CAUSES.iter().any(|word| squashed.contains(word))
+    let is_negation = |text| ["no", "not", "non", "never", "un"].contains(&text);
+    CAUSES
+        .iter()
+        .filter_map(|word| squashed.split_once(word))
+        .any(|(before, _)| !is_negation(before))
 }
 
 /// As in `550` or `5.1.1`.
@@ -185,8 +205,9 @@ fn starts_with_smtp_code(cell: &str) -> bool {
 impl CellValue {
     fn read(cell: &str) -> Self {
         let word = squash(cell);
-        // A tick has no letters either, but is not ASCII.
-        if cell.is_ascii() && BLANK.contains(&&*word) || word.starts_with("000") {
+        // A tick or a plus has no letters either.
+        let is_symbol = word.is_empty() && cell.contains(|it| !"-[]{}\"' ".contains(it));
+        if cell.is_ascii() && !is_symbol && BLANK.contains(&&*word) || word.starts_with("000") {
             Self::Blank
         } else if contains_date(cell.trim_matches(['[', '"', ']'])) {
             Self::Date

@@ -413,6 +413,10 @@ mod tests {
             ("plan", "active active", r#""plan" ("active")"#),
             ("Lettre", "Oui Non Oui", r#""Lettre" ("Non", "Oui")"#),
             ("news", "✓ ✗ ✓", r#""news" ("✓", "✗")"#),
+            ("news", "+ - +", r#""news" ("+", blank)"#),
+            ("state", "active paused", r#""state" ("active", "paused")"#),
+            ("source,Lettre", "unsubscribe-page,Oui unsubscribe-page,Non unsubscribe-page,Oui", r#""Lettre" ("Non", "Oui")"#),
+            ("type", "suppressed not_suppressed not_suppressed", r#""type" ("not_suppressed", "suppressed")"#),
             ("type", "bounce active active", r#""type" ("active", "bounce")"#),
             ("left_at", "2026-02-10  2026-02-11", r#""left_at" (a date, blank)"#),
             ("reason", "moved  ", r#""reason" ("moved", blank)"#),
@@ -432,6 +436,7 @@ mod tests {
         let table = [
             ("SuppressionReason,Origin,Stream", "HardBounce,Recipient,a HardBounce,Recipient,a ManualSuppression,Customer,b"),
             ("status,reason", "5.1.1,unknown 550,full 550,full"),
+            ("type,source", "transactional,Bounce_Rule transactional,Unsubscribe_Link"),
             ("reason", "invalid invalid moved"),
             ("code,error", "550,unknown 550,unknown 552,full"),
             ("tags,created_at", "*,2026-02-10 news,2026-02-10 *,2026-02-10"),
