@@ -166,9 +166,15 @@ pub(crate) struct Remaining {
     resume_commands: Vec<String>,
 }
 
+/// What a bulk cancel has found in the ledger.
+pub(crate) struct CancelSelection<'a> {
+    pub channels: HashSet<&'a str>,
+    /// What a dry run would cancel.
+    pub planned: HashSet<Uuid>,
+}
+
 impl Remaining {
     /// Reads outboxes and queues first, since messages move from there to the ledger.
-    /// `planned`: what a dry run would cancel.
     pub async fn find(
         ledger: &Ledger,
         names: &ConfiguredNames,
@@ -176,7 +182,7 @@ impl Remaining {
         count_outbox: impl AsyncFn(&str, &[&str]) -> Result<u64, String>,
         filter: &Filter,
         take_flags: &str,
-        planned: &HashSet<Uuid>,
+        selection: &CancelSelection<'_>,
     ) -> Result<Self, OpsError> {
         let mut remaining = Self::default();
         let mut channels: Vec<&str> = names.channels.keys().map(String::as_str).collect();
@@ -210,7 +216,7 @@ impl Remaining {
             ..filter.clone()
         };
         for row in ledger.rows(&open, bulk::MAX_NOTIFICATIONS).await? {
-            if !planned.contains(&row.id) {
+            if !selection.planned.contains(&row.id) {
                 *remaining.in_ledger.entry(row.channel).or_default() += 1;
             }
         }
@@ -219,16 +225,39 @@ impl Remaining {
             let is_paused = pauses
                 .iter()
                 .any(|pause| pause.part == PauseTarget::Channel && pause.name == channel);
-            remaining.add_commands(channel, is_paused, take_flags);
+            remaining.add_commands(channel, is_paused, &selection.channels, take_flags);
         }
         Ok(remaining)
     }
 
-    fn add_commands(&mut self, channel: &str, is_paused: bool, take_flags: &str) {
+    /// Whether a pause could help. A cancel without `--channel` must not advise stopping unrelated login codes.
+    fn may_have_more(&self, channel: &str, matched: &HashSet<&str>) -> bool {
+        let left = &self.unsearched;
+        let is_unknown = matched.is_empty()
+            || left.broker_error.is_some()
+            || !self.in_outbox.is_empty()
+            || !self.outbox_errors.is_empty();
+        is_unknown
+            || matched.contains(channel)
+            || self.in_ledger.contains_key(channel)
+            || left.in_queue.contains_key(channel)
+            || left.in_dead_letters.contains_key(channel)
+    }
+
+    /// `matched`: the channels on which the cancel found notifications.
+    fn add_commands(
+        &mut self,
+        channel: &str,
+        is_paused: bool,
+        matched: &HashSet<&str>,
+        take_flags: &str,
+    ) {
         let name = shell_quote(channel);
         if !is_paused {
             self.unpaused.push(channel.to_owned());
             self.still_consumed.retain(|consumed| consumed != channel);
+        }
+        if !is_paused && self.may_have_more(channel, matched) {
             self.commands
                 .push(format!("nuncio pause --channel {name} --reason cancelling"));
             self.resume_commands
@@ -322,6 +351,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn no_pause_is_advised_for_a_channel_without_a_match_or_a_backlog() {
+        let mut remaining = Remaining::default();
+        remaining.in_ledger.insert("orders".into(), 1);
+        remaining.unsearched.in_queue.insert("offers".into(), 1);
+        for channel in ["codes", "news", "offers", "orders"] {
+            remaining.add_commands(channel, false, &["news"].into(), "");
+        }
+        let paused = remaining.commands.iter().filter_map(|it| {
+            it.strip_prefix("nuncio pause --channel ")?
+                .split(' ')
+                .next()
+        });
+        assert_eq!(Vec::from_iter(paused), ["news", "offers", "orders"]);
+        assert_eq!(remaining.unpaused.len(), 4);
+    }
+
+    #[test]
     fn a_pause_is_advised_only_if_the_channel_is_not_paused() {
         for is_without_broker in [true, false] {
             for is_paused in [true, false] {
@@ -329,7 +375,7 @@ mod tests {
                     is_without_broker,
                     ..Remaining::default()
                 };
-                remaining.add_commands("sms", is_paused, "");
+                remaining.add_commands("sms", is_paused, &HashSet::new(), "");
                 let text = remaining.render();
                 assert_eq!(text.contains("nuncio pause"), !is_paused, "{text}");
             }

@@ -14,7 +14,7 @@ use crate::ledger::Ledger;
 use crate::ledger::control::decisions::{Action, ItemResult};
 use crate::ledger::query::filter::Filter;
 use crate::ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProofReport, ProviderLogs};
-use crate::ops::cancel::Remaining;
+use crate::ops::cancel::{CancelSelection, Remaining};
 use crate::ops::decision::{FAILED_RESEND_WARNING, Remedy};
 use crate::ops::keys::KeyMatches;
 use crate::ops::resend::LIST_UNREAD;
@@ -139,7 +139,10 @@ pub(super) async fn run(
         closed_keys =
             Some(copies::cancel_later(ledger, args, &keys, decision.is_some(), terminal).await?);
         let planned = plan.changes.iter().filter(|_| dry_run);
-        let planned = planned.map(|change| change.row.id).collect();
+        let selection = CancelSelection {
+            channels: plan.changes.iter().map(|it| &*it.row.channel).collect(),
+            planned: planned.map(|change| change.row.id).collect(),
+        };
         let flags = args.shared.filter.take_flags();
         let count_outbox = async |name: &str, channels: &[&str]| {
             let config = broker().map_err(|errors| errors.to_string())?;
@@ -153,7 +156,7 @@ pub(super) async fn run(
             count_outbox,
             filter,
             &flags,
-            &planned,
+            &selection,
         );
         remaining = Some(found.await?);
     }
