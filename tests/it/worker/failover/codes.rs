@@ -389,3 +389,28 @@ async fn a_repeated_code_replaces_one_in_doubt_follows_a_failed_one_and_overtake
     assert_eq!(last.phase, Phase::Suppressed);
     assert_eq!(send(&world, &publisher, "sms", between).await.phase, Sent);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_that_replaces_its_original_keeps_its_own_resend() {
+    let world = World::new().await;
+    let channel = codes(AtLeastOnce, Supports::Nothing).setting(
+        "same_text_within = \"1h\"\nresend.first = \"100ms\"\nmax_possible_duplicates = 1",
+    );
+    let config = world.config().channel(channel);
+    let publisher = world.publisher(&config).await;
+    let _worker = world.start(&config).await;
+    for (key, age, counted) in [("original", 600, 1), ("repeat", 0, 2)] {
+        let faults = vec![Fault::Fail500; 2];
+        world
+            .sandbox
+            .script([(World::reference("sms", key), faults)])
+            .await;
+        let mut message = code(key, 0, age);
+        message["text"] = "Code 481516".into();
+        publisher.json("sms", &message).await;
+        let row = world
+            .wait_for_row("is parked", "sms", key, |row| row.phase == Parked)
+            .await;
+        assert_eq!((row.sends, row.possible_duplicates), (2, counted), "{key}");
+    }
+}
