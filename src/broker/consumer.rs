@@ -2,6 +2,7 @@
 //! [session](super::session), and starts over when the session ends.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lapin::Connection;
@@ -180,7 +181,7 @@ impl QueueConsumer {
 
     /// Waits until [`Self::wait_for_provider`] must be called again.
     pub(crate) async fn wait_for_route_change(&self) {
-        if self.lane.stores_during_outage() {
+        if self.lane.stores_during_outage() || self.state.is_outage_logged.load(Ordering::Relaxed) {
             tokio::time::sleep(POLL_INTERVAL).await;
         } else {
             self.wait_until(|lane| matches!(lane.route(), Route::Unavailable(_)))

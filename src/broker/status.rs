@@ -22,25 +22,34 @@ pub(super) fn set_paused(lane: &Lane, state: &ConsumerState, yes: bool) {
         let gauge = lane.metrics.channel_stopped.get_or_create_owned(&label);
         gauge.set(is_stopped.into());
     }
+    let name = &lane.channel.name;
+    // An early probe, which comes every few seconds, does not end the outage in the log.
+    let was_logged = state.is_outage_logged.load(Ordering::Relaxed);
+    let is_outage = if yes {
+        !by_operator
+    } else {
+        was_logged && lane.stores_during_outage()
+    };
+    state.is_outage_logged.store(is_outage, Ordering::Relaxed);
+    // `Breakers::poll` logs an operator's pause and its end.
+    match (was_logged, is_outage) {
+        (false, true) if lane.is_over_budget() => {
+            tracing::info!(channel = %name, "channel paused: its budget is exhausted");
+        }
+        (false, true) => {
+            tracing::warn!(channel = %name, "channel paused: all its providers are unavailable");
+        }
+        (true, false) if !by_operator => tracing::info!(channel = %name, "channel resumed"),
+        _ => {}
+    }
     if (was_paused, was_by_operator) == (yes, by_operator) {
         return;
     }
-    let name = &lane.channel.name;
     let label = metrics::channel(name);
     let gauge = lane.metrics.channel_paused.get_or_create_owned(&label);
     gauge.set(i64::from(yes && !by_operator));
-    // `Breakers::poll` logs an operator's pause and its end.
-    if !yes {
-        if !was_by_operator {
-            tracing::info!(channel = %name, "channel resumed");
-        }
-        return;
-    }
-    set_attached(lane, state, true);
-    if lane.is_over_budget() {
-        tracing::info!(channel = %name, "channel paused: its budget is exhausted");
-    } else if !by_operator {
-        tracing::warn!(channel = %name, "channel paused: all its providers are unavailable");
+    if yes {
+        set_attached(lane, state, true);
     }
 }
 

@@ -28,6 +28,8 @@ pub struct ConsumerState {
     /// No provider is available. This does not affect readiness: another process could do no better, and one with new
     /// credentials must be able to start.
     pub paused: AtomicBool,
+    /// The last entry in the log says that the channel is paused, and not by an operator.
+    pub(crate) is_outage_logged: AtomicBool,
     /// An operator has paused the channel.
     pub paused_by_operator: AtomicBool,
     /// How many messages it last found in the queue after a start or an outage, and when.

@@ -149,6 +149,11 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
     let provider = &row.provider;
     let key = row.notification.send_key(row.generation);
     let age = rounded_duration(case.last_request_age);
+    let attempt_end = if case.cause == Doubt::WorkerLost {
+        "the worker's lease ended"
+    } else {
+        "the last attempt"
+    };
     let settle = case
         .capability
         .look_up
@@ -183,12 +188,12 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
         ),
         Evidence::LookUp(LookupResult::Absent) if case.capability.look_up.is_by_recipient() => {
             format!(
-                "asked {provider} for {key}: no message that only this notification explains, {age} after the last attempt{settle}"
+                "asked {provider} for {key}: no message that only this notification explains, {age} after {attempt_end}{settle}"
             )
         }
         Evidence::LookUp(LookupResult::Absent) => {
             let controls = describe_controls(case);
-            let circumstances = format!("{age} after the last attempt{settle}{controls}");
+            let circumstances = format!("{age} after {attempt_end}{settle}{controls}");
             stored_text::empty_lookup(provider, key, &circumstances)
         }
         Evidence::LookUp(LookupResult::Failed { text, .. }) => {

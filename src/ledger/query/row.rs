@@ -9,6 +9,7 @@ use crate::domain::message::notification::RenderedBy;
 use crate::domain::phase::Phase;
 use crate::domain::send::failure::DEFERRED;
 use crate::domain::send::outcome::{Doubt, NotSent};
+use crate::domain::send::settle::Source;
 use crate::domain::stored_text;
 use crate::ledger::claim::submission::NO_RECIPIENT;
 
@@ -116,6 +117,13 @@ impl Row {
     #[must_use]
     pub fn is_deferred(&self) -> bool {
         self.reason.as_deref() == Some(DEFERRED)
+    }
+
+    /// When a retry was accepted. The time of the first request may be that of a refusal, long before.
+    pub(crate) fn retry_accepted_at(&self) -> Option<DateTime<Utc>> {
+        let is_by_response = self.settled_by.as_deref() == Some(Source::Response.as_str());
+        self.settled_at
+            .filter(|_| is_by_response && self.attempt > 1)
     }
 
     /// [`Row::last_text`], unless it is about an attempt before the one that was accepted.

@@ -92,7 +92,7 @@ impl RequestList {
 
     /// One line for each request, and a last one if some have no record.
     pub(crate) fn lines(&self, row: &Row) -> Vec<RichText> {
-        let mut lines: Vec<RichText> = self.0.iter().map(|it| describe(it, row.now)).collect();
+        let mut lines: Vec<RichText> = self.0.iter().map(|it| describe(it, row)).collect();
         if self.lacks_records(row) {
             lines.push("Other requests may have no record: see the history.".into());
         }
@@ -149,7 +149,8 @@ impl RequestList {
 }
 
 /// "04:12:03 twilio: accepted as SM81f3, undelivered, error 30008 (the provider does not know the cause)".
-fn describe(request: &ProviderRequest, now: DateTime<Utc>) -> RichText {
+fn describe(request: &ProviderRequest, row: &Row) -> RichText {
+    let now = row.now;
     let mut line = format::name(request.provider.as_deref().unwrap_or("resend"));
     line.extend(
         request
@@ -186,7 +187,12 @@ fn describe(request: &ProviderRequest, now: DateTime<Utc>) -> RichText {
             .cause
             .map(|cause| format!(" ({})", cause.describe())),
     );
-    let at = request.requested_at.or(request.recorded_at).unwrap_or(now);
+    let at = row
+        .retry_accepted_at()
+        .filter(|_| request.sends == row.sends)
+        .or(request.requested_at)
+        .or(request.recorded_at)
+        .unwrap_or(now);
     let absence = request.provider.as_deref().zip(request.absence());
     let absence = absence.map(|(provider, at)| text![", ", describe_absence(provider, at, now)]);
     text![

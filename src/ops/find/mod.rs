@@ -91,7 +91,11 @@ impl FoundNotification {
 
     /// When it was sent, or else accepted.
     pub(crate) fn time(&self) -> DateTime<Utc> {
-        self.requested_at().unwrap_or(self.row.accepted_at)
+        self.row
+            .retry_accepted_at()
+            .filter(|_| self.row.possible_duplicates == 0)
+            .or(self.requested_at())
+            .unwrap_or(self.row.accepted_at)
     }
 
     /// Its requests, if it was resent.

@@ -70,7 +70,7 @@ async fn without_credit_the_newest_code_probes_for_free_and_its_delivery_release
 
     // No probe is due until both are stored.
     execute(world, "update closed_provider set probed_at = now() + interval '1 h', opens_at = now() + interval '1 h'").await;
-    let _worker = world.start(&shop.config).await;
+    let mut worker = world.start(&shop.config).await;
     for (index, key) in (1..).zip(["older", "newest"]) {
         publisher.json("sms", &message(key, &american(index))).await;
         world
@@ -101,6 +101,9 @@ async fn without_credit_the_newest_code_probes_for_free_and_its_delivery_release
     // Three more requests, and no second refund.
     shop.wait_for_rows("select from budget_usage where used = 13")
         .await;
+    worker.wait_for_log("channel resumed").await;
+    let log = worker.stop().await.stderr;
+    assert_eq!(log.matches("channel paused").count(), 1, "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,5 +144,36 @@ async fn three_people_at_the_limit_of_a_code_channel_are_a_finding_and_one_who_i
             (shop.findings("dropped").await == expected).then_some(())
         })
         .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_was_refused_at_first_is_dated_from_its_acceptance() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing));
+    let reference = World::reference("sms", "k");
+    world
+        .sandbox
+        .script([(reference, vec![Fault::Refuse503])])
+        .await;
+    let _worker = world.start(&config).await;
+    let (publisher, to) = (world.publisher(&config).await, american(0));
+    send(&world, &publisher, "sms", message("k", &to)).await;
+    execute(
+        &world,
+        "update entry set first_request_at = '2020-01-01 04:10:11Z', settled_at = '2020-01-01 04:50:22Z',
+            delivery = 'undelivered', delivery_at = now()",
+    )
+    .await;
+    for command in [["find", &to], ["explain", "k"]] {
+        let text = world.nuncio(&config, &command).await.stdout;
+        // The history rightly has the first claim.
+        let text = text.split("History").next().unwrap();
+        assert!(
+            text.contains("01 04:50") && !text.contains("01 04:10"),
+            "{text}"
+        );
     }
 }
