@@ -1,5 +1,6 @@
 //! docs/reference/commands.md, from the output of `--help`.
 
+use std::collections::{BTreeMap, HashMap};
 use std::process::Command;
 
 use super::{assert_current, capture, row, table_header};
@@ -7,9 +8,16 @@ use super::{assert_current, capture, row, table_header};
 /// Every command has these, so the introduction describes them.
 const COMMON: [&str; 4] = ["help", "--config <CONFIG>", "-h, --help", "-V, --version"];
 
+/// Fewer options are easier to read in place than behind a link.
+const MIN_SHARED: usize = 4;
+
+/// The first command that has each option with that description.
+type FirstUses = HashMap<(String, String), String>;
+
 #[test]
 fn the_reference_of_commands_is_current() {
     let (mut index, mut commands) = (String::new(), String::new());
+    let mut first_uses = FirstUses::new();
     for section in Help::of("").sections {
         if section.title == "Exit codes" {
             index += &format!("\n## Exit codes\n{}", section.table());
@@ -22,14 +30,14 @@ fn the_reference_of_commands_is_current() {
                 section.title,
                 Vec::from_iter(links).join(", ")
             );
-            commands.extend(section.names().map(render));
+            commands.extend(section.names().map(|name| render(name, &mut first_uses)));
         }
     }
     assert_current("docs/reference/commands.md", &(index + &commands));
 }
 
 /// A command and its subcommands.
-fn render(command: &str) -> String {
+fn render(command: &str, first_uses: &mut FirstUses) -> String {
     let help = Help::of(command);
     let level = if command.contains(' ') { "###" } else { "##" };
     let mut text = format!(
@@ -37,14 +45,15 @@ fn render(command: &str) -> String {
         help.description, help.usage
     );
     let mut subcommands = String::new();
-    for section in &help.sections {
+    for mut section in help.sections {
         if section.title == "Commands" {
             subcommands.extend(
                 section
                     .names()
-                    .map(|name| render(&format!("{command} {name}"))),
+                    .map(|name| render(&format!("{command} {name}"), first_uses)),
             );
         } else {
+            section.link_shared(command, first_uses);
             text += &section.table();
         }
     }
@@ -129,6 +138,28 @@ impl Section {
 
     fn names(&self) -> impl Iterator<Item = &str> {
         self.entries.iter().map(|(name, _)| name.as_str())
+    }
+
+    /// Replaces the options that an earlier command has described with one row that names them.
+    fn link_shared(&mut self, command: &str, first_uses: &mut FirstUses) {
+        let mut shared = BTreeMap::<String, Vec<String>>::new();
+        for entry in self.entries.iter().filter(|it| it.0.starts_with("--")) {
+            let first = first_uses.entry(entry.clone()).or_insert(command.into());
+            shared
+                .entry(first.clone())
+                .or_default()
+                .push(entry.0.clone());
+        }
+        shared.retain(|first, names| first != command && names.len() >= MIN_SHARED);
+        for (first, names) in shared {
+            self.entries.retain(|(name, _)| !names.contains(name));
+            let flags = Vec::from_iter(names.iter().filter_map(|it| it.split(' ').next()));
+            let link = format!(
+                "As for [`nuncio {first}`](#nuncio-{})",
+                first.replace(' ', "-")
+            );
+            self.entries.push((flags.join("`, `"), link));
+        }
     }
 
     fn table(&self) -> String {
