@@ -165,7 +165,14 @@ async fn combined_features_hold_when_the_ledger_is_restored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn evidence_and_limits_hold_when_workers_are_killed() {
-    features(Fault::Kill, 4, &["Hidden", "OptedIn", "Undelivered"]).await;
+    let tally = features(Fault::Kill, 4, &["Hidden", "OptedIn", "Undelivered"]).await;
+    for name in [
+        "final log decision: sent",
+        "final log decision: queued",
+        "posts with key_optional",
+    ] {
+        assert!(tally.of(name) > 0, "{name}: {tally}");
+    }
 }
 
 /// `scripts/chaos` runs these on servers of their own, beside the others.

@@ -12,7 +12,7 @@ use reqwest::{Client, Method, RequestBuilder};
 use serde_json::Value;
 
 use super::case::RECEIPTS_LOGIN;
-use super::journal::Fact;
+use super::journal::{Fact, Journal};
 use super::workload::{Message, Workload};
 use crate::fleet::Fleet;
 use crate::harness::{Database, Publisher, wait_until};
@@ -160,17 +160,16 @@ impl Application {
             for _ in 0..2 {
                 let send =
                     async || smtp_client::submit(&listeners.next(&listeners.smtp), body).await;
-                retry(workload, send).await;
+                retry(&workload.journal, send).await;
             }
         } else {
             let post = async || listeners.call_api(Method::POST, "", body.to_string()).await;
-            workload.record_phases(&retry(workload, post).await);
+            workload.record_phases(&retry(&workload.journal, post).await);
         }
     }
 }
 
-async fn retry<T>(workload: &Workload, attempt: impl AsyncFn() -> Option<T>) -> T {
-    let journal = &workload.journal;
+pub async fn retry<T>(journal: &Journal, attempt: impl AsyncFn() -> Option<T>) -> T {
     wait_until("a message is accepted", async || {
         let response = attempt().await;
         if response.is_none() {

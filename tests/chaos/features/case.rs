@@ -48,8 +48,19 @@ const FACTORS: &[&[&str]] = &[
     &["", "rules"],
 ];
 
-/// Levels that only fixed cases have, because each needs all of [`DELIVERY_RESEND`], and minutes of skipped time.
-const FIXED_LEVELS: [&str; 3] = ["dead-spare", "blamed-account", "lost-receipts"];
+/// Levels that only fixed cases have, because each needs certain others.
+const FIXED_LEVELS: [&str; 6] = [
+    // These need all of `DELIVERY_RESEND`, and minutes of skipped time.
+    "dead-spare",
+    "blamed-account",
+    "lost-receipts",
+    // Needs the levels whose keys it replaces: see `Case::use_purpose`.
+    "purpose",
+    // Needs `rules` on an email channel.
+    "invalid-entries",
+    // Needs at-most-once without evidence, which leaves messages parked.
+    "log-decision",
+];
 
 /// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients or a spare.
 pub const REGRESSIONS: [&[&str]; 11] = [
@@ -118,7 +129,7 @@ pub const REGRESSIONS: [&[&str]; 11] = [
 ];
 
 /// More of those, about evidence from logs and about limits.
-pub const EVIDENCE_REGRESSIONS: [&[&str]; 10] = [
+pub const EVIDENCE_REGRESSIONS: [&[&str]; 11] = [
     &["at-most-once", "receipts", "new-scope", "resend-failures"],
     &[
         "at-most-once",
@@ -145,9 +156,24 @@ pub const EVIDENCE_REGRESSIONS: [&[&str]; 10] = [
         "no-credit",
         "daily-budget",
     ],
-    &["at-least-once", "http", "per-recipient", "provider-outage"],
+    &[
+        "at-least-once",
+        "http",
+        "per-recipient",
+        "provider-outage",
+        "rules",
+        "invalid-entries",
+    ],
     &["at-most-once", "log", "incident"],
     &["at-least-once", "log", "incident"],
+    &[
+        "at-most-once",
+        "per-recipient",
+        "purpose",
+        "rules",
+        "invalid-entries",
+        "log-decision",
+    ],
 ];
 
 /// Doubt beside a spare, with each kind of evidence, and the deadline without a spare.
@@ -233,7 +259,7 @@ pub const RESEND_WITHOUT_SPARE: [&str; 3] = ["at-least-once", "receipts", "undel
 pub const RESEND_WAITS: [&[&str]; 9] = [
     &["dead-spare", "two-providers", "cancel"],
     &["dead-spare", "two-providers", "http", "pause-channel"],
-    &["blamed-account", "outbox"],
+    &["blamed-account", "outbox", "purpose"],
     &["blamed-account", "login-codes", "budget"],
     &["blamed-account", "http", "delete"],
     &["blamed-account", "bulk-cancel", "pause-provider"],
@@ -292,7 +318,13 @@ pub const LOGIN_CODES: [&[&str]; 10] = [
         "undelivered",
         "http",
     ],
-    &["at-least-once", "same-text", "deadline", "provider-outage"],
+    &[
+        "at-least-once",
+        "same-text",
+        "deadline",
+        "provider-outage",
+        "purpose",
+    ],
     &["at-most-once", "same-text", "replay+log"],
 ];
 
@@ -558,17 +590,39 @@ impl Case {
                 channel.settle
             ));
         }
+        if self.has("purpose") && deployment != Deployment::PreviousRelease {
+            self.use_purpose(&mut channel);
+        }
         if self.has("rules") && !self.has("smtp") {
             channel = channel.setting(&format!(
                     "[[channels.{name}.rules]]\nwhen = 'event.cancel'\ncancel = true\nkey = '{{{{ event.cancel }}}}'"
 ));
-            channel = channel.setting(&self.rules(name));
+            channel = channel.setting(&self.rules(name, deployment));
         }
         channel
     }
 
+    /// Leaves the policy and one key to a purpose, so that the judge's rules for them check its values.
+    fn use_purpose(&self, channel: &mut Channel) {
+        let (purpose, line, replacement) = if self.has("at-most-once") {
+            // The provider's request has no field for the link.
+            (
+                "marketing",
+                "per_recipient = \"3/d\"",
+                "one_click_unsubscribe = false",
+            )
+        } else if self.has("login-codes") {
+            ("codes", "latest_only = true", "")
+        } else {
+            ("transactional", "resend.undelivered = true", "")
+        };
+        assert!(channel.more.contains(line), "[{self}] lacks {line}");
+        channel.more = channel.more.replace(line, replacement);
+        channel.purpose = Some(purpose);
+    }
+
     /// Rules that read a message as an event, and render the same message.
-    fn rules(&self, channel: &str) -> String {
+    fn rules(&self, channel: &str, deployment: Deployment) -> String {
         let mut names = vec![
             "key",
             "occurred_at",
@@ -586,9 +640,12 @@ impl Case {
         if !self.is_sms() {
             names.extend(["subject", "cc", "bcc"]);
         }
-        let fields = names
-            .iter()
-            .map(|name| format!("{name} = \"{{{{ event.{name} | default('') }}}}\"\n"));
+        // The previous release refuses the whole event.
+        let has_invalid = self.has("invalid-entries") && deployment != Deployment::PreviousRelease;
+        let fields = names.iter().map(|name| match *name {
+            "to" if has_invalid => "to = { each = \"[none, event.to, 'nobody']\" }\n".to_owned(),
+            _ => format!("{name} = \"{{{{ event.{name} | default('') }}}}\"\n"),
+        });
         let rule = format!(
             "[[channels.{channel}.rules]]\n{}",
             String::from_iter(fields)

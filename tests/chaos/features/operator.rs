@@ -168,7 +168,7 @@ impl Operator<'_> {
         let command = format!("cancel --channel {channel} {filter}");
         let sent = format!("--channel {channel} --phase sent {filter}");
         let sent = self.stage.list(&sent, "id").await;
-        let Some(result) = self.change_many(&command).await else {
+        let Ok(result) = self.stage.change_many(&command).await else {
             return;
         };
         if !result["decision"].is_null() {
@@ -261,11 +261,20 @@ impl Operator<'_> {
             .file(self.stage.config)
             .with_extension("keys");
         std::fs::write(&file, keys.join("\n")).expect("the test's folder is writable");
-        self.change_many(&format!(
+        let command = format!(
             "resolve --channel {channel} {decision} --keys={}",
             file.display()
-        ))
-        .await;
+        );
+        let result = self.stage.change_many(&command).await;
+        if decision.contains("--proof-listing") {
+            let outcome = match result {
+                Ok(result) if result["changed"] == 0 => "without effect",
+                Ok(_) => "applied",
+                Err(_) => "refused",
+            };
+            let mut tally = self.stage.tally.lock().expect("not poisoned");
+            tally.count(&format!("log decisions: {outcome}"), 1);
+        }
         messages
     }
 
@@ -461,29 +470,5 @@ impl Operator<'_> {
         self.stage
             .nuncio(&format!("{command} --by ann --reason test"))
             .await
-    }
-
-    /// Previews and confirms a bulk command, again if the count has changed in between.
-    async fn change_many(&self, command: &str) -> Option<Value> {
-        for _ in 0..4 {
-            let (_, plan) = self.change(&format!("{command} --dry-run")).await;
-            // The round's faults also make a log incomplete or unreachable.
-            if plan
-                .as_str()
-                .is_some_and(|error| error.contains("the log "))
-            {
-                continue;
-            }
-            let count = plan["fit"]
-                .as_u64()
-                .unwrap_or_else(|| panic!("{command}: {plan}"));
-            let (_, result) = self
-                .change(&format!("{command} --yes --expect {count}"))
-                .await;
-            if result.is_object() {
-                return Some(result);
-            }
-        }
-        None
     }
 }

@@ -21,6 +21,7 @@ use super::case::{
 };
 use super::fault::Fault;
 use super::housekeeping;
+use super::incidents::{self, Pagers};
 use super::journal::Fact;
 use super::judge::Judge;
 use super::operator::Operator;
@@ -28,12 +29,16 @@ use super::outcome::{LedgerDump, Outcome};
 use super::provider::Provider;
 use super::stage::Stage;
 use super::workload::Workload;
+use super::{keyless, log_decision};
 use crate::harness::{Database, Proxy, World};
 use crate::smtp_client;
 use crate::tally::Tally;
 
 /// The rounds that share one covering array. More channels at once overload two cores.
 const PARTS: usize = 3;
+
+/// The part that also has the channel with `key_optional`.
+const KEYLESS_PART: usize = 4;
 
 /// Only one round at a time is under load. Others may wait for their last rows meanwhile.
 static LOAD: Mutex<()> = Mutex::const_new(());
@@ -122,7 +127,14 @@ impl Round {
         );
         config.end += &smtp_client::intake_sections();
         config.end += housekeeping::SECTION;
-        let [mut previous, mut redeployed, mut funded] = [(); 3].map(|()| config.clone());
+        let mut previous = config.clone();
+        let pagers = Arc::<Pagers>::default();
+        config.end += &incidents::sections(serve(&mut servers, pagers.router()).await);
+        if self.part == KEYLESS_PART {
+            previous = previous.channel(keyless::channel(Deployment::PreviousRelease));
+            config = config.channel(keyless::channel(Deployment::First));
+        }
+        let [mut redeployed, mut funded] = [(); 2].map(|()| config.clone());
         housekeeping::prepare(&world).await;
         let mut first_providers = Vec::new();
         for workload in &workloads {
@@ -155,6 +167,7 @@ impl Round {
             },
             ledger_lock: RwLock::new(()),
             fault_over: CancellationToken::new(),
+            tally: Tally::default().into(),
         };
         let previous = (self.fault == Fault::Upgrade).then_some(&previous);
         let mut fleet = stage.start(previous, &redeployed).await;
@@ -174,10 +187,18 @@ impl Round {
                 .run(rng.fork())
             },
         ));
+        let mut posts = Vec::new();
+        let keyless_producer = async {
+            if self.part == KEYLESS_PART {
+                posts = keyless::post_all(&stage).await;
+            }
+        };
         let play = async {
             tokio::join!(
                 producers,
+                keyless_producer,
                 operators,
+                incidents::add_ended(&stage),
                 self.fault.inject(&stage, &mut fleet, rng)
             );
             drop(load);
@@ -185,6 +206,7 @@ impl Round {
             stage.record_findings().await;
             stage.drain(&mut fleet, &funded).await;
             stage.end_resend_waits().await;
+            pagers.await_posts(&stage).await;
             stage.record_findings().await;
         };
         tokio::select! {
@@ -194,22 +216,47 @@ impl Round {
         }
         fleet.stop().await;
         assert_eq!(world.count_log_lines("panicked"), 0, "a worker panicked");
-        self.judge(&stage).await
+        let mut tally = self.judge(&stage).await;
+        tally.count("posts with key_optional", posts.len() as u64);
+        self.report(
+            &mut tally,
+            "key_optional",
+            &keyless::violations(&stage, &posts).await,
+        );
+        let found = pagers
+            .violations(&stage, self.may_lose_claims(), &mut tally)
+            .await;
+        self.report(&mut tally, "incidents", &found);
+        // Last, because it changes the ledger.
+        for workload in workloads.iter().filter(|it| it.case.has("log-decision")) {
+            let found = log_decision::violations(&stage, workload, &mut tally).await;
+            self.report(&mut tally, "log decision", &found);
+        }
+        tally
+    }
+
+    /// A lost connection or a restore can leave a claim without a result, as a crash does. `lost-receipts` has a kill.
+    fn may_lose_claims(&self) -> bool {
+        self.fault != Fault::Rolling || self.cases.iter().any(|case| case.has("lost-receipts"))
+    }
+
+    fn report(&self, tally: &mut Tally, rule: &str, violations: &[String]) {
+        for evidence in violations {
+            tally.count("violations", 1);
+            tally.count(&format!("violations: {rule}"), 1);
+            eprintln!("VIOLATION {rule}: {} {evidence}", self.name());
+        }
     }
 
     async fn judge(&self, stage: &Stage<'_>) -> Tally {
-        let mut tally = Tally::default();
+        let mut tally = stage.tally.lock().expect("not poisoned").clone();
         let ledger = LedgerDump::read(stage).await;
-        for evidence in stage.wrong_balances().await {
-            tally.count("violations", 1);
-            tally.count("violations: wrong balance", 1);
-            eprintln!("VIOLATION wrong balance: {} {evidence}", self.name());
-        }
-        for evidence in housekeeping::violations(stage.world).await {
-            tally.count("violations", 1);
-            tally.count("violations: housekeeping", 1);
-            eprintln!("VIOLATION housekeeping: {} {evidence}", self.name());
-        }
+        self.report(&mut tally, "wrong balance", &stage.wrong_balances().await);
+        self.report(
+            &mut tally,
+            "housekeeping",
+            &housekeeping::violations(stage.world).await,
+        );
         for workload in stage.workloads {
             let (case, all) = (&workload.case, &ledger.outcomes(workload));
             let start = workload.journal.time(0).timestamp_millis();

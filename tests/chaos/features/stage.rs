@@ -1,7 +1,7 @@
 //! The running system of a feature round, shared by the fault and the operators.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nuncio::domain::health::FindingCode;
@@ -15,11 +15,13 @@ use uuid::Uuid;
 
 use super::application::Application;
 use super::journal::{Fact, Journal, Millis};
+use super::keyless;
 use super::log::LATE_LAG;
 use super::outcome::is_cancelled_ahead;
 use super::workload::{LIST_KEY, Workload};
 use crate::fleet::Fleet;
 use crate::harness::{Config, Deadline, Proxy, World};
+use crate::tally::Tally;
 
 /// After this long without progress, the remaining rows wait for a lease or a receipt.
 const IDLE: Millis = 7000;
@@ -41,6 +43,8 @@ pub struct Stage<'a> {
     /// Commands share it; a restore takes it exclusively.
     pub ledger_lock: RwLock<()>,
     pub fault_over: CancellationToken,
+    /// What the operators count.
+    pub tally: Mutex<Tally>,
 }
 
 impl<'a> Stage<'a> {
@@ -125,6 +129,26 @@ impl<'a> Stage<'a> {
             ended.code == Some(0),
             serde_json::from_str(&ended.stdout).unwrap_or(Value::String(ended.stderr)),
         )
+    }
+
+    /// Previews and confirms a bulk command, again if the count has changed in between. Fails with the last error.
+    pub async fn change_many(&self, command: &str) -> Result<Value, Value> {
+        let command = format!("{command} --by ann --reason test");
+        let mut output = Value::Null;
+        for _ in 0..4 {
+            (_, output) = self.nuncio(&format!("{command} --dry-run")).await;
+            // No fault reaches a command or a listing, and a preview reports an incomplete log in its JSON.
+            let count = output["fit"]
+                .as_u64()
+                .unwrap_or_else(|| panic!("{command}: {output}"));
+            (_, output) = self
+                .nuncio(&format!("{command} --yes --expect {count}"))
+                .await;
+            if output.is_object() {
+                return Ok(output);
+            }
+        }
+        Err(output)
     }
 
     /// One field of each row that `nuncio list` prints.
@@ -384,7 +408,14 @@ impl<'a> Stage<'a> {
     /// How many notifications are open, and how many others await their event.
     async fn pending(&self) -> (usize, usize) {
         let rows = self.world.rows().await;
-        let (mut open, mut unreported) = (0, 0);
+        let mut open = rows
+            .iter()
+            .filter(|row| {
+                row.channel == keyless::CHANNEL
+                    && matches!(row.phase, Phase::Queued | Phase::Sending)
+            })
+            .count();
+        let mut unreported = 0;
         for workload in self.workloads {
             for index in workload.select(|message| !message.is_for_tomorrow()) {
                 let row = |id| rows.iter().find(|row| row.id == id);

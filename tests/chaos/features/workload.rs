@@ -303,6 +303,9 @@ fn draw_script(case: &Case, rng: &mut Rng) -> Vec<Behavior> {
     if case.has("lost-receipts") {
         return Vec::new();
     }
+    if case.has("log-decision") && rng.bool() {
+        return Vec::from_iter(rng.choice([Behavior::LoseResponse, Behavior::LoseRequest]));
+    }
     let faults = if rng.bool() { 0 } else { rng.usize(1..=3) };
     let mut script: Vec<_> = (0..faults)
         .filter_map(|_| rng.choice(Behavior::FAULTS))

@@ -32,6 +32,8 @@ pub struct Channel {
     pub kind: &'static str,
     /// What to do when doubt cannot be resolved.
     pub policy: Policy,
+    /// Written instead of `policy`, which it must imply.
+    pub purpose: Option<&'static str>,
     pub supports: Supports,
     /// Total time of one request.
     pub request_timeout: String,
@@ -88,6 +90,7 @@ impl Channel {
             name: name.to_owned(),
             kind: "sms",
             policy,
+            purpose: None,
             supports,
             request_timeout: "20s".into(),
             lease: "60s".into(),
@@ -378,15 +381,18 @@ impl Config {
         } else {
             resend
         };
+        let policy = match channel.purpose {
+            Some(purpose) => format!("purpose = \"{purpose}\""),
+            None => format!("policy = \"{}\"", channel.policy),
+        };
         let mut providers = vec![name];
         providers.extend(channel.fallbacks.iter().map(|(name, _)| name));
         write!(
             toml,
-            "[channels.{name}]\nkind = \"{}\"\npolicy = \"{}\"\nproviders = {providers:?}\n\
+            "[channels.{name}]\nkind = \"{}\"\n{policy}\nproviders = {providers:?}\n\
              queue = \"{}\"\nqueue_type = \"{}\"\nconcurrency = {}\nlease = \"{}\"\n\
              max_sends = {}\n{retry}\n{resend}\n{}",
             channel.kind,
-            channel.policy,
             self.queue(name),
             channel.queue_type,
             channel.concurrency,
