@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::language::{self, AmountFormat};
 use super::operands::{FACTOR, MIXED, NUMERIC};
-use super::{event, recipients, scope};
+use super::{event, scope};
 use crate::domain::gate::wall_clock;
 use crate::domain::message::html;
 use crate::domain::message::time::{ParsedTime, parse_time, was_never_set};
@@ -53,8 +53,6 @@ pub(super) fn add_all(environment: &mut Environment<'static>) {
     environment.add_filter(FACTOR, factor);
     environment.add_filter(MIXED, mixed);
     environment.add_filter("join", join);
-    environment.add_filter("map", recipients::map);
-    environment.add_filter("selectattr", recipients::selectattr);
     environment.add_filter("default", default);
     environment.add_filter("d", default);
     // Otherwise `is not none` would hold for a missing field.

@@ -6,6 +6,7 @@ pub(crate) mod advice;
 mod event;
 mod filters;
 mod language;
+mod lists;
 mod operands;
 mod recipients;
 mod scope;

@@ -1,12 +1,8 @@
 //! Recipients that `each` takes from an event's list. One invalid entry must not stop the email for the others.
 
-use std::borrow::Cow;
-
-use minijinja::value::{Rest, ValueOrKwargs};
-use minijinja::{Error, ErrorKind, State, Value, filters};
+use minijinja::Value;
 use serde_json::Value as Json;
 
-use super::scope::{IS_LIST, REQUIRES_ATTRIBUTES};
 use super::templates::TemplateError;
 use super::{FieldTemplate, RECIPIENT_FIELDS, Rule, Rules};
 use crate::domain::message::copies::DroppedRecipient;
@@ -110,49 +106,4 @@ fn read_entry(entry: &Value, smtputf8: bool) -> Result<Option<&str>, &'static st
         Some(text) if text.contains('\0') => Err("contains U+0000"),
         Some(text) => recipient::read_new(Kind::Email, text, None, smtputf8).map(|_| Some(text)),
     }
-}
-
-/// In a list of recipients, an entry that lacks what `map` needs becomes missing, and so fails alone.
-pub(super) fn map(
-    state: &mut State,
-    list: Value,
-    arguments: Rest<ValueOrKwargs>,
-) -> Result<Vec<Value>, Error> {
-    if state.lookup(IS_LIST).is_none() || !list.is_true() {
-        return filters::map(state, list, arguments);
-    }
-    let mut mapped = Vec::new();
-    for entry in list.try_iter()? {
-        match filters::map(state, vec![entry].into(), Rest(arguments.0.clone())) {
-            Err(error) if error.kind() == ErrorKind::UndefinedError => {
-                mapped.push(Value::UNDEFINED)
-            }
-            result => mapped.extend(result?),
-        }
-    }
-    Ok(mapped)
-}
-
-/// Under [`REQUIRES_ATTRIBUTES`], fails if no entry has the attribute, which suggests a misspelling.
-pub(super) fn selectattr(
-    state: &mut State,
-    list: Value,
-    attribute: Cow<'_, str>,
-    test: Option<Cow<'_, str>>,
-    arguments: Rest<ValueOrKwargs>,
-) -> Result<Vec<Value>, Error> {
-    let defined = Some("defined".into());
-    if state.lookup(REQUIRES_ATTRIBUTES).is_some() && list.is_true() && test != defined {
-        let found = filters::selectattr(
-            state,
-            list.clone(),
-            attribute.clone(),
-            defined,
-            Rest(Vec::new()),
-        )?;
-        if found.is_empty() {
-            return Err(ErrorKind::UndefinedError.into());
-        }
-    }
-    filters::selectattr(state, list, attribute, test, arguments)
 }

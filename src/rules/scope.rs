@@ -31,12 +31,6 @@ const FIELDS_WITHOUT_VARS: [&str; 4] = ["key", "occurred_at", "data", "language"
 /// The variable by which filters recognize an identity field, also in included files. No template can spell it.
 const IS_IDENTITY: &str = "is identity";
 
-/// Likewise for the expression of an `each`.
-pub(super) const IS_LIST: &str = "is list";
-
-/// Likewise for the test of whether its empty result is meant.
-pub(super) const REQUIRES_ATTRIBUTES: &str = "requires attributes";
-
 /// The rules for one field, which also apply to the files that it includes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scope {

@@ -13,9 +13,9 @@ use minijinja::{
 use super::RuleError;
 use super::event::Variables;
 use super::filters::{self, INVALID, invalid};
-use super::language;
 use super::operands::{self, FACTOR, MIXED, NUMBER};
 use super::scope::{self, Scope};
+use super::{language, lists};
 use crate::domain::message::unsubscribe::MARKER;
 use crate::section::values::unknown_name;
 
@@ -52,6 +52,7 @@ static BASE: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment.set_path_join_callback(|name, parent| beside(parent, name).into());
     environment.set_formatter(print);
     filters::add_all(&mut environment);
+    lists::add_filters(&mut environment);
     environment
 });
 
@@ -264,31 +265,10 @@ impl Expression {
         Ok(strings)
     }
 
-    /// Whether it gives an empty list, and not merely for lack of a field: filters such as `map` take null for an empty
-    /// list, and `selectattr` finds nothing under a misspelled name.
+    /// Whether it gives an empty list, and not merely for lack of a field: see [`super::lists`].
     pub(super) fn is_empty_list(&self, variables: &Value) -> bool {
-        let is_null = |path: &str| {
-            path.split('.')
-                .try_fold(self.scope.context(variables), |it, name| it.get_attr(name))
-                .is_ok_and(|it| it.is_none())
-        };
-        // `event.x or []` and `event.x | default([])` expect the null.
-        let source = String::from_iter(self.description.split_whitespace());
-        let is_filtered = |path: &str| {
-            source
-                .split(&format!("{path}|"))
-                .skip(1)
-                .any(|it| !it.starts_with("default(") && !it.starts_with("d("))
-        };
         self.evaluate_list(variables).is_ok_and(|it| it.is_empty())
-            && !self
-                .compiled
-                .undeclared_variables(true)
-                .iter()
-                .any(|path| is_filtered(path) && is_null(path))
-            && self
-                .evaluate_with(scope::REQUIRES_ATTRIBUTES, variables)
-                .is_ok()
+            && self.evaluate_with(lists::IS_STRICT, variables).is_ok()
     }
 
     fn evaluate_with(&self, flag: &str, variables: &Value) -> Result<Value, Error> {
@@ -306,7 +286,7 @@ impl Expression {
 
     pub(super) fn evaluate_list(&self, variables: &Value) -> Result<Vec<Value>, TemplateError> {
         let items = self
-            .evaluate_with(scope::IS_LIST, variables)
+            .evaluate_with(lists::IS_EACH, variables)
             .and_then(|list| {
                 if list.is_undefined() || list.is_none() {
                     return Err(ErrorKind::UndefinedError.into());
