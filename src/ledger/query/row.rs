@@ -122,7 +122,9 @@ impl Row {
     /// When a retry was accepted. The time of the first request may be that of a refusal, long before.
     pub(crate) fn retry_accepted_at(&self) -> Option<DateTime<Utc>> {
         let is_by_response = self.settled_by.as_deref() == Some(Source::Response.as_str());
+        // A new response rule can settle it days after the request.
         self.settled_at
+            .min(self.last_request_at)
             .filter(|_| is_by_response && self.attempt > 1)
     }
 
