@@ -236,14 +236,18 @@ impl<'a> Stage<'a> {
         list
     }
 
-    /// Describes each channel whose balance disagrees with its rows. No worker may be running.
-    pub async fn wrong_balances(&self) -> Vec<String> {
+    async fn catch_up_stats(&self) {
         let ledger = Ledger::open(self.world.database.url.as_str()).expect("the URL is valid");
         ledger
             .catch_up_stats()
             .await
             .expect("statistics are collected");
         ledger.close().await;
+    }
+
+    /// Describes each channel whose balance disagrees with its rows. No worker may be running.
+    pub async fn wrong_balances(&self) -> Vec<String> {
+        self.catch_up_stats().await;
         let (rows, output) = (self.world.rows().await, self.acknowledge_findings().await);
         let balances = output["balance"]
             .as_array()
@@ -394,7 +398,10 @@ impl<'a> Stage<'a> {
     /// Ages leases and the circuit breakers' pauses, and ends the waits for trials. Those reach minutes, so two requests
     /// that meet scripted faults would otherwise outlast the wait for progress. An avoided provider stays avoided.
     async fn skip_time(&self) {
+        // The skip moves `accepted_at`, after which the collector would discard a pending change as that of a pruned row.
+        self.catch_up_stats().await;
         self.world.advance_time(TIME_SKIP).await;
+        self.catch_up_stats().await;
         sqlx::query("with on_trial as (
                 update failing_provider set record = jsonb_set(record, '{avoidance,trials_from}', to_jsonb(now()))
                 where (record #>> '{avoidance,trials_from}')::timestamptz > now())
