@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::journal::Fact;
 use super::stage::Stage;
 use crate::fleet::Fleet;
-use crate::harness::Flow;
+use crate::harness::{Flow, wait_until};
 
 /// The worker that is killed or frozen. The other one starts first and so delivers the events,
 /// which would otherwise wait a minute for a takeover.
@@ -151,6 +151,15 @@ impl Fault {
         }
         stage.application.listeners.discover(fleet).await;
         fleet.ready().await;
+        // Until then, commands refuse the ledger.
+        wait_until("the gap's rows are marked", async || {
+            let is_done = sqlx::query_scalar("select bool_and(done) is true from gap");
+            let is_done = is_done
+                .fetch_one(&mut stage.world.database.session().await)
+                .await;
+            is_done.ok().filter(|it: &bool| *it)
+        })
+        .await;
         stage.record(&Fact::Stalled { since });
     }
 }
