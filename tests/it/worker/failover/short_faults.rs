@@ -71,6 +71,24 @@ async fn without_credit_the_newest_code_probes_for_free_and_its_delivery_release
     // No probe is due until both are stored.
     execute(world, "update closed_provider set probed_at = now() + interval '1 h', opens_at = now() + interval '1 h'").await;
     let mut worker = world.start(&shop.config).await;
+    worker.wait_for_log("channel paused").await;
+    // A probe comes due with no code to make it.
+    for (change, paused) in [
+        (
+            "update closed_provider set probed_at = null, closed_since = now() - interval '1 h'",
+            0.0,
+        ),
+        (
+            "update closed_provider set probed_at = now() + interval '1 h'",
+            1.0,
+        ),
+    ] {
+        execute(world, change).await;
+        wait_until("the consumer has seen it", async || {
+            (worker.metrics().await.sum("nuncio_channel_paused", "") == paused).then_some(())
+        })
+        .await;
+    }
     for (index, key) in (1..).zip(["older", "newest"]) {
         publisher.json("sms", &message(key, &american(index))).await;
         world
