@@ -404,7 +404,11 @@ impl<'a> Stage<'a> {
         self.catch_up_stats().await;
         sqlx::query("with on_trial as (
                 update failing_provider set record = jsonb_set(record, '{avoidance,trials_from}', to_jsonb(now()))
-                where (record #>> '{avoidance,trials_from}')::timestamptz > now())
+                where (record #>> '{avoidance,trials_from}')::timestamptz > now()),
+             -- An interrupted reconciliation would look only for newer rows, and give a backdated row's record to another.
+             rescanned as (
+                update reconcile_run
+                set checkpoint = jsonb_set(checkpoint::jsonb, '{scan}', to_jsonb('epoch'::timestamptz))::json)
              update closed_provider set opens_at = opens_at - $1")
             .bind(TIME_SKIP)
             .execute(&self.world.database.pool)
