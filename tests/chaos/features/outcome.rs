@@ -54,7 +54,6 @@ pub struct RecordedRequest {
 struct Row {
     id: Uuid,
     phase: Phase,
-    sends: i32,
     delivery: Option<Delivery>,
     possible_duplicates: i32,
     was_in_doubt: bool,
@@ -66,15 +65,9 @@ struct Row {
     is_erased: bool,
 }
 
-/// If the row under a message's key can have stopped copies from being inserted, the phase that this gives them.
-pub fn phase_of_stopped_copies(phase: Phase, lacks_recipient: bool, sends: i32) -> Option<Phase> {
-    // After a restore, the log can prove that the first copy, whose id the row has, was sent before the cancel.
-    let phase = if phase == Phase::Sent && sends == 0 {
-        Phase::Unconfirmed
-    } else {
-        phase
-    };
-    (lacks_recipient && matches!(phase, Phase::Cancelled | Phase::Unconfirmed)).then_some(phase)
+/// Whether the row under a message's key can have stopped copies from being inserted.
+pub fn is_cancelled_ahead(phase: Phase, lacks_recipient: bool) -> bool {
+    lacks_recipient && matches!(phase, Phase::Cancelled | Phase::Unconfirmed)
 }
 
 /// The whole ledger at the end of a round.
@@ -92,7 +85,7 @@ impl LedgerDump {
     pub async fn read(stage: &Stage<'_>) -> Self {
         let mut session = stage.world.database.session().await;
         let rows = sqlx::query_as(
-            "select id, phase, sends, delivery, possible_duplicates, first_request_at, settled_at,
+            "select id, phase, delivery, possible_duplicates, first_request_at, settled_at,
                 doubt_since is not null or exists (
                     select from history where notification_id = n.id and event = 'decision') as was_in_doubt,
                 exists (select from recipient_message
@@ -151,12 +144,11 @@ impl LedgerDump {
             let message = self
                 .row(workload.message_id(index))
                 .filter(|_| !workload.case.has("smtp"))?;
-            return phase_of_stopped_copies(message.phase, message.is_forgotten, message.sends)
-                .map(|phase| RowState {
-                    phase: Some(phase),
-                    is_cancelled_ahead: true,
-                    ..RowState::default()
-                });
+            return is_cancelled_ahead(message.phase, message.is_forgotten).then(|| RowState {
+                phase: Some(message.phase),
+                is_cancelled_ahead: true,
+                ..RowState::default()
+            });
         };
         let period = row
             .first_request_at

@@ -17,7 +17,7 @@ use super::application::Application;
 use super::journal::{Fact, Journal, Millis};
 use super::keyless;
 use super::log::LATE_LAG;
-use super::outcome::phase_of_stopped_copies;
+use super::outcome::is_cancelled_ahead;
 use super::workload::{LIST_KEY, Workload};
 use crate::fleet::Fleet;
 use crate::harness::{Config, Deadline, Proxy, World};
@@ -431,10 +431,7 @@ impl<'a> Stage<'a> {
             for index in workload.select(|message| !message.is_for_tomorrow()) {
                 let row = |id| rows.iter().find(|row| row.id == id);
                 let is_stopped = row(workload.message_id(index))
-                    .and_then(|row| {
-                        phase_of_stopped_copies(row.phase, row.recipient.is_empty(), row.sends)
-                    })
-                    .is_some();
+                    .is_some_and(|row| is_cancelled_ahead(row.phase, row.recipient.is_empty()));
                 match row(workload.id(index)).map(|row| row.phase) {
                     None if is_stopped => {}
                     None | Some(Phase::Queued | Phase::Sending) => open += 1,
