@@ -22,7 +22,7 @@ use crate::domain::health::alert::{
 use crate::domain::health::history::{FindingChange, FindingEvent, FindingKey};
 use crate::domain::health::local::{LocalFindings, REPEAT_AFTER, is_posted_by_incident};
 use crate::ledger::LedgerError;
-use crate::ledger::status::alerts::DueAlert;
+use crate::ledger::incident::alerts::DueAlert;
 use crate::ops::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
 use crate::ops::incident::cost::IncidentCost;
 use crate::periodic::schedule;

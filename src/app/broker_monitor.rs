@@ -9,7 +9,7 @@ use super::RunningProcess;
 use crate::broker::alarm::AlarmProbe;
 use crate::broker::topology::OnMismatch;
 use crate::domain::health::FindingCode::BrokerBlocked;
-use crate::ledger::status::broker_incidents::BrokerIncident;
+use crate::ledger::incident::broker_incidents::BrokerIncident;
 use crate::periodic::{repeat, schedule};
 
 /// How often alarms are probed, and lasting incidents recorded again. They expire after a minute.

@@ -11,7 +11,7 @@ use super::{Role, RunningProcess};
 use crate::config::{AlertsConfig, WebhookConfig};
 use crate::domain::sanitize::sanitize;
 use crate::ledger::Ledger;
-use crate::ledger::status::processes::ProcessInfo;
+use crate::ledger::process::processes::ProcessInfo;
 use crate::periodic::Pass;
 use crate::periodic::schedule::{self, Runner, Task};
 use crate::provider::Provider;

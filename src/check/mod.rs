@@ -25,7 +25,7 @@ use serde::{Serialize, Serializer};
 use crate::config::effective::EffectiveSetting;
 use crate::config::purpose::{Condition, Purpose};
 use crate::config::{Channel, Config, describe_copies, max_copies, timeout};
-use crate::ledger::control::pauses::Pause;
+use crate::ledger::operator::pauses::Pause;
 use crate::ops::alerts::post_test;
 use crate::ops::status::outages::PauseJson;
 use crate::outbox;

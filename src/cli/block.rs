@@ -12,7 +12,7 @@ use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::domain::recipient::{country, destination};
 use crate::ledger::Ledger;
-use crate::ledger::control::blocks::BLOCKS_MIGRATION;
+use crate::ledger::operator::blocks::BLOCKS_MIGRATION;
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ops::{OpsError, operator};
 use crate::output::format;

@@ -6,7 +6,7 @@ use crate::cli::exit::{DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
-use crate::ledger::control::decisions::{BulkDecision, ItemResult, SkippedItem};
+use crate::ledger::operator::decisions::{BulkDecision, ItemResult, SkippedItem};
 use crate::ops::{OpsError, bulk};
 use crate::output::format;
 use crate::output::progress::Progress;

@@ -9,7 +9,7 @@ use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::domain::evidence::gap::GapSignal;
 use crate::ledger::Ledger;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::query::filter::Moment;
 use crate::ledger::restore::gaps::ByChannel;
 use crate::ledger::restore::report::RecordedGap;

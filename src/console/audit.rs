@@ -10,7 +10,7 @@ use super::Console;
 use super::render::links;
 use super::render::page::{ConsoleError, ConsolePage};
 use super::render::paging::{Pager, Paging, invalid_cursor};
-use crate::ledger::control::audit::{AuditCursor, AuditEntry};
+use crate::ledger::operator::audit::{AuditCursor, AuditEntry};
 use crate::output::format;
 
 /// More than other lists have, because released clients get this many without paging.

@@ -24,7 +24,7 @@ use crate::domain::send::outcome::describe_doubt;
 use crate::import::proof::{DateOrder, ProofOptions, parse_status_definition, role, zone};
 use crate::import::region::region;
 use crate::import::sheet::lines::encoding;
-use crate::ledger::control::decisions::{Action, BulkDecision, ItemResult};
+use crate::ledger::operator::decisions::{Action, BulkDecision, ItemResult};
 use crate::ops::bulk::{
     self, BulkAction, BulkRequest, PlanGroup, ProofReport, ProofRequest, ProofSource, RestAction,
 };

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::Console;
 use super::forms::form::{AuthorizedForm, SubmittedForm};
 use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
-use crate::ledger::control::decisions::Action;
+use crate::ledger::operator::decisions::Action;
 use crate::ops::decision::{Decision, Remedy};
 use crate::ops::operator;
 use crate::ops::resolve::{self, ResolveRequest};

@@ -19,7 +19,7 @@ use crate::domain::health::FindingCode;
 use crate::domain::health::incident::Incident;
 use crate::domain::stats::GroupKey;
 use crate::ledger::LedgerError;
-use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::finding_history::{self, PastFinding};

@@ -26,7 +26,7 @@ use crate::domain::send::outcome::{Doubt, describe_doubt};
 use crate::ledger::query::filter::{Filter, RowPosition};
 use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
-use crate::ledger::status::orphans::{MAX_ORPHANS, MissingConfig};
+use crate::ledger::unsent::orphans::{MAX_ORPHANS, MissingConfig};
 use crate::ops::explain::requests::RequestList;
 use crate::ops::find::OutcomeSummary;
 use crate::ops::json::RowJson;

@@ -12,7 +12,7 @@ use super::decide::{operator_name, optional, text};
 use super::forms::form::{AuthorizedForm, SubmittedForm};
 use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use super::render::period::Period;
-use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::operator::pauses::PauseTarget;
 use crate::ops::pause::PausePlan;
 use crate::ops::{providers, time};
 

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::domain::sanitize::sanitize;
 use crate::ledger::Ledger;
-use crate::ledger::status::intake_refusals::{RefusalCounts, RefusalTally};
+use crate::ledger::traffic::intake_refusals::{RefusalCounts, RefusalTally};
 use crate::lock::Mutex;
 use crate::periodic::schedule;
 

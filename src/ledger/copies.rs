@@ -5,7 +5,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::claim::content::read_content;
-use super::control::bulk_action::BulkAction;
+use super::operator::bulk_action::BulkAction;
 use super::query::row::Row;
 use super::retention::erase::redact_key;
 use super::retention::prune::delete_in_order;

@@ -15,9 +15,14 @@
 //! | [`event`] | outgoing events and webhooks |
 //! | [`suppression`] | the suppression list and its key |
 //! | [`query`] | lookups, lists and searches |
-//! | [`status`] | health, backlog and worker statistics |
+//! | [`doubt`] | the resolver's backlog, and the state of providers' logs |
+//! | [`unsent`] | notifications that cannot be sent at present, by cause |
+//! | [`traffic`] | what a channel recently took in, refused, sent and lost |
+//! | [`incident`] | findings, incidents and alerts |
+//! | [`process`] | the registry of processes, their poll and their readiness |
 //! | [`stats`] | delivery statistics: rollups and their collector |
-//! | [`control`] | circuit breakers, pauses, rate limits, operator decisions, the audit log |
+//! | [`availability`] | circuit breakers, rate limits and routes |
+//! | [`operator`] | pauses, blocks, bulk decisions, acknowledgements and the audit log |
 //! | [`retention`] | pruning and erasure |
 //! | [`schema`] | migrations, indexes, sequences and session settings |
 //!
@@ -29,14 +34,18 @@
 //! with its connection, so **a failed write may still have been committed**. Claims and moves are safe to retry.
 
 pub mod attachments;
+pub mod availability;
 pub mod claim;
 pub mod clock;
-pub mod control;
 pub mod copies;
+pub mod doubt;
 mod error;
 pub mod event;
+pub mod incident;
 mod named_query;
+pub mod operator;
 pub(crate) mod pool;
+pub mod process;
 pub mod quarantine;
 pub mod query;
 pub mod receipt;
@@ -48,10 +57,11 @@ pub mod schema;
 mod settings;
 mod statement;
 pub mod stats;
-pub mod status;
 pub mod stream;
 pub mod suppression;
+pub mod traffic;
 pub mod transition;
+pub mod unsent;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -68,10 +78,10 @@ use claim::gate_batch::GateQueues;
 use clock::ClockReading;
 pub use error::LedgerError;
 use pool::{Outages, Pool, PoolShare, PooledConnection};
+use process::processes::ProcessId;
 use restore::detection::{RestoreDetector, VerifiedLedger};
 use schema::session::CommitLevel;
 pub use settings::{ChannelList, LedgerSettings};
-use status::processes::ProcessId;
 use suppression::key::KeyRing;
 pub use transition::apply::SegmentCounter;
 

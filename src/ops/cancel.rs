@@ -11,7 +11,7 @@ use crate::domain::message::identity::notification_id;
 use crate::domain::phase::Phase;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
-use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::status::queues::{self, BrokerConfigLoader, QueueDepths};

@@ -7,7 +7,7 @@ use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::send::outcome::Doubt;
 use crate::domain::send::settle::Source;
 use crate::domain::stored_text;
-use crate::ledger::control::decisions::Action;
+use crate::ledger::operator::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ledger::transition::{DoubtAfter, Move};
 use crate::output::format;

@@ -7,8 +7,8 @@ use serde::Serialize;
 use super::{OpsError, names};
 use crate::config::ConfiguredNames;
 use crate::domain::event::Destination;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::event::failed::{FailedEvent, FailedEventFilter};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::{Ledger, LedgerError};
 
 /// The most events that one plan holds, about 15 MB.

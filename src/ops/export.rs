@@ -10,7 +10,7 @@ use super::{OpsError, filter, list};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::row::Row;
 use crate::output::workbook::WorkbookWriter;

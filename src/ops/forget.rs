@@ -11,7 +11,7 @@ use crate::domain::phase::Phase;
 use crate::domain::recipient::parts;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::recipient::Erasure;
 use crate::ledger::query::row::Row;

@@ -20,7 +20,7 @@ use crate::domain::sanitize::sanitize;
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
-use crate::ledger::status::orphans::Orphans;
+use crate::ledger::unsent::orphans::Orphans;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
 use crate::output::table::table;

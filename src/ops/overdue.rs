@@ -18,8 +18,8 @@ use crate::domain::send::outcome::{Doubt, codes};
 use crate::ledger::query::filter::{Filter, Subset};
 use crate::ledger::query::row::Row;
 use crate::ledger::query::waiting::{Wait, WaitingQuery, WaitingRow};
-use crate::ledger::status::channel_stats::{ChannelCounts, MAX_COUNTED};
-use crate::ledger::status::waiting::MAX_WAITING;
+use crate::ledger::traffic::channel_stats::{ChannelCounts, MAX_COUNTED};
+use crate::ledger::unsent::waiting::MAX_WAITING;
 use crate::ledger::{Ledger, LedgerError};
 
 codes! {
@@ -34,7 +34,7 @@ codes! {
         Retrying = "retrying",
         Unrenderable = "unrenderable",
         InLine = "in_line",
-        /// Only of [orphans](crate::ledger::status::orphans), which are listed apart.
+        /// Only of [orphans](crate::ledger::unsent::orphans), which are listed apart.
         NotConfigured = "not_configured",
     }
 }

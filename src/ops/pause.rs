@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use super::time::TimeSpec;
 use super::{OpsError, names};
 use crate::config::ConfiguredNames;
-use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
 

@@ -8,9 +8,9 @@ use super::status::outages::{Outages, describe_pause_with_command, describe_prov
 use super::{OpsError, names};
 use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
-use crate::ledger::control::breakers::UnavailableProvider;
-use crate::ledger::control::pauses::PauseTarget;
-use crate::ledger::status::processes::ProcessRecord;
+use crate::ledger::availability::breakers::UnavailableProvider;
+use crate::ledger::operator::pauses::PauseTarget;
+use crate::ledger::process::processes::ProcessRecord;
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 

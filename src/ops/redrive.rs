@@ -11,7 +11,7 @@ use crate::broker::topology::dead_queue;
 use crate::config::{Broker, Channel};
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::query::filter::Filter;
 use crate::ledger::{Ledger, LedgerError};
 

@@ -20,7 +20,7 @@ use crate::domain::recipient::regions::RegionFault;
 use crate::domain::send::outcome::NotSent;
 use crate::ledger::Ledger;
 use crate::ledger::claim::content::hash;
-use crate::ledger::control::blocks::BlockedRange;
+use crate::ledger::operator::blocks::BlockedRange;
 use crate::ledger::query::row::Row;
 use crate::ledger::suppression::SuppressionPeriod;
 use crate::section::values::unknown_name;

@@ -11,7 +11,7 @@ use super::OpsError;
 use crate::domain::message::notification::Kind;
 use crate::import::recipients::addresses::{AddressBatch, AddressParser, canonical};
 use crate::import::recipients::reader::RecipientFile;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::suppression::{
     SuppressionCause, SuppressionEntry, SuppressionList, SuppressionReason,
 };

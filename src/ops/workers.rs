@@ -5,7 +5,7 @@ use std::fmt;
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 
-use crate::ledger::status::processes::ProcessRecord;
+use crate::ledger::process::processes::ProcessRecord;
 use crate::output::format;
 
 /// This many crashes on one host within [`CRASH_WINDOW`] are a crash loop.

@@ -15,7 +15,7 @@ use crate::config::outbox::Outbox;
 use crate::domain::health::outbox::RelayReport;
 use crate::domain::sanitize::sanitize;
 use crate::ledger::Ledger;
-use crate::ledger::status::outboxes::REPORT_INTERVAL;
+use crate::ledger::process::outboxes::REPORT_INTERVAL;
 use crate::lock::Mutex;
 use crate::telemetry::log_throttle::LogThrottle;
 use crate::telemetry::metrics::{ByOutbox, Metrics};

@@ -18,7 +18,7 @@ use crate::config::Channel;
 use crate::domain::evidence::controls::{Control, ControlGroups, ControlResult};
 use crate::domain::evidence::resolve::Case;
 use crate::domain::send::outcome::LookupResult;
-use crate::ledger::control::log_controls::{ControlCandidates, ControlQuery};
+use crate::ledger::doubt::log_controls::{ControlCandidates, ControlQuery};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;
 use crate::provider::log::{failed, hiding_header, reads_content};

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 
-use crate::ledger::status::unlisted::RowsInDoubt;
+use crate::ledger::doubt::unlisted::RowsInDoubt;
 use crate::provider::listing::ListingProperties;
 
 /// Fewer rows are looked up. A listing compares all notifications of its period, which costs the database more than a

@@ -18,7 +18,7 @@ use crate::domain::evidence::resolve::Case;
 use crate::domain::limit::Feedback;
 use crate::domain::send::outcome::LookupResult;
 use crate::ledger::LedgerError;
-use crate::ledger::control::lookup_failures::WHOLE_LOG;
+use crate::ledger::doubt::lookup_failures::WHOLE_LOG;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;
 use crate::provider::log::{LogReader, failed};

@@ -22,7 +22,7 @@ use super::{Lease, Resolver, ResolverReport, SCAN_SHARE, joined, rows_for_rate};
 use crate::domain::evidence::capability::Capability;
 use crate::domain::policy::Policy;
 use crate::ledger::LedgerError;
-use crate::ledger::status::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
+use crate::ledger::doubt::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
 use crate::lock::Mutex;
 use crate::telemetry::trace_of;
 

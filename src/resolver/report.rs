@@ -6,8 +6,8 @@ use std::fmt;
 use serde::Serialize;
 
 use super::verdict::CheckResult;
-use crate::ledger::status::backlog::Backlog;
-use crate::ledger::status::orphans::{self, Orphans};
+use crate::ledger::doubt::backlog::Backlog;
+use crate::ledger::unsent::orphans::{self, Orphans};
 use crate::output::table::{align_right, table};
 
 /// What one pass of the resolver did.

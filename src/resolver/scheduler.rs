@@ -14,7 +14,7 @@ use super::queue::CheckQueue;
 use super::{Resolver, ResolverReport, SCAN_SHARE, WORKER_GRACE, joined};
 use crate::domain::evidence::capability::Capability;
 use crate::ledger::LedgerError;
-use crate::ledger::status::backlog::ResolverStep;
+use crate::ledger::doubt::backlog::ResolverStep;
 use crate::lock::Mutex;
 use crate::worker::templates::in_use;
 

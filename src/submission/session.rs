@@ -18,7 +18,7 @@ use crate::domain::message::notification::Kind;
 use crate::domain::recipient;
 use crate::intake::copies::max_smtp_recipients;
 use crate::intake::refusals::{Refusal, fingerprint};
-use crate::ledger::status::intake_refusals::ABANDONED_RECIPIENTS;
+use crate::ledger::traffic::intake_refusals::ABANDONED_RECIPIENTS;
 
 /// Failed logins per session. A client may try both mechanisms with one password.
 const MAX_FAILED_LOGINS: u32 = 3;

@@ -11,7 +11,7 @@ use super::breakers::{self, Breakers};
 use super::budget::poll_budgets;
 use super::lane::Lane;
 use crate::ledger::LedgerError;
-use crate::ledger::status::pending::{PolledChannel, StreamCheck};
+use crate::ledger::process::pending::{PolledChannel, StreamCheck};
 use crate::periodic::repeat;
 use crate::periodic::schedule::POLL;
 

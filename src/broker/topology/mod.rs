@@ -19,7 +19,7 @@ use super::connection::{BrokerError, connect_to_any};
 use super::pool::close_connection;
 use crate::config::{Broker, Channel};
 use crate::domain::health::FindingCode;
-use crate::ledger::status::broker_incidents::BrokerIncident;
+use crate::ledger::incident::broker_incidents::BrokerIncident;
 use crate::lock::Mutex;
 
 /// Each channel takes several round trips, and there may be a thousand channels.

@@ -11,7 +11,7 @@ use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
 use crate::ledger::Ledger;
-use crate::ledger::control::decisions::{Action, ItemResult};
+use crate::ledger::operator::decisions::{Action, ItemResult};
 use crate::ledger::query::filter::Filter;
 use crate::ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProofReport, ProviderLogs};
 use crate::ops::cancel::{CancelSelection, Remaining};

@@ -22,7 +22,7 @@ use crate::cli::terminal::{Confirmation, Terminal};
 use crate::config::ConfiguredNames;
 use crate::domain::message::identity::{notification_id, notification_of};
 use crate::ledger::Ledger;
-use crate::ledger::control::decisions::Action;
+use crate::ledger::operator::decisions::Action;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::cancel::OtherCopies;

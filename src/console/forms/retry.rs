@@ -43,7 +43,7 @@ pub fn bulk_form(form: &SubmittedForm) -> minijinja::Value {
 mod tests {
     use std::path::Path;
 
-    use crate::ledger::control::decisions::Action;
+    use crate::ledger::operator::decisions::Action;
 
     /// Finds the flags in the string literals of the code behind a bulk decision.
     #[test]

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::links;
 use crate::domain::health::{FindingCode, Level};
 use crate::domain::send::breaker::TripCause;
-use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::operator::pauses::PauseTarget;
 use crate::ops::status::findings::HealthFinding;
 use crate::ops::status::overdue::IN_QUEUE;
 use crate::output::rich_text::RichText;

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::chart::{Chart, ChartData, Series};
 use super::period::Period;
-use crate::ledger::status::channel_stats::ChannelSample;
+use crate::ledger::traffic::channel_stats::ChannelSample;
 
 #[derive(Serialize)]
 pub struct MinuteSeries {

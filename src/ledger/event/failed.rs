@@ -7,7 +7,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::domain::event::Destination;
-use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::operator::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// Rows per table and statement. A row of `event` may hold hundreds of events.

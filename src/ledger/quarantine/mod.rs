@@ -12,7 +12,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Datelike as _, Utc};
 use sha2::{Digest, Sha256};
 
-use super::control::bulk_action::BulkAction;
+use super::operator::bulk_action::BulkAction;
 use super::{Ledger, LedgerError};
 use crate::rules::EventOrigin;
 use quota::QUOTA_BYTES;

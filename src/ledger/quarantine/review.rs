@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use super::{StoredEvent, StoredMessage};
-use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::operator::bulk_action::BulkAction;
 use crate::ledger::query::filter::{Filter, moment_params};
 use crate::ledger::{Ledger, LedgerError};
 

@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use super::filter::{Filter, moment_params};
 use crate::domain::send::outcome::{Doubt, codes};
-use crate::ledger::status::channel_stats::MAX_COUNTED;
-use crate::ledger::status::waiting::MAX_WAITING;
+use crate::ledger::traffic::channel_stats::MAX_COUNTED;
+use crate::ledger::unsent::waiting::MAX_WAITING;
 use crate::ledger::{Ledger, LedgerError};
 
 codes! {

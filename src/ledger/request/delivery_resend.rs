@@ -14,7 +14,7 @@ use crate::domain::request::Requests;
 use crate::domain::request::delivery_resend::ResendLease;
 use crate::domain::request::resend_wait::MAX_WAIT;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
-use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::operator::bulk_action::BulkAction;
 use crate::ledger::receipt::uptime::MAX_UPTIME_GAP;
 use crate::ledger::{Ledger, LedgerError, seconds, to_deadline, to_usize};
 

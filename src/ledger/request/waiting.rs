@@ -6,8 +6,8 @@ use uuid::Uuid;
 use super::delivery_resend::PAGE;
 use crate::domain::request::Requests;
 use crate::domain::request::resend_wait::{MAX_WAIT, ResendWait};
-use crate::ledger::control::breakers::AvailabilitySnapshot;
-use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::availability::breakers::AvailabilitySnapshot;
+use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::{Ledger, LedgerError, seconds, to_usize};
 
 /// The resends of one channel that have one reason to wait.

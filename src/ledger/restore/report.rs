@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::gaps::ByChannel;
 use super::heartbeat::{heartbeats, record_gap, reset_heartbeat};
 use crate::domain::evidence::gap::{Gap, GapSignal, RestoreCheck, detect};
-use crate::ledger::status::channel_stats::MAX_COUNTED;
+use crate::ledger::traffic::channel_stats::MAX_COUNTED;
 use crate::ledger::{Ledger, LedgerError, age, to_usize};
 
 /// What the stored heartbeats show, without a previous heartbeat to compare with.

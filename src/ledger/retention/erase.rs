@@ -10,7 +10,7 @@ use crate::domain::request::Requests;
 use crate::domain::sanitize::redact;
 use crate::domain::stored_text::ERASED_DETAIL;
 use crate::ledger::claim::content::read_content;
-use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::operator::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Quarantined messages in one statement.

@@ -1,5 +1,6 @@
 //! Schema migrations. Every process applies them at startup, while other versions keep running.
 
+pub(crate) mod database;
 pub mod indexes;
 pub(crate) mod search_path;
 pub(crate) mod sequences;

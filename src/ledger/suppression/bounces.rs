@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::operator::bulk_action::BulkAction;
 use crate::ledger::{Ledger, LedgerError};
 
 impl Ledger {

@@ -16,7 +16,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 pub use self::from_receipts::{ReceiptSuppression, RecipientReport};
-use super::control::bulk_action::BulkAction;
+use super::operator::bulk_action::BulkAction;
 use super::query::row::Row;
 use super::{Ledger, LedgerError};
 use crate::domain::gate::consent::ConsentRules;

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::{Move, MoveRow};
 use crate::domain::phase::Phase;
 use crate::ledger::claim::content::read_segments;
-use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::operator::bulk_action::BulkAction;
 use crate::ledger::request::LockedRequests;
 use crate::ledger::{Ledger, LedgerError};
 

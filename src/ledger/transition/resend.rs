@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::domain::message::notification::Content;
 use crate::domain::phase::{Phase, transition};
 use crate::ledger::claim::content::read_for_sending;
-use crate::ledger::control::bulk_action::BulkAction;
+use crate::ledger::operator::bulk_action::BulkAction;
 use crate::ledger::request::lock_rows;
 use crate::ledger::{Ledger, LedgerError, count};
 

@@ -10,8 +10,8 @@ use super::{BulkPlan, resends};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
-use crate::ledger::control::bulk_action::BulkAction;
-use crate::ledger::control::decisions::{
+use crate::ledger::operator::bulk_action::BulkAction;
+use crate::ledger::operator::decisions::{
     Action, BulkDecision, DecisionItem, ItemResult, NewDecision,
 };
 use crate::ledger::query::row::Row;

@@ -26,7 +26,7 @@ pub(crate) use self::summary::PlanGroup;
 use super::OpsError;
 use super::cancel::QuarantinedMatches;
 use super::decision::{Decision, Declined, Remedy};
-use crate::ledger::control::decisions::Action;
+use crate::ledger::operator::decisions::Action;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 

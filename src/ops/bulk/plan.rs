@@ -13,7 +13,7 @@ use crate::domain::evidence::receipt::Delivery;
 use crate::domain::health::incident::effect::Effect;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
-use crate::ledger::control::decisions::Action;
+use crate::ledger::operator::decisions::Action;
 use crate::ledger::query::filter::{Filter, Subset};
 use crate::ledger::query::row::Row;
 use crate::ops::cancel::QuarantinedMatches;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{BulkPlan, MAX_NOTIFICATIONS, PlannedChange};
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
-use crate::ledger::control::decisions::Action;
+use crate::ledger::operator::decisions::Action;
 use crate::ledger::query::filter::{Filter, Moment, Subset};
 use crate::ledger::query::row::Row;
 use crate::ops::OpsError;

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::{BulkPlan, PlannedChange, ProofReport, RestAction};
 use crate::domain::phase::Phase;
 use crate::domain::send::outcome::Doubt;
-use crate::ledger::control::decisions::Action;
+use crate::ledger::operator::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ops::decision::{FAILED_RESEND_WARNING, Remedy};
 use crate::ops::list::row_table;

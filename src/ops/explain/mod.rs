@@ -22,7 +22,7 @@ use crate::domain::recipient::mailbox;
 use crate::domain::sanitize::{redact_message, sanitize};
 use crate::domain::send::outcome::Doubt;
 use crate::domain::stored_text;
-use crate::ledger::control::pauses::PauseTarget;
+use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::{ContentOrigin, HistoryEntry, Row};
 use crate::ledger::{Ledger, LedgerError};

@@ -16,7 +16,7 @@ use crate::config::Channel;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
 use crate::ledger::query::filter::Filter;
 use crate::output::format;

@@ -25,7 +25,7 @@ use crate::intake::batch::TOO_OLD_TO_KNOW;
 use crate::intake::direct::DirectIntake;
 use crate::intake::envelope::NEW_SINCE;
 use crate::intake::raw::RawMessage;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::review::QuarantinedRow;
 use crate::ledger::{Ledger, LedgerError, quarantine::StoredMessage};
 use crate::ops::OpsError;

@@ -16,7 +16,7 @@ use crate::intake::quarantined_key;
 use crate::intake::raw::RawMessage;
 use crate::intake::summary::MessageSummary;
 use crate::ledger::Ledger;
-use crate::ledger::control::bulk_action::{BulkAction, BulkKind};
+use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use crate::ledger::quarantine::Quarantined;
 use crate::ledger::query::filter::Filter;
 use crate::ops::{OpsError, filter};

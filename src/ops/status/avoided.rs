@@ -5,7 +5,7 @@ use super::outages::Outages;
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
 use crate::domain::recipient::destination::describe_route;
-use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};
+use crate::ledger::availability::routes::{AvoidedRoute, FailingProvider};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 

@@ -9,8 +9,8 @@ use super::overdue::IN_QUEUE;
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode::{self, InDoubt, NoWorker, Overdue, ResolverStalled};
 use crate::domain::health::balance::{ChannelOutcomes, FinalClass};
-use crate::ledger::status::channel_stats::{ChannelCounts, MAX_COUNTED};
-use crate::ledger::status::intake_refusals::ChannelRefusals;
+use crate::ledger::traffic::channel_stats::{ChannelCounts, MAX_COUNTED};
+use crate::ledger::traffic::intake_refusals::ChannelRefusals;
 use crate::ops::overdue::OverdueCause;
 
 /// The messages of one channel, by class.

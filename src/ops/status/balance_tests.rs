@@ -18,12 +18,12 @@ use crate::domain::phase::Phase::{
     self, Cancelled, Expired, Failed, Sent, Superseded, Suppressed, Unconfirmed,
 };
 use crate::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
-use crate::ledger::control::pauses::{Pause, PauseTarget};
+use crate::ledger::operator::pauses::{Pause, PauseTarget};
+use crate::ledger::process::processes::ProcessRecord;
 use crate::ledger::quarantine::review::HeldMessages;
 use crate::ledger::query::stuck::StuckGroup;
-use crate::ledger::status::channel_stats::ChannelCounts;
-use crate::ledger::status::missing_template::MissingTemplate;
-use crate::ledger::status::processes::ProcessRecord;
+use crate::ledger::traffic::channel_stats::ChannelCounts;
+use crate::ledger::unsent::missing_template::MissingTemplate;
 
 const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
 

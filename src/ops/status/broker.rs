@@ -6,7 +6,7 @@ use super::StatusSnapshot;
 use super::findings::HealthFinding;
 use crate::broker::queue_depth::QueueDepth;
 use crate::domain::health::FindingCode;
-use crate::ledger::status::broker_incidents::BrokerIncident;
+use crate::ledger::incident::broker_incidents::BrokerIncident;
 use crate::output::format::{self, number};
 use crate::output::rich_text::{RichText, text};
 

@@ -2,7 +2,7 @@
 
 use super::findings::HealthFinding;
 use crate::domain::health::FindingCode;
-use crate::ledger::status::database::DatabaseStatus;
+use crate::ledger::schema::database::DatabaseStatus;
 
 pub(crate) fn findings(status: &DatabaseStatus) -> Vec<HealthFinding> {
     let mut all = Vec::new();

@@ -131,7 +131,7 @@ mod tests {
     use chrono::DateTime;
 
     use super::*;
-    use crate::ledger::control::pauses::{Pause, PauseTarget};
+    use crate::ledger::operator::pauses::{Pause, PauseTarget};
 
     /// A file with one channel, whose provider is `gateway`.
     fn file(channel: &str) -> ConfiguredNames {

@@ -6,8 +6,8 @@ use super::OVERDUE_AFTER;
 use super::findings::{HealthFinding, age};
 use super::health::HealthData;
 use crate::domain::health::FindingCode;
-use crate::ledger::control::log_controls::MissingControl;
-use crate::ledger::status::evidence::EvidenceStatus;
+use crate::ledger::doubt::evidence::EvidenceStatus;
+use crate::ledger::doubt::log_controls::MissingControl;
 use crate::output::format::{self, number};
 
 /// A warning even if receipts are rejected, because anyone can cause rejections.

@@ -4,7 +4,7 @@ use chrono::TimeDelta;
 
 use super::findings::HealthFinding;
 use crate::domain::health::FindingCode;
-use crate::ledger::status::processes::ProcessRecord;
+use crate::ledger::process::processes::ProcessRecord;
 
 /// It ends sooner with the process, which must restart for a new configuration.
 const LASTS: TimeDelta = TimeDelta::days(1);

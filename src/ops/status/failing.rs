@@ -12,7 +12,7 @@ use crate::config::ConfiguredNames;
 use crate::domain::health::incident::cause::Cause;
 use crate::domain::health::incident::{ChannelState, ProviderState};
 use crate::domain::health::{FindingCode, Level};
-use crate::ledger::control::failure_runs::{FailureRun, RUN_MESSAGES};
+use crate::ledger::availability::failure_runs::{FailureRun, RUN_MESSAGES};
 use crate::output::format::number;
 use crate::output::rich_text::{RichText, text};
 
@@ -248,7 +248,7 @@ impl StatusSnapshot {
 mod tests {
     use super::*;
     use crate::domain::health::rates::Cohort;
-    use crate::ledger::status::faults::FailedMinute;
+    use crate::ledger::incident::faults::FailedMinute;
 
     #[test]
     fn intermittent_failures_take_four_minutes_and_are_critical_once_messages_are_late() {

@@ -12,7 +12,7 @@ use crate::domain::health::incident::cause::{Cause, CauseKind};
 use crate::domain::health::incident::fault::{Fault, FaultSign, ROUTE_CODES};
 use crate::domain::health::{FindingCode, Level};
 use crate::domain::recipient::destination;
-use crate::ledger::status::faults::{FailedMinute, LostClaims, RouteResult};
+use crate::ledger::incident::faults::{FailedMinute, LostClaims, RouteResult};
 use crate::ledger::{Ledger, LedgerError};
 
 /// A route may have failed on a quiet channel this long before a finding's first failure.

@@ -451,8 +451,8 @@ mod tests {
     use super::*;
     use crate::broker::queue_depth::QueueDepth;
     use crate::domain::health::Level::{Critical, Warning};
-    use crate::ledger::status::missing_template::MissingTemplate;
-    use crate::ledger::status::unsendable::UnsendableRun;
+    use crate::ledger::unsent::missing_template::MissingTemplate;
+    use crate::ledger::unsent::unsendable::UnsendableRun;
     use crate::ops::status::queues::ChannelQueues;
 
     #[test]

@@ -21,19 +21,19 @@ use crate::domain::health::route::RouteProfiles;
 use crate::domain::health::runs::ReconciliationHistory;
 use crate::domain::health::silence::{SendHistory, Silence};
 use crate::domain::message::notification::Kind;
+use crate::ledger::availability::failed_requests::FailedRequests;
 use crate::ledger::claim::quota::BudgetUsage;
-use crate::ledger::control::log_controls::MissingControl;
+use crate::ledger::doubt::evidence::EvidenceStatus;
+use crate::ledger::doubt::log_controls::MissingControl;
+use crate::ledger::incident::broker_incidents::BrokerIncident;
 use crate::ledger::receipt::uptime::TimerRest;
 use crate::ledger::request::waiting::WaitingResends;
 use crate::ledger::restore::gaps::ByChannel;
-use crate::ledger::status::broker_incidents::BrokerIncident;
-use crate::ledger::status::evidence::EvidenceStatus;
-use crate::ledger::status::expiry::ChannelExpiry;
-use crate::ledger::status::failed_requests::FailedRequests;
-use crate::ledger::status::intake_failures::IntakeFailures;
-use crate::ledger::status::intake_refusals::ChannelRefusals;
-use crate::ledger::status::losses::day_start;
-use crate::ledger::status::ranges::DenseRange;
+use crate::ledger::traffic::intake_failures::IntakeFailures;
+use crate::ledger::traffic::intake_refusals::ChannelRefusals;
+use crate::ledger::traffic::losses::day_start;
+use crate::ledger::traffic::ranges::DenseRange;
+use crate::ledger::unsent::expiry::ChannelExpiry;
 use crate::ledger::{Ledger, LedgerError};
 
 /// How long prunable rows may outlast `retention.keep`: enough for a weekly job.

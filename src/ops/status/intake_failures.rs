@@ -7,7 +7,7 @@ use crate::domain::health::urgency::is_intake_failing;
 use crate::domain::health::{FindingCode, Level};
 use crate::intake::refusals::template_location;
 use crate::ledger::quarantine::review::HeldMessages;
-use crate::ledger::status::intake_failures::IntakeFailures;
+use crate::ledger::traffic::intake_failures::IntakeFailures;
 use crate::output::format::{self, number};
 use crate::output::rich_text::{RichText, text};
 

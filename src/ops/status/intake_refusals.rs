@@ -3,7 +3,7 @@
 use super::findings::HealthFinding;
 use crate::domain::health::FindingCode;
 use crate::domain::health::balance::has_too_many_refusals;
-use crate::ledger::status::intake_refusals::{
+use crate::ledger::traffic::intake_refusals::{
     ABANDONED_RECIPIENTS, ChannelRefusals, DROPPED_RECIPIENTS,
 };
 use crate::output::format::number;

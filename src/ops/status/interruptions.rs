@@ -6,11 +6,11 @@ use super::outages::{describe_pause, describe_provider};
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
 use crate::domain::health::Level::{Critical, Warning};
-use crate::ledger::control::breakers::UnavailableProvider;
-use crate::ledger::control::pauses::{Pause, PauseTarget};
+use crate::ledger::availability::breakers::UnavailableProvider;
 use crate::ledger::event::EventBacklog;
-use crate::ledger::status::channel_stats::ChannelCounts;
-use crate::ledger::status::waiting::capped;
+use crate::ledger::operator::pauses::{Pause, PauseTarget};
+use crate::ledger::traffic::channel_stats::ChannelCounts;
+use crate::ledger::unsent::waiting::capped;
 use crate::ops::workers::crash_loops;
 use crate::output::format::{self, number};
 
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
     use crate::domain::send::avoidance::{ProviderEvent, ProviderRecord};
     use crate::domain::send::breaker::TripCause;
-    use crate::ledger::control::routes::FailingProvider;
+    use crate::ledger::availability::routes::FailingProvider;
 
     #[test]
     fn an_unavailable_provider_is_critical_only_while_messages_have_no_healthy_one() {

@@ -9,7 +9,7 @@ use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode::Overdue;
 use crate::domain::health::Level::{Critical, Warning};
 use crate::domain::health::backlog::Progress;
-use crate::ledger::status::channel_stats::ChannelCounts;
+use crate::ledger::traffic::channel_stats::ChannelCounts;
 use crate::output::format::{self, number};
 use crate::output::rich_text::{RichText, text};
 

@@ -5,7 +5,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use super::findings::HealthFinding;
 use crate::domain::health::{FindingCode, Level};
 use crate::domain::recipient::country;
-use crate::ledger::status::ranges::DenseRange;
+use crate::ledger::traffic::ranges::DenseRange;
 use crate::output::format::{self, number};
 
 /// An attack that has been quiet for this long can wait until the next working day.

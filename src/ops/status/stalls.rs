@@ -7,11 +7,11 @@ use super::{OVERDUE_AFTER, StatusSnapshot};
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
 use crate::domain::send::outcome::{Doubt, describe_doubt};
+use crate::ledger::process::processes::ProcessRecord;
 use crate::ledger::query::stuck::StuckGroup;
-use crate::ledger::status::channel_stats::{ChannelCounts, MAX_COUNTED};
-use crate::ledger::status::missing_template::MissingTemplate;
-use crate::ledger::status::orphans::{self, OrphanSummary};
-use crate::ledger::status::processes::ProcessRecord;
+use crate::ledger::traffic::channel_stats::{ChannelCounts, MAX_COUNTED};
+use crate::ledger::unsent::missing_template::MissingTemplate;
+use crate::ledger::unsent::orphans::{self, OrphanSummary};
 use crate::output::format::{self, number};
 use crate::output::rich_text::{RichText, text};
 

@@ -10,10 +10,10 @@ use crate::broker::queue_depth::QueueDepth;
 use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode::{self, ChannelFailing, LongPause};
 use crate::domain::send::breaker::TripCause;
-use crate::ledger::control::breakers::UnavailableProvider;
-use crate::ledger::control::pauses::{Pause, PauseTarget};
-use crate::ledger::status::channel_stats::ChannelCounts;
-use crate::ledger::status::failed_requests::FailedRequests;
+use crate::ledger::availability::breakers::UnavailableProvider;
+use crate::ledger::availability::failed_requests::FailedRequests;
+use crate::ledger::operator::pauses::{Pause, PauseTarget};
+use crate::ledger::traffic::channel_stats::ChannelCounts;
 
 fn ago(minutes: i64) -> DateTime<Utc> {
     DateTime::UNIX_EPOCH - TimeDelta::minutes(minutes)

@@ -29,8 +29,8 @@ pub use observed::{NoLabels, SnapshotGauge};
 
 use crate::domain::phase::Phase;
 use crate::ledger::SegmentCounter;
-use crate::ledger::status::health::OpenRows;
-use crate::ledger::status::orphans::Orphans;
+use crate::ledger::process::health::OpenRows;
+use crate::ledger::unsent::orphans::Orphans;
 
 type Gauge64 = Gauge<f64, AtomicU64>;
 type Counter64 = Counter<f64, AtomicU64>;

@@ -19,7 +19,7 @@ use crate::domain::send::avoidance::{
 };
 use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::Outcome;
-use crate::ledger::control::routes::{AvoidedRoute, FailingProvider};
+use crate::ledger::availability::routes::{AvoidedRoute, FailingProvider};
 use crate::lock::Mutex;
 use crate::provider::client::Client;
 use crate::provider::{Provider, Request};

@@ -3,7 +3,7 @@
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
-use crate::ledger::control::pauses::{Pause, PauseTarget};
+use crate::ledger::operator::pauses::{Pause, PauseTarget};
 
 /// The remaining time reported for an indefinite pause, so that callers check again.
 const INDEFINITE_RECHECK: Duration = Duration::from_secs(3600);

@@ -14,7 +14,7 @@ use crate::domain::send::attribution::{Attribution, Hint, attribute, signature};
 use crate::domain::send::avoidance::is_failure;
 use crate::domain::send::outcome::{NotSent, Outcome, describe};
 use crate::ledger::LedgerError;
-use crate::ledger::control::failure_runs::RUN_MESSAGES;
+use crate::ledger::availability::failure_runs::RUN_MESSAGES;
 use crate::lock::Mutex;
 use crate::provider::Provider;
 use crate::reconnect::retry;

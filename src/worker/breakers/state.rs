@@ -9,7 +9,7 @@ use crate::domain::send::breaker::{
 };
 use crate::domain::send::outcome::{NotSent, Outcome};
 use crate::domain::send::schedule::Schedule;
-use crate::ledger::control::breakers::UnavailableProvider;
+use crate::ledger::availability::breakers::UnavailableProvider;
 use crate::telemetry::log_throttle::LogThrottle;
 
 /// The permission to make one request.

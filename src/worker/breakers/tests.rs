@@ -3,7 +3,7 @@
 use super::*;
 use crate::domain::send::breaker::RECEIPT_WAIT;
 use crate::domain::stored_text::{PAUSED_DETAIL, RECEIPT_DETAIL};
-use crate::ledger::control::breakers::UnavailableProvider;
+use crate::ledger::availability::breakers::UnavailableProvider;
 
 #[test]
 fn an_accepted_probe_is_not_enough_for_a_provider_that_refuses_the_account_in_receipts() {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::domain::limit::Priority;
 use crate::domain::limit::rate::Rate;
 use crate::ledger::Ledger;
-use crate::ledger::control::pace::{Span, SpanRequest};
+use crate::ledger::availability::pace::{Span, SpanRequest};
 use crate::lock::Mutex;
 use crate::telemetry::metrics::Metrics;
 

@@ -1,7 +1,7 @@
 //! Delivery statistics, health findings and reconciliation reports in the console.
 
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::ledger::status::intake_refusals::RefusalTally;
+use nuncio::ledger::traffic::intake_refusals::RefusalTally;
 use serde_json::json;
 
 use super::{ConsoleClient, address, config};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nuncio::ledger::control::pace::{Span, SpanRequest};
+use nuncio::ledger::availability::pace::{Span, SpanRequest};
 
 use super::{execute, open};
 use crate::harness::World;

@@ -2,8 +2,8 @@
 
 use nuncio::domain::health::FindingCode::TopologyRecreated;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::ledger::status::broker_incidents::BrokerIncident;
-use nuncio::ledger::status::intake_refusals::RefusalTally;
+use nuncio::ledger::incident::broker_incidents::BrokerIncident;
+use nuncio::ledger::traffic::intake_refusals::RefusalTally;
 use serde_json::{Value, json};
 
 use super::harness::{Harness, on_a_fresh_ledger};

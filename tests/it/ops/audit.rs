@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::Ledger;
-use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
-use nuncio::ledger::control::pauses::PauseTarget;
+use nuncio::ledger::operator::bulk_action::{BulkAction, BulkKind};
+use nuncio::ledger::operator::pauses::PauseTarget;
 use serde_json::{Value, json};
 
 use super::harness::{Harness, on_a_fresh_ledger};

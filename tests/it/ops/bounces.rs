@@ -4,7 +4,7 @@ use chrono::{TimeDelta, Utc};
 use nuncio::domain::evidence::receipt::Delivery::{self, Bounced, Complained};
 use nuncio::domain::message::notification::{Kind, Notification};
 use nuncio::domain::phase::Phase;
-use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
+use nuncio::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::ledger::transition::Move;
 use uuid::Uuid;

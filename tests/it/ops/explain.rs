@@ -4,7 +4,7 @@ use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::message::identity::{notification_id, send_key};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::send::outcome::Doubt;
-use nuncio::ledger::control::pauses::PauseTarget;
+use nuncio::ledger::operator::pauses::PauseTarget;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::domain::send::outcome::Doubt;
-use nuncio::ledger::control::lookup_failures::WHOLE_LOG;
+use nuncio::ledger::doubt::lookup_failures::WHOLE_LOG;
 use serde_json::{Value, json};
 
 use super::harness::{Harness, on_a_fresh_ledger};

@@ -2,7 +2,7 @@
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::policy::Policy::AtLeastOnce;
-use nuncio::ledger::control::pauses::PauseTarget;
+use nuncio::ledger::operator::pauses::PauseTarget;
 use serde_json::{Value, json};
 
 use crate::harness::{Channel, Config, Supports, World, wait_until};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::ledger::status::intake_refusals::RefusalTally;
+use nuncio::ledger::traffic::intake_refusals::RefusalTally;
 use serde_json::{Value, json};
 
 use super::alerts::evaluate;

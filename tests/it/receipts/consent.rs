@@ -4,7 +4,7 @@ use chrono::{TimeDelta, Utc};
 use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
 use nuncio::domain::gate::consent::InboundText;
 use nuncio::domain::message::notification::Kind;
-use nuncio::ledger::control::bulk_action::{BulkAction, BulkKind};
+use nuncio::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use nuncio::domain::event::Destination;
 use nuncio::domain::health::outbox::{OutboxStatus, RelayReport, WaitingRows};
-use nuncio::ledger::status::health::{InDoubt, OpenRows};
+use nuncio::ledger::process::health::{InDoubt, OpenRows};
 use nuncio::telemetry::metrics::http::ByOperation;
 use nuncio::telemetry::metrics::{
     ByApi, ByOutbox, ByProvider, ByProviderCause, ByProviderReason, ByProviderResult, ByReason,

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use nuncio::domain::phase::Phase::{self, Sent};
 use nuncio::domain::policy::Policy;
-use nuncio::ledger::control::lookup_failures::WHOLE_LOG;
+use nuncio::ledger::doubt::lookup_failures::WHOLE_LOG;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::Ledger;
-use nuncio::ledger::status::processes::ProcessInfo;
+use nuncio::ledger::process::processes::ProcessInfo;
 
 use crate::harness::{Channel, Proxy, Supports, World, wait_until};
 use crate::ledger::{execute, open};

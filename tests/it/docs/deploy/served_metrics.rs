@@ -5,7 +5,7 @@ use std::time::Duration;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::domain::send::breaker::TripCause;
 use nuncio::domain::send::outcome::Doubt;
-use nuncio::ledger::control::pauses::PauseTarget;
+use nuncio::ledger::operator::pauses::PauseTarget;
 use serde_json::{Value, json};
 
 use super::metric_names::{labels_used, metrics};

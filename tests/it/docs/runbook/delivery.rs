@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use nuncio::domain::evidence::receipt::Delivery::{self, Delivered, Undelivered};
 use nuncio::domain::message::identity::{notification_id, notification_of};
 use nuncio::domain::message::notification::Kind;
-use nuncio::ledger::control::pauses::PauseTarget;
+use nuncio::ledger::operator::pauses::PauseTarget;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::simulation::sandbox::FaultPlan;
 use serde_json::json;

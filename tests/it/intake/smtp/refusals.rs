@@ -1,6 +1,6 @@
 //! Refusals over SMTP and HTTP are logged, and counted for callers that may use the channel.
 
-use nuncio::ledger::status::intake_refusals::RefusalTally;
+use nuncio::ledger::traffic::intake_refusals::RefusalTally;
 use serde_json::{Value, json};
 
 use super::{ANN, FROM, LOCAL, config, connect, email, expect};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::Ledger;
-use nuncio::ledger::status::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
+use nuncio::ledger::doubt::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
 
 use super::{execute, logged, seed, wait_for_rows};
 use crate::harness::{Channel, Supports, World};

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::ledger::{Ledger, LedgerError};
 
 /// `pause.part` of a block.
-pub(super) const PART: &str = "prefix";
+pub(in crate::ledger) const PART: &str = "prefix";
 
 /// The migration of the first version that obeys blocks.
 pub const BLOCKS_MIGRATION: i64 = 67;

@@ -156,7 +156,7 @@ impl Ledger {
                 group by 1, 2) b
              group by provider order by provider"#,
             channels,
-            crate::ledger::control::lookup_failures::WHOLE_LOG,
+            crate::ledger::doubt::lookup_failures::WHOLE_LOG,
         );
         let backlog = self.fetch_all(query).await?.into_iter().map(|row| Backlog {
             provider: row.provider,

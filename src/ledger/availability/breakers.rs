@@ -5,8 +5,6 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::blocks::{self, BlockedRange};
-use super::pauses::{Pause, PauseTarget};
 use super::routes::{AvoidedRoute, FailingProvider};
 use crate::domain::recipient::mailbox;
 use crate::domain::send::breaker::{RECEIPT_TRIP_PAUSE, TripCause};
@@ -14,6 +12,8 @@ use crate::domain::send::outcome::NotSent;
 use crate::domain::send::route::CountryRoute;
 use crate::domain::stored_text::{PAUSED_DETAIL, RECEIPT_DETAIL};
 use crate::ledger::claim::content::read_content;
+use crate::ledger::operator::blocks::{self, BlockedRange};
+use crate::ledger::operator::pauses::{Pause, PauseTarget};
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 
 /// A provider that is unavailable, or was throttled and has accepted nothing since.
@@ -82,7 +82,7 @@ pub(in crate::ledger) struct AvailabilityRow {
 macro_rules! availability_query {
     ($more:literal $(, $argument:expr)*) => {
         sqlx::query_as!(
-            $crate::ledger::control::breakers::AvailabilityRow,
+            $crate::ledger::availability::breakers::AvailabilityRow,
             r#"select null as part, provider as "name!", cause as "why!", detail as "detail!",
                     closed_since as "since!",
                     -- `pause` must work before a migration has added this column.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 
 use crate::domain::health::receipts::ReceiptHistory;
-use crate::ledger::control::lookup_failures::WHOLE_LOG;
+use crate::ledger::doubt::lookup_failures::WHOLE_LOG;
 use crate::ledger::{Ledger, LedgerError, age};
 
 /// The state of one provider's sources of evidence.

@@ -1,7 +1,7 @@
 //! The dead letters and unrenderable notifications that have failed since their channel last sent a message.
 
 use crate::domain::health::urgency::MAX_SET_ASIDE;
-use crate::ledger::status::channel_stats::MAX_COUNTED;
+use crate::ledger::traffic::channel_stats::MAX_COUNTED;
 use crate::ledger::{Ledger, LedgerError};
 
 /// One channel's failures since its last send.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::ledger::control::breakers::{AvailabilitySnapshot, availability_query};
+use crate::ledger::availability::breakers::{AvailabilitySnapshot, availability_query};
 use crate::ledger::receipt::uptime::MAX_UPTIME_GAP;
 use crate::ledger::{Ledger, LedgerError, seconds};
 

@@ -1,0 +1,7 @@
+//! The resolver's backlog of notifications in doubt, and the state of the logs that can settle them.
+
+pub mod backlog;
+pub mod evidence;
+pub mod log_controls;
+pub mod lookup_failures;
+pub mod unlisted;

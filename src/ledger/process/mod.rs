@@ -1,0 +1,7 @@
+//! The running processes: their registry, their poll for work, and their metrics and readiness.
+
+pub mod health;
+mod monitored;
+pub mod outboxes;
+pub mod pending;
+pub mod processes;
