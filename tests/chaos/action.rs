@@ -100,10 +100,10 @@ impl Statement {
     pub fn text(self) -> &'static str {
         match self {
             Self::Claim => "insert into entry",
-            Self::Due => "with due as",
+            Self::Due => "phase = decided.becomes,",
             Self::Accept => "insert into acceptance",
             Self::Settle => "phase = u.becomes,",
-            Self::TakeOver => "with stale as",
+            Self::TakeOver => "where n.id = stale.id",
         }
     }
 

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::quota::{BudgetCharge, RecipientQuota};
 use super::same_text::SameText;
 use crate::domain::stored_text::CONTENT_SHOWN;
+use crate::ledger::named_query::named_query;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// How many of the next rows, and of the latest, are searched for a newer message. That takes about ten milliseconds.
@@ -107,41 +108,47 @@ impl Ledger {
         within: Duration,
         is_replay: bool,
     ) -> Result<bool, LedgerError> {
-        let query = sqlx::query_scalar!(
+        let query = named_query!(
+            "find a newer sent message",
+            {
+                "id": "uuid" = id,
+                "period": "float8" = seconds(within),
+                "is_replay": "bool" = is_replay,
+                "content_shown": "text" = CONTENT_SHOWN,
+                "recipient_hash": "bytea" = self.list_key().await?.hash(recipient),
+                "max_nearby_rows": "bigint" = MAX_NEARBY_ROWS,
+            },
             r#"select exists (
                 with later as not materialized (
                     select id, recipient, accepted_at from entry
-                    where accepted_at > due and accepted_at <= due + make_interval(secs => $2)
+                    where accepted_at > due and accepted_at <= due + make_interval(secs => arg.period)
                 )
+                -- The candidates are the rows in the recipient's quota, and the first and last rows of the period.
                 select from (
-                    select unnest(ids) as id from recipient_quota where channel = own.channel and recipient = $5
+                    select unnest(ids) as id from recipient_quota where channel = own.channel and recipient = arg.recipient_hash
                     union all
                     select id from (
-                        (table later order by accepted_at limit $6)
-                        union all (table later order by accepted_at desc limit $6)) nearby
+                        (table later order by accepted_at limit arg.max_nearby_rows)
+                        union all (table later order by accepted_at desc limit arg.max_nearby_rows)) nearby
                     where recipient = own.recipient
                 ) candidate, lateral (select * from notification where id = candidate.id offset 0) newer
-                where newer.accepted_at > due and newer.accepted_at <= due + make_interval(secs => $2)
+                -- Keep those that were sent to this recipient, and have not been reported as undelivered.
+                where newer.accepted_at > due and newer.accepted_at <= due + make_interval(secs => arg.period)
                     and newer.channel = own.channel and newer.recipient = own.recipient and newer.phase = 'sent'
                     -- The row does not show a failure while its delivery resend is pending.
                     and exists (select from notification_requests(newer.id) r
                         where r.outcome = 'accepted' and (r.delivery in ('undelivered', 'bounced')) is not true)
                     -- One that had expired by then was lost, not overtaken.
                     and (newer.settled_at > own.expires_at) is not true) as "overtaken!"
-             from notification own, greatest(own.accepted_at, own.send_at) as due
-             where own.id = $1 and own.recipient <> no_recipient() and ($3 or own.phase = 'sent' or (
+             from arg, notification own, greatest(own.accepted_at, own.send_at) as due
+             where own.id = arg.id and own.recipient <> no_recipient() and (arg.is_replay or own.phase = 'sent' or (
                 -- A claim is an automatic resend if the resolver, and no operator since, has queued it.
                 select actor = 'resolver' from history
-                where notification_id = $1
-                    and (actor = 'resolver' or event = 'person' and not starts_with(detail, $4))
-                order by id desc limit 1))"#,
-            id,
-            seconds(within),
-            is_replay,
-            CONTENT_SHOWN,
-            self.list_key().await?.hash(recipient),
-            MAX_NEARBY_ROWS,
+                where notification_id = arg.id
+                    and (actor = 'resolver' or event = 'person' and not starts_with(detail, arg.content_shown))
+                order by id desc limit 1))"#
         );
-        Ok(self.fetch_optional(query).await?.unwrap_or_default())
+        let row = self.fetch_optional(query).await?;
+        Ok(row.is_some_and(|row| row.overtaken))
     }
 }

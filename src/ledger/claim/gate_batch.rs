@@ -13,6 +13,7 @@ use super::gate::{BudgetState, Snapshot};
 use super::quota::{BudgetCharge, RecipientQuota, RequestId, period_seconds};
 use crate::domain::gate::quota::Quota;
 use crate::domain::message::notification::{Kind, Notification};
+use crate::ledger::named_query::named_query;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// Queries per statement, which bounds how long it holds the budget's row.
@@ -181,67 +182,83 @@ impl Ledger {
             queries.iter().map(value).collect()
         }
         let key = self.list_key().await?;
-        let query = sqlx::query!(
-            r#"
-            with paused as (
+        let query = named_query!(
+            "send gate",
+            {
+                "channel": "text" = &*terms.channel,
+                "provider": "text" = terms.provider.as_deref(),
+                "list_kind": "text" = terms.suppression.map(Kind::as_str),
+                "category": "text" = terms.category.as_deref(),
+                "ids": "uuid[]" = &column(queries, |it| it.request.notification),
+                "recipient_hashes": "bytea[]" = &column(queries, |it| key.hash(&it.to)),
+                "phone_numbers": "text[]" = &column(queries, |it| Some(&*it.to).filter(|to| !to.contains('@'))) as _,
+                "streams": "text[]" = &column(queries, |it| it.position.as_ref().map(|it| &*it.0)) as _,
+                "seqs": "bigint[]" = &column(queries, |it| it.position.as_ref().map(|it| it.1)) as _,
+                "reserves": "bool[]" = &column(queries, |it| it.reserves),
+                "units": "bigint[]" = &column(queries, |it| it.units.map(i64::from)) as _,
+                "sends": "bigint[]" = &column(queries, |it| i64::from(it.request.sends)),
+                "attempts": "bigint[]" = &column(queries, |it| i64::from(it.request.attempt)),
+                "quota_limit": "bigint" = terms.per_recipient.map(|it| i64::from(it.limit)),
+                "quota_period": "float8" = terms.per_recipient.map(|it| seconds(it.period)),
+                "budget_limit": "bigint" = terms.budget.map(|it| i64::from(it.limit)),
+                "budget_period": "bigint" = terms.budget.map(period_seconds),
+                "keep_charge": "float8" = seconds(terms.keep_charge),
+                "latest_only": "bool" = terms.latest_only,
+                "doubt_stops_repeats": "bool" = terms.doubt_stops_repeats,
+            },
+            r#",
+            -- Read the active pauses and blocked ranges.
+            paused as (
                 select part, name from pause where ended_at is null and coalesce(until > now(), true)
-            ), facts as materialized (
+            ),
+            -- Read the facts that can stop each request. `n` is the request's position in the batch.
+            facts as materialized (
                 select r.n, r.hash, r.reserves, r.units,
                     -- Subqueries keep the plan cached where a null would simplify it: see `schema::session`.
                     (select true from suppression_under(list.kind, r.hash)) is true
                         or list.category is not null and (select true from category_suppression
                             where recipient = r.hash and kind = list.kind and category = list.category limit 1) is true
                         as suppressed,
-                    r.stream is not null and exists (select from stream where channel = $1 and name = r.stream
+                    r.stream is not null and exists (select from stream where channel = arg.channel and name = r.stream
                         and is_behind_stream(r.seq, r.id, seq, taken_by)) as superseded,
                     (select true from history where notification_id = r.id and event = 'cancel' limit 1) is true as cancelled,
-                    (select $19::bool) and is_overtaken($1, r.hash, r.id, $20) as has_newer,
-                    exists (select from paused where part = 'channel' and name = $1) as channel_paused,
-                    exists (select from paused where part = 'provider' and name = $2) as provider_paused,
+                    (select arg.latest_only) and is_overtaken(arg.channel, r.hash, r.id, arg.doubt_stops_repeats) as has_newer,
+                    exists (select from paused where part = 'channel' and name = arg.channel) as channel_paused,
+                    exists (select from paused where part = 'provider' and name = arg.provider) as provider_paused,
                     exists (select from paused where part = 'prefix' and starts_with(r.number, name)) as range_blocked
-                from unnest((select $5::uuid[]), (select $6::bytea[]), (select $7::text[]), (select $8::text[]),
-                        (select $9::bigint[]), (select $10::bool[]), (select $11::bigint[]))
+                from arg, unnest((select arg.ids), (select arg.recipient_hashes), (select arg.phone_numbers),
+                        (select arg.streams), (select arg.seqs), (select arg.reserves), (select arg.units))
                     with ordinality r(id, hash, number, stream, seq, reserves, units, n),
-                    (select $3::text as kind, $4::text as category offset 0) list
-            ), request as (
+                    (select arg.list_kind as kind, arg.category from arg offset 0) list
+            ),
+            -- Only a request that no fact stops counts against the limits.
+            request as (
                 select *,
                     not (cancelled or suppressed or superseded or has_newer or channel_paused or provider_paused
                         or range_blocked) as passes
                 from facts
-            ), quota as materialized (
-                select reserve_quotas($1, $5,
-                    array(select case when passes and reserves then hash end from request order by n), $14, $15, $19) as states
-            ), limits as materialized (
-                select quota.states as quota_states, budget.* from quota, charge_requests(
-                    $1, $5, $12::bigint[]::int[], $13::bigint[]::int[],
+            ),
+            -- Reserve each recipient's quota. A null in the array skips that request.
+            quota as materialized (
+                select reserve_quotas(arg.channel, arg.ids,
+                    array(select case when passes and reserves then hash end from request order by n),
+                    arg.quota_limit, arg.quota_period, arg.latest_only) as states
+                from arg
+            ),
+            -- Charge the budget for the requests that are within their quota.
+            limits as materialized (
+                select quota.states as quota_states, budget.* from arg, quota, charge_requests(
+                    arg.channel, arg.ids, arg.sends::int[], arg.attempts::int[],
                     array(select case when passes and coalesce(quota.states[n] = 'reserved', true) then units::int end
-                        from request order by n), $16, $17, $18) budget
+                        from request order by n),
+                    arg.budget_limit, arg.budget_period, arg.keep_charge) budget
             )
+            -- Return one row for each request, in the batch's order.
             select suppressed as "suppressed!", superseded as "superseded!", channel_paused as "channel_paused!",
                 provider_paused as "provider_paused!", range_blocked as "range_blocked!", now() as "now!",
                 has_newer as "has_newer!", cancelled as "cancelled!",
                 quota_states[n] as quota, states[n] as budget, charged_period
-            from facts, limits order by n"#,
-            &*terms.channel,                                // $1
-            terms.provider.as_deref(),                      // $2
-            terms.suppression.map(Kind::as_str),            // $3
-            terms.category.as_deref(),                      // $4
-            &column(queries, |it| it.request.notification), // $5
-            &column(queries, |it| key.hash(&it.to)),        // $6
-            &column(queries, |it| Some(&*it.to).filter(|to| !to.contains('@'))) as _, // $7
-            &column(queries, |it| it.position.as_ref().map(|it| &*it.0)) as _, // $8
-            &column(queries, |it| it.position.as_ref().map(|it| it.1)) as _, // $9
-            &column(queries, |it| it.reserves),             // $10
-            &column(queries, |it| it.units.map(i64::from)) as _, // $11
-            &column(queries, |it| i64::from(it.request.sends)), // $12
-            &column(queries, |it| i64::from(it.request.attempt)), // $13
-            terms.per_recipient.map(|it| i64::from(it.limit)), // $14
-            terms.per_recipient.map(|it| seconds(it.period)), // $15
-            terms.budget.map(|it| i64::from(it.limit)),     // $16
-            terms.budget.map(period_seconds),               // $17
-            seconds(terms.keep_charge),                     // $18
-            terms.latest_only,                              // $19
-            terms.doubt_stops_repeats,                      // $20
+            from facts, limits order by n"#
         );
         let read = self.run(async |connection| {
             let read_at = Instant::now();

@@ -15,6 +15,7 @@ use crate::domain::send::route::Resend;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
 use crate::ledger::claim::latest_only::Diversion;
+use crate::ledger::named_query::named_query;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds, to_deadline, to_usize};
 use crate::time_zone::TimeZone;
 
@@ -217,135 +218,152 @@ impl Ledger {
         let Some(list) = self.key_for_rows().await? else {
             return Ok(DuePage::default());
         };
+        let query = named_query!(
+            "take due rows" as DueRecord,
+            {
+                "channel": "text" = &**of.channel,
+                "max_rows": "bigint" = i64::try_from(of.limit).unwrap_or(i64::MAX),
+                "only_ids": "uuid[]" = of.only,
+                "unavailable": "text[]" = of.unavailable as &[&str],
+                "skips_reschedulable": "bool" = of.skips_reschedulable,
+                "token": "uuid" = of.token,
+                "lease": "float8" = seconds(of.lease),
+                "ledger": "text" = known.heartbeat.identity,
+                "list_kind": "text" = of.suppression.map(Kind::as_str),
+                "inner_key": "bytea" = list.inner(),
+                "outer_key": "bytea" = list.outer(),
+                "in_order": "bool" = of.in_order,
+                "latest_only": "bool" = of.latest_only,
+                "doubt_stops_repeats": "bool" = of.doubt_stops_repeats,
+                "to_sending": "phase" = transition!(Queued => Sending) as Phase,
+                "to_unconfirmed": "phase" = transition!(Queued => Unconfirmed) as Phase,
+                "to_cancelled": "phase" = transition!(Queued => Cancelled) as Phase,
+                "to_superseded": "phase" = transition!(Queued => Superseded) as Phase,
+                "to_expired": "phase" = transition!(Queued => Expired) as Phase,
+                "to_suppressed": "phase" = transition!(Queued => Suppressed) as Phase,
+                "cancelled_reason": "text" = CANCELLED,
+                "overtaken_reason": "text" = OVERTAKEN,
+            },
+            r#",
+            -- Lock the due rows, and read what may stop each from being sent.
+            due as (
+                select id, stream, seq, recipient, doubt_since is not null as in_doubt,
+                    coalesce(expires_at <= now(), false) as expired,
+                    (select true from history where notification_id = locked.id and event = 'cancel' limit 1) is true
+                        as cancelled,
+                    arg.latest_only and is_overtaken(arg.channel, suppression_hash(recipient, arg.inner_key, arg.outer_key),
+                        id, arg.doubt_stops_repeats) as overtaken
+                from arg, lateral (
+                    -- Without a list of ids, take the oldest rows.
+                    select * from (
+                        select id, stream, seq, recipient, doubt_since, expires_at from entry
+                        where (select arg.only_ids is null)
+                            -- `is true` hides a condition from the planner, which leaves it one index.
+                            and due_at <= now() and (phase = 'queued') is true and channel = arg.channel
+                            and (doubt_since is null or provider <> all(arg.unavailable))
+                            -- A receipt proves it was sent; the receipt's writer settles it.
+                            and delivery is null
+                            and (arg.skips_reschedulable and sends = 0 and (send_at is not null or expires_at <= now())) is not true
+                        order by due_at limit arg.max_rows
+                        for update skip locked) oldest
+                    union all
+                    -- With a list, take its rows under the same conditions.
+                    (select listed.* from unnest((select arg.only_ids)) as candidate(id) cross join lateral (
+                        select id, stream, seq, recipient, doubt_since, expires_at from entry
+                        where id = candidate.id
+                            and (due_at <= now() and phase = 'queued' and channel = arg.channel) is true
+                            and (doubt_since is null or provider <> all(arg.unavailable))
+                            and delivery is null
+                            and (arg.skips_reschedulable and sends = 0 and (send_at is not null or expires_at <= now())) is not true
+                        for update skip locked) listed
+                     limit arg.max_rows)
+                ) locked
+                -- Raises an error after a restore.
+                where (select ledger_is(arg.ledger))
+            ),
+            -- On an ordered channel, advance each stream to its newest row.
+            advanced as (
+                insert into stream as s (channel, name, seq, taken_by)
+                select distinct on (stream) arg.channel, stream, seq, id
+                from arg, due where arg.in_order and stream is not null and not cancelled order by stream, seq desc, id
+                on conflict (channel, name) do update set
+                    seq = greatest(s.seq, excluded.seq),
+                    taken_by = case when s.seq >= excluded.seq
+                        then s.taken_by else excluded.taken_by end,
+                    taken_at = now()
+                returning taken_by
+            ),
+            -- Find the rows that are suppressed, or behind their stream.
+            checked as (
+                select id, in_doubt, cancelled, expired, overtaken, s.kind is not null as suppressed,
+                    arg.in_order and stream is not null and id not in (select taken_by from advanced) as behind
+                from arg, due left join lateral suppression_of(arg.list_kind, recipient, arg.inner_key, arg.outer_key) s on true
+            ),
+            -- Decide each row's phase. A stopped row that may have been sent is `unconfirmed`, whatever stopped it.
+            decided as (
+                select id, behind and not expired as superseded, overtaken, cancelled, case
+                    when not (cancelled or behind or overtaken or expired or suppressed) then arg.to_sending
+                    when in_doubt then arg.to_unconfirmed
+                    when cancelled then arg.to_cancelled
+                    when overtaken then arg.to_superseded
+                    when expired then arg.to_expired
+                    when behind then arg.to_superseded
+                    else arg.to_suppressed end as becomes
+                from arg, checked
+            ),
+            -- Give the rows in `sending` a lease, and settle the others.
+            claimed as (
+                update entry n set
+                    phase = decided.becomes,
+                    attempt = n.attempt + 1,
+                    sends = n.sends + (decided.becomes = 'sending')::int,
+                    possible_duplicates = case when decided.becomes = 'unconfirmed'
+                        then requested_duplicates(n.possible_duplicates, n.sends + replaced_texts(n.id), n.doubt_generation)
+                        else n.possible_duplicates end,
+                    owner = arg.token,
+                    -- A row without a hash is given one before its request.
+                    request_hash = coalesce(n.request_hash, unknown_request_hash()),
+                    -- The provider's last response is not the reason for a suppression.
+                    last_text = case when decided.becomes <> 'suppressed' then n.last_text end,
+                    due_at = case when decided.becomes = 'sending'
+                        then now() + make_interval(secs => arg.lease) end,
+                    settled_at = case when decided.becomes <> 'sending' then now() end,
+                    first_request_at = case when decided.becomes = 'sending'
+                        then coalesce(n.first_request_at, now()) else n.first_request_at end,
+                    last_request_at = case when decided.becomes = 'sending'
+                        then now() + make_interval(secs => arg.lease) else n.last_request_at end
+                from arg, decided where n.id = decided.id
+                returning n.*
+            ),
+            -- Record in the history why a row was cancelled or superseded.
+            logged as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                -- Findings count what the ledger closes as closed on purpose.
+                select id, (select attempt from claimed c where c.id = decided.id),
+                    case when cancelled or overtaken then 'ledger' else 'worker' end, 'decision',
+                    case when cancelled then 'no further request, since ' || arg.cancelled_reason
+                        when overtaken then 'no further request, since ' || arg.overtaken_reason
+                        else 'superseded by a newer notification of its stream: not sent again' end
+                from arg, decided where cancelled or superseded or overtaken
+            )
+            -- Return every changed row, with what its request needs.
+            select id as "id!", phase as "phase!: Phase", key as "key!", recipient as "recipient!",
+                content as "content!", stream, seq, send_at, expires_at, attempt as "attempt!",
+                sends as "sends!", generation as "generation!", provider as "provider!",
+                request_hash as "request_hash!", doubt_cause,
+                counted_resends(id, possible_duplicates) as "possible_duplicates!", checks > 0 as "is_routed!",
+                doubt_since is not null and (select true from pinned_resend where notification_id = id) is true
+                    as "is_pinned!",
+                array(select r.provider from refusal r where attempt > 1 and notification_id = id
+                    and (not names_account or strikes > 0)) as "refused_by!",
+                extract(epoch from now() - first_request_at)::float8 as key_age,
+                (first_request_at = now()) is true as "starts_window!",
+                extract(epoch from expires_at - now())::float8 as expires_in
+            from claimed"#
+        );
         let page = self.run(async |connection| {
             let started = Instant::now();
-            let records = sqlx::query_as!(
-                DueRecord,
-                r#"
-                with due as (
-                    select id, stream, seq, recipient, doubt_since is not null as in_doubt,
-                        coalesce(expires_at <= now(), false) as expired,
-                        (select true from history where notification_id = locked.id and event = 'cancel' limit 1) is true
-                            as cancelled,
-                        $18 and is_overtaken($1, suppression_hash(recipient, $7, $8), id, $22) as overtaken
-                    from (
-                        select * from (
-                            select id, stream, seq, recipient, doubt_since, expires_at from entry
-                            where (select $11::uuid[] is null)
-                                -- `is true` hides a condition from the planner, which leaves it one index.
-                                and due_at <= now() and (phase = 'queued') is true and channel = $1
-                                and (doubt_since is null or provider <> all($4))
-                                -- A receipt proves it was sent; the receipt's writer settles it.
-                                and delivery is null
-                                and ($17 and sends = 0 and (send_at is not null or expires_at <= now())) is not true
-                            order by due_at limit $2
-                            for update skip locked) oldest
-                        union all
-                        (select listed.* from unnest((select $11)) as candidate(id) cross join lateral (
-                            select id, stream, seq, recipient, doubt_since, expires_at from entry
-                            where id = candidate.id
-                                and (due_at <= now() and phase = 'queued' and channel = $1) is true
-                                and (doubt_since is null or provider <> all($4))
-                                and delivery is null
-                                and ($17 and sends = 0 and (send_at is not null or expires_at <= now())) is not true
-                            for update skip locked) listed
-                         limit $2)
-                    ) locked
-                    where (select ledger_is($10))
-                ), advanced as (
-                    insert into stream as s (channel, name, seq, taken_by)
-                    select distinct on (stream) $1, stream, seq, id
-                    from due where $9 and stream is not null and not cancelled order by stream, seq desc, id
-                    on conflict (channel, name) do update set
-                        seq = greatest(s.seq, excluded.seq),
-                        taken_by = case when s.seq >= excluded.seq
-                            then s.taken_by else excluded.taken_by end,
-                        taken_at = now()
-                    returning taken_by
-                ), checked as (
-                    select id, in_doubt, cancelled, expired, overtaken, s.kind is not null as suppressed,
-                        $9 and stream is not null and id not in (select taken_by from advanced) as behind
-                    from due left join lateral suppression_of($6, recipient, $7, $8) s on true
-                ), decided as (
-                    select id, behind and not expired as superseded, overtaken, cancelled, case
-                        when not (cancelled or behind or overtaken or expired or suppressed) then $12::phase
-                        when in_doubt then $13
-                        when cancelled then $20
-                        when overtaken then $15
-                        when expired then $14
-                        when behind then $15
-                        else $16 end as becomes
-                    from checked
-                ), claimed as (
-                    update entry n set
-                        phase = decided.becomes,
-                        attempt = n.attempt + 1,
-                        sends = n.sends + (decided.becomes = 'sending')::int,
-                        possible_duplicates = case when decided.becomes = 'unconfirmed'
-                            then requested_duplicates(n.possible_duplicates, n.sends + replaced_texts(n.id), n.doubt_generation)
-                            else n.possible_duplicates end,
-                        owner = $3,
-                        -- A row without a hash is given one before its request.
-                        request_hash = coalesce(n.request_hash, unknown_request_hash()),
-                        -- The provider's last response is not the reason for a suppression.
-                        last_text = case when decided.becomes <> 'suppressed' then n.last_text end,
-                        due_at = case when decided.becomes = 'sending'
-                            then now() + make_interval(secs => $5) end,
-                        settled_at = case when decided.becomes <> 'sending' then now() end,
-                        first_request_at = case when decided.becomes = 'sending'
-                            then coalesce(n.first_request_at, now()) else n.first_request_at end,
-                        last_request_at = case when decided.becomes = 'sending'
-                            then now() + make_interval(secs => $5) else n.last_request_at end
-                    from decided where n.id = decided.id
-                    returning n.*
-                ), logged as (
-                    insert into history (notification_id, attempt, actor, event, detail)
-                    -- Findings count what the ledger closes as closed on purpose.
-                    select id, (select attempt from claimed c where c.id = decided.id),
-                        case when cancelled or overtaken then 'ledger' else 'worker' end, 'decision',
-                        case when cancelled then 'no further request, since ' || $21
-                            when overtaken then 'no further request, since ' || $19
-                            else 'superseded by a newer notification of its stream: not sent again' end
-                    from decided where cancelled or superseded or overtaken
-                )
-                select id as "id!", phase as "phase!: Phase", key as "key!", recipient as "recipient!",
-                    content as "content!", stream, seq, send_at, expires_at, attempt as "attempt!",
-                    sends as "sends!", generation as "generation!", provider as "provider!",
-                    request_hash as "request_hash!", doubt_cause,
-                    counted_resends(id, possible_duplicates) as "possible_duplicates!", checks > 0 as "is_routed!",
-                    doubt_since is not null and (select true from pinned_resend where notification_id = id) is true
-                        as "is_pinned!",
-                    array(select r.provider from refusal r where attempt > 1 and notification_id = id
-                        and (not names_account or strikes > 0)) as "refused_by!",
-                    extract(epoch from now() - first_request_at)::float8 as key_age,
-                    (first_request_at = now()) is true as "starts_window!",
-                    extract(epoch from expires_at - now())::float8 as expires_in
-                from claimed"#,
-                &**of.channel, // $1
-                i64::try_from(of.limit).unwrap_or(i64::MAX), // $2
-                of.token, // $3
-                of.unavailable as &[&str], // $4
-                seconds(of.lease), // $5
-                of.suppression.map(Kind::as_str), // $6
-                list.inner(), // $7
-                list.outer(), // $8
-                of.in_order, // $9
-                known.heartbeat.identity, // $10
-                of.only, // $11
-                transition!(Queued => Sending) as Phase, // $12
-                transition!(Queued => Unconfirmed) as Phase, // $13
-                transition!(Queued => Expired) as Phase, // $14
-                transition!(Queued => Superseded) as Phase, // $15
-                transition!(Queued => Suppressed) as Phase, // $16
-                of.skips_reschedulable, // $17
-                of.latest_only, // $18
-                OVERTAKEN, // $19
-                transition!(Queued => Cancelled) as Phase, // $20
-                CANCELLED, // $21
-                of.doubt_stops_repeats, // $22
-            )
-            .fetch_all(connection)
-            .await?;
+            let records = query.fetch_all(connection).await?;
             Ok(DuePage::of(of.channel, records, started))
         });
         self.divert_gap_rows(page.await?).await

@@ -14,6 +14,7 @@ use crate::domain::phase::{Phase, transition};
 use crate::domain::send::outcome::Doubt;
 use crate::ledger::claim::batch::end_overdue;
 use crate::ledger::claim::content::{Undecodable, read_for_sending};
+use crate::ledger::named_query::named_query;
 use crate::ledger::suppression::key::ListKey;
 use crate::ledger::{Ledger, LedgerError, age, count, seconds};
 
@@ -253,25 +254,44 @@ async fn take(
     lease: Duration,
     token: Uuid,
     (ledger, list_key): (&str, &ListKey),
-    on_first_poll: bool,
+    ignores_grace: bool,
 ) -> Result<Vec<StaleRow>, sqlx::Error> {
     let (names, kinds): (Vec<&str>, Vec<Option<&str>>) = channels
         .iter()
         .map(|(name, kind)| (&**name, kind.map(Kind::as_str)))
         .unzip();
-    let rows = sqlx::query!(
-        r#"
-        with stale as (
-            select n.* from unnest($2::uuid[]) as c(id) cross join lateral (
+    let rows = named_query!(
+        "take over",
+        {
+            "channels": "text[]" = &names as &[&str],
+            "ids": "uuid[]" = ids,
+            "token": "uuid" = token,
+            "lease": "float8" = seconds(lease),
+            // The suppression list of each channel, and the key of its hashes.
+            "list_kinds": "text[]" = &kinds as &[Option<&str>],
+            "inner_key": "bytea" = list_key.inner(),
+            "outer_key": "bytea" = list_key.outer(),
+            "ignores_grace": "bool" = ignores_grace,
+            "ledger": "text" = ledger,
+            "to_sending": "phase" = transition!(Queued | Sending => Sending) as Phase,
+        },
+        r#",
+        -- Lock the rows whose lease is still expired.
+        stale as (
+            select n.* from arg, unnest(arg.ids) as c(id) cross join lateral (
                 select id, channel, recipient, provider, owner, generation, last_request_at from entry
                 -- The coalesce keeps the planner on the primary key, whatever the statistics say.
-                where id = c.id and coalesce(channel = any($1::text[]) and due_at <= now() and attempt > 0, false)
+                where id = c.id and coalesce(channel = any(arg.channels) and due_at <= now() and attempt > 0, false)
                     -- Nobody claims a queued row that a receipt proves to be sent.
                     and (phase = 'sending' or (phase = 'queued' and delivery is not null))
-                    and ($8 or phase = 'queued' or is_request_lease(due_at, last_request_at) is not true)
-                    and (select ledger_is($9))
+                    -- A row that still has its request's lease has not had its grace period.
+                    and (arg.ignores_grace or phase = 'queued' or is_request_lease(due_at, last_request_at) is not true)
+                    -- Raises an error after a restore.
+                    and (select ledger_is(arg.ledger) from arg)
                 for update skip locked) n
-        ), scoped as (
+        ),
+        -- Record the log scope in which the previous owner sent, before the row loses that owner.
+        scoped as (
             insert into request_scope as r (notification_id, generation, last_request_at, scope)
             select id, generation, last_request_at, scope from stale join process_scope p
                 on (p.process, p.channel, p.provider) = (token_process(owner), stale.channel, stale.provider)
@@ -282,10 +302,11 @@ async fn take(
             where r.last_request_at is distinct from excluded.last_request_at
             returning notification_id, scope
         )
+        -- Fence out the previous owner, mark the row as in doubt, and start the resolver's lease.
         update entry n set
-            phase = $10,
+            phase = arg.to_sending,
             attempt = n.attempt + 1,
-            owner = $3,
+            owner = arg.token,
             request_hash = coalesce(n.request_hash, unknown_request_hash()),
             doubt_since = coalesce(n.doubt_since, n.due_at),
             -- An unclassified response is stored before the cause is written, and its worker may have died
@@ -297,10 +318,11 @@ async fn take(
             -- Older workers record a gap only as the cause.
             doubt_generation = case when n.doubt_cause = 'ledger_restored' then gap_generation()
                 else coalesce(n.doubt_generation, n.generation) end,
-            due_at = now() + make_interval(secs => $4)
-        from stale left join lateral suppression_of(
-            ($5::text[])[array_position($1, stale.channel)], stale.recipient, $6, $7) s on true
+            due_at = now() + make_interval(secs => arg.lease)
+        from arg, stale left join lateral suppression_of(
+            arg.list_kinds[array_position(arg.channels, stale.channel)], stale.recipient, arg.inner_key, arg.outer_key) s on true
         where n.id = stale.id
+        -- Return the facts that the resolver decides on. `StaleRow` explains each.
         returning
             n.id, n.channel, n.key, n.recipient, n.content, n.stream, n.seq, n.send_at,
             n.expires_at, n.attempt, n.sends, n.generation, n.provider, n.checks,
@@ -337,17 +359,7 @@ async fn take(
                 order by a.provider) as "accepting!",
             (select true from history where notification_id = n.id and event = 'cancel' limit 1) is true as "cancelled!",
             s.kind is not null as "suppressed!"
-        "#,
-        &names as &[&str],
-        ids,
-        token,
-        seconds(lease),
-        &kinds as &[Option<&str>],
-        list_key.inner(),
-        list_key.outer(),
-        on_first_poll,
-        ledger,
-        transition!(Queued | Sending => Sending) as Phase,
+        "#
     )
     .fetch_all(connection)
     .await?;

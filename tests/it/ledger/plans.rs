@@ -133,8 +133,8 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let mut session = world.database.session().await;
     let settle = statement("phase = u.becomes,");
     let accept = statement("insert into acceptance");
-    let stale = statement("with stale as");
-    let due = statement("with due as");
+    let stale = statement("/* take over */");
+    let due = statement("/* take due rows */");
     let streams = statement("as parked_for");
     let status = statement("as \"attempt!\", owner,");
     let claim = statement("/* claim all */");
@@ -369,7 +369,7 @@ async fn due_row_queries_avoid_the_phase_index_despite_stale_statistics() {
     ledger_settings.execute(&mut session).await.expect("set");
     for part in [
         "select 'rows' from entry",
-        "with due as",
+        "/* take due rows */",
         "due as not materialized",
         "where sends = 0 and (send_at",
         "as \"expire!\"",

@@ -262,7 +262,7 @@ async fn due_rows_with_an_unconfirmed_claim_are_requeued_and_sent_once() {
             .unwrap();
 
         // The first claim of due rows commits, but its confirmation is lost.
-        ledger_proxy.cut_around(Cut::After, "with due as");
+        ledger_proxy.cut_around(Cut::After, "/* take due rows */");
         let proxied = config.clone().database_via(ledger_proxy.address);
         // No resolver runs, so the worker must recover the rows itself.
         let worker = world.start_with_roles(&proxied, "worker").await;

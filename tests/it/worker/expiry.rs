@@ -117,7 +117,7 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
     )
     .await;
     execute(&world, EXPIRE_AFTER_CLAIM).await;
-    ledger_proxy.hold_after_statement("with due as");
+    ledger_proxy.hold_after_statement("/* take due rows */");
     let proxied = config.clone().database_via(ledger_proxy.address);
     let worker = world.start_with_roles(&proxied, "worker").await;
     ledger_proxy.wait_for_trap().await;
