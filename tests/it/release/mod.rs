@@ -5,6 +5,7 @@ mod old_program;
 mod stored_text;
 mod surface;
 mod upgrade_0d731e0;
+mod upgrade_25dd1e2;
 mod upgrade_26689f6;
 mod upgrade_4d73411;
 mod upgrade_5bacbaa;
@@ -214,7 +215,28 @@ pub const EIGHTH: Release = Release {
     ],
 };
 
-const RELEASES: [Release; 8] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH];
+pub const NINTH: Release = Release {
+    commit: "25dd1e2",
+    stopped_at: "2027-01-02 00:33:22+00",
+    channels: &[],
+    commands: &[
+        "check",
+        "list",
+        "explain login/1/1",
+        "explain offer/3",
+        "find +442079460401",
+        "findings",
+        "stats --by channel",
+        "plan",
+        "plan --channel codes",
+        "workers",
+        "reconcile",
+    ],
+};
+
+const RELEASES: [Release; 9] = [
+    FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH,
+];
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {

@@ -14,7 +14,7 @@ use nuncio::telemetry::metrics::{
 };
 use serde_json::Value;
 
-use super::{EIGHTH, RELEASES, SEVENTH, SIXTH};
+use super::{EIGHTH, NINTH, RELEASES, SEVENTH, SIXTH};
 use crate::harness::World;
 
 /// The `surface.txt` lines of one kind, from all releases.
@@ -268,7 +268,7 @@ fn every_released_alert_still_exists() {
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
         .map(str::to_owned)
         .collect();
-    for release in [SIXTH, SEVENTH, EIGHTH] {
+    for release in [SIXTH, SEVENTH, EIGHTH, NINTH] {
         assert_present(release.surface("alert "), &alerts);
     }
 }

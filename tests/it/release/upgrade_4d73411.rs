@@ -7,22 +7,22 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use serde_json::{Value, json};
 
-use super::EIGHTH;
 use super::surface::{assert_described, assert_present, field_paths, fields};
 use super::upgraded::{Receiver, Upgraded, lines};
+use super::{EIGHTH, Release};
 use crate::harness::{Config, World, wait_until};
 
 /// Starts with a receiver for both gateways, events and alerts.
-async fn start() -> (Upgraded, Receiver) {
+pub(super) async fn start(release: &Release) -> (Upgraded, Receiver) {
     let receiver = Receiver::serve().await;
-    let upgraded = Upgraded::start_edited(&EIGHTH, |file, sandbox| {
+    let upgraded = Upgraded::start_edited(release, |file, sandbox| {
         file.replace(&sandbox.to_string(), &receiver.address)
     });
     (upgraded.await, receiver)
 }
 
 /// Calls the API with the release's token. A request with a body is a POST.
-async fn call(upgraded: &Upgraded, path: &str, body: Option<Value>) -> Value {
+pub(super) async fn call(upgraded: &Upgraded, path: &str, body: Option<Value>) -> Value {
     let (client, url) = (reqwest::Client::new(), format!("{}/{path}", upgraded.api));
     let request = match body {
         Some(body) => client.post(url).body(body.to_string()),
@@ -51,7 +51,7 @@ async fn book(upgraded: &Upgraded, number: u32) -> Value {
     .await
 }
 
-async fn run(world: &World, config: &Config, command: &str) {
+pub(super) async fn run(world: &World, config: &Config, command: &str) {
     let done = world
         .nuncio(config, &Vec::from_iter(command.split(' ')))
         .await;
@@ -61,7 +61,7 @@ async fn run(world: &World, config: &Config, command: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_render_the_same_keys_and_only_the_newest_code_and_the_uncancelled_reminder_are_sent()
 {
-    let (upgraded, receiver) = start().await;
+    let (upgraded, receiver) = start(&EIGHTH).await;
     for (number, phase) in [(11, "sent"), (13, "cancelled"), (14, "queued")] {
         assert_eq!(book(&upgraded, number).await["phase"], phase, "{number}");
     }
@@ -91,11 +91,8 @@ async fn rules_render_the_same_keys_and_only_the_newest_code_and_the_uncancelled
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_api_events_and_an_open_incident_keep_their_fields() {
-    let (upgraded, receiver) = start().await;
+    let (upgraded, receiver) = start(&EIGHTH).await;
     let world = &upgraded.world;
-    let post_again = sqlx::query("update incident set posted = 0, alert_due_at = now()");
-    post_again.execute(&world.database.pool).await.unwrap();
-
     let events = receiver.refused_events(world, 1).await;
     assert_present(EIGHTH.surface("event"), &field_paths(&events[0]));
 
@@ -110,23 +107,35 @@ async fn the_api_events_and_an_open_incident_keep_their_fields() {
     let description = call(&upgraded, "openapi.json", None).await;
     assert_described(&EIGHTH.read("openapi.json"), &description);
 
-    let released: Value = serde_json::from_str(&EIGHTH.read("alert.json")).unwrap();
-    let alert = wait_until(
-        "the incident is posted under its released key",
-        async || {
-            let mut alerts = receiver.bodies("alerts").into_iter();
-            alerts.find(|alert| alert["dedup_key"] == released["dedup_key"])
-        },
-    )
-    .await;
-    upgraded.worker.stop().await;
-    assert_present(field_paths(&released), &field_paths(&alert));
-    for field in [
+    let same = [
+        "/dedup_key",
         "/event_action",
         "/routing_key",
         "/payload/severity",
         "/payload/source",
-    ] {
+    ];
+    assert_incident_is_posted(&EIGHTH, world, &receiver, &same).await;
+    upgraded.worker.stop().await;
+}
+
+/// Posts the release's open incident again, and compares it with `alert.json`. The first of the `same` fields identifies it.
+pub(super) async fn assert_incident_is_posted(
+    release: &Release,
+    world: &World,
+    receiver: &Receiver,
+    same: &[&str],
+) {
+    let post_again = sqlx::query("update incident set posted = 0, alert_due_at = now()");
+    post_again.execute(&world.database.pool).await.unwrap();
+
+    let released: Value = serde_json::from_str(&release.read("alert.json")).unwrap();
+    let alert = wait_until("the incident is posted", async || {
+        let mut alerts = receiver.bodies("alerts").into_iter();
+        alerts.find(|alert| alert.pointer(same[0]) == released.pointer(same[0]))
+    })
+    .await;
+    assert_present(field_paths(&released), &field_paths(&alert));
+    for field in same {
         assert_eq!(alert.pointer(field), released.pointer(field), "{field}");
     }
 }
