@@ -19,12 +19,13 @@ use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
 use crate::domain::recipient;
 use crate::domain::recipient::{DefaultRegion, mailbox};
-use crate::domain::send::schedule::{Resends, Schedule};
+use crate::domain::send::resends::{ResendTimes, Resends};
+use crate::domain::send::schedule::Schedule;
 use crate::provider::Provider;
 use crate::provider::settings::{ProviderEntries, ProviderEntry};
 use crate::section::values::{
     boolean, choice, duration, duration_or_zero, format_duration, integer, line,
-    name as check_name, nearest, string, type_name,
+    name as check_name, nearest, one_or_more, string, type_name,
 };
 use crate::section::{Section, inner};
 
@@ -172,7 +173,9 @@ fn read(
     let schedule = schedule(&mut section);
     let ordering = ordering(&mut section);
     let expires_after = section.optional("expires_after", duration);
-    let resends = resends(&mut section, policy, max_sends, expires_after);
+    let mut resends = resends(&mut section, policy, max_sends, expires_after);
+    resends.outlasts_default =
+        !resends.again_at.is_empty() && !effective.is_explicit("resend.again_at");
     let expires = section.is_specified("expires_after");
     let latest_only = latest_only(&mut section, expires);
     let from = section.optional("from", line);
@@ -531,6 +534,18 @@ fn resends(
             "must be shorter than resend.within, which would resend first",
         );
     }
+    if let Some(times) = pauses.optional("again_at", resend_times) {
+        (resends.again_at, resends.max) = (times, 1 + times.len() as u32);
+        if resends.within.is_none_or(|within| within >= times[0]) {
+            pauses.error(
+                "again_at",
+                "needs a shorter resend.within, which is the time of the first resend",
+            );
+        }
+        if max.is_some_and(|max| max != resends.max) {
+            pauses.error("again_at", format!("makes {} resends with the first: remove max_possible_duplicates, which differs", resends.max));
+        }
+    }
     resends.undelivered = pauses.optional("undelivered", boolean).unwrap_or_default();
     resends.undelivered_after = pauses.optional("undelivered_after", duration);
     if expires_after.is_some() && resends.undelivered_after >= expires_after {
@@ -563,4 +578,13 @@ fn resends(
     }
     pauses.finish();
     resends
+}
+
+fn resend_times(value: ValueInner<'_>) -> Result<ResendTimes, String> {
+    ResendTimes::new(&one_or_more(value, duration)?).ok_or_else(|| {
+        format!(
+            "expected 1 to {} ascending times, such as [\"3m\", \"15m\"]",
+            ResendTimes::MAX
+        )
+    })
 }

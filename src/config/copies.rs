@@ -6,6 +6,7 @@ use super::types::Channel;
 use crate::domain::evidence::capability::Capability;
 use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::policy::Policy;
+use crate::domain::send::resends::ResendSchedule;
 use crate::provider::Provider;
 use crate::section::values::format_duration;
 
@@ -86,7 +87,41 @@ fn describe_counted_copies(channel: &Channel, heading: &str) -> Vec<String> {
             format_duration(after)
         )
     }));
+    lines.extend(channel.providers.iter().map(|provider| {
+        let schedule = ResendSchedule {
+            resends: &channel.resends,
+            capability: provider.adapter.capability(),
+            lifetime: channel.expires_after,
+            resolve_within: channel.resolve_within,
+            request_time: Duration::ZERO,
+        };
+        format!(
+            "resends with {}: {}",
+            provider.name,
+            describe_times(&schedule, max - 1)
+        )
+    }));
     lines
+}
+
+/// The times of the first `max` resends, such as "after 1m, 3m, 15m, 90m in doubt".
+#[must_use]
+pub fn describe_times(schedule: &ResendSchedule<'_>, max: u32) -> String {
+    const MAX_SHOWN: usize = 10;
+    let mut times = schedule.times();
+    times.truncate(max as usize);
+    let rounded = |time: &Duration| match time.as_secs() {
+        0 => format_duration(*time),
+        seconds => format_duration(Duration::from_secs(seconds)),
+    };
+    let mut shown = Vec::from_iter(times.iter().take(MAX_SHOWN).map(rounded));
+    shown.extend((times.len() > MAX_SHOWN).then(|| "and so on".to_owned()));
+    let replays = schedule
+        .capability
+        .dedupe
+        .window()
+        .map_or("", |_| ", unless a replay is safe");
+    format!("after {} in doubt{replays}", shown.join(", "))
 }
 
 /// Why a provider's doubts are usually settled without a resend.

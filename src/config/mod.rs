@@ -41,7 +41,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use alerts::{AlertFormat, AlertsConfig};
-pub use copies::{describe_copies, max_copies};
+pub use copies::{describe_copies, describe_times, max_copies};
 use environment::UsedSettings;
 pub use events::{EventsConfig, WebhookConfig};
 pub use loader::{Loader, Needs};

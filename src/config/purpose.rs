@@ -32,6 +32,7 @@ pub const PURPOSE_VALUES: &[PurposeValue] = {
         row(Codes, "latest_only", Flag(true), &[Has("expires_after"), NotOff("resend.latest_only")]),
         row(Codes, "resend.within", Text("20s"), &[Resends, AtLeast("resend.first"), LongerThan("resend.after_error")]),
         row(Codes, "resend.after_error", Text("4s"), &[Resends, NoSpare, ShorterThan("resend.within"), AtLeast("resend.first"), Lacks("max_possible_duplicates"), Lacks("max_sends")]),
+        row(Codes, "resend.again_at", List(&["80s", "5m", "450s"]), &[Resends, NoOwnSchedule]),
         row(Codes, "resend.undelivered", Flag(true), &[Resends]),
         row(Codes, "resend.undelivered_after", Text("45s"), &[Resends, ShorterThan("expires_after")]),
         row(Codes, "per_recipient", Text("15/h"), &[]),
@@ -41,6 +42,7 @@ pub const PURPOSE_VALUES: &[PurposeValue] = {
 
         row(Transactional, "policy", Text("at-least-once"), &[]),
         row(Transactional, "resend.within", Text("1m"), &[Resends, AtLeast("resend.first"), LongerThan("resend.after_error")]),
+        row(Transactional, "resend.again_at", List(&["3m", "15m", "90m"]), &[Resends, NoOwnSchedule]),
         row(Transactional, "resend.undelivered", Flag(true), &[Resends]),
         row(Transactional, "max_attachments", Text("7MB"), &[Email]),
         row(Transactional, "private_copies", Flag(true), &[Email, ProviderLacksMime]),
@@ -54,6 +56,16 @@ pub const PURPOSE_VALUES: &[PurposeValue] = {
     ];
     ROWS
 };
+
+/// The keys with which a file chooses the number or the times of its resends.
+const SCHEDULE_KEYS: [&str; 6] = [
+    "max_possible_duplicates",
+    "max_sends",
+    "resend.within",
+    "resend.after_error",
+    "resend.first",
+    "resend.longest",
+];
 
 /// What a channel is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +122,7 @@ const fn row(
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Preset {
     Text(&'static str),
+    List(&'static [&'static str]),
     Flag(bool),
     /// The channel's `expires_after`, as a table of the providers that take it as a `validity`.
     Expiry,
@@ -121,6 +134,7 @@ pub enum Condition {
     Email,
     Resends,
     NoSpare,
+    NoOwnSchedule,
     Has(&'static str),
     Lacks(&'static str),
     NotOff(&'static str),
@@ -141,6 +155,9 @@ impl Condition {
             Self::Email => "the channel sends email".into(),
             Self::Resends => "the channel may resend in doubt".into(),
             Self::NoSpare => "the channel has no spare".into(),
+            Self::NoOwnSchedule => {
+                format!("the file sets none of `{}`", SCHEDULE_KEYS.join("`, `"))
+            }
             Self::Has(key) => format!("the channel has `{key}`"),
             Self::Lacks(key) => format!("the channel has no `{key}`"),
             Self::NotOff(key) => format!("the file does not turn `{key}` off"),
@@ -164,6 +181,7 @@ impl Condition {
             Self::Email => "the channel sends SMS".into(),
             Self::Resends => "the channel never resends in doubt".into(),
             Self::NoSpare => "the channel has a spare".into(),
+            Self::NoOwnSchedule => "the file sets its own number or times of resends".into(),
             Self::Has(key) => Self::Lacks(key).describe(),
             Self::Lacks(key) => Self::Has(key).describe(),
             Self::NotOff(key) => format!("the file turns `{key}` off"),
@@ -206,6 +224,7 @@ pub(super) fn apply(
         };
         let value = match row.preset {
             Preset::Text(text) => text.into(),
+            Preset::List(items) => items.into(),
             Preset::Flag(flag) => flag.into(),
             Preset::Expiry => channel.validities().into(),
         };
@@ -250,6 +269,7 @@ impl ChannelFacts<'_> {
                     && settings.get("max_sends") != 1
             }
             Condition::NoSpare => self.providers.len() == 1,
+            Condition::NoOwnSchedule => !SCHEDULE_KEYS.iter().any(|key| settings.is_explicit(key)),
             Condition::Has(key) => settings.is_on(key),
             Condition::Lacks(key) => !settings.is_on(key),
             Condition::NotOff(key) => !settings.is_off(key),

@@ -26,7 +26,8 @@ use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
 use crate::domain::recipient::DefaultRegion;
-use crate::domain::send::schedule::{Resends, Schedule};
+use crate::domain::send::resends::Resends;
+use crate::domain::send::schedule::Schedule;
 use crate::provider::{Message, Provider, ProviderOverride};
 
 /// The contents of `nuncio.toml`.

@@ -77,7 +77,60 @@ pub enum AccountStatus {
     Unreadable,
 }
 
+/// The result of [`Provider::test_api`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ApiResponse {
+    Up,
+    /// A 429.
+    Throttled,
+    /// A 401, which a key that may only send can get too.
+    Unauthorized,
+    /// An SMTP relay or a token server refuses the login.
+    LoginRefused,
+    /// A 5xx, or no response.
+    Down,
+}
+
 impl Provider {
+    /// Whether its API can be tested without sending a message. The credentials test of an `http` provider reaches only
+    /// its token server.
+    #[must_use]
+    pub fn has_api_test(&self) -> bool {
+        self.adapter.transport().is_some()
+            || (self.kind != "http" && self.adapter.credentials_test().is_some())
+    }
+
+    /// Makes the request of the credentials test, only to learn whether the provider responds. One without a test is up.
+    pub async fn test_api(&self, client: &Client) -> ApiResponse {
+        if !self.has_api_test() {
+            return ApiResponse::Up;
+        }
+        let error = match self.current_adapter().credentials_test() {
+            Some(request) => match client
+                .exchange(request, self.query_timeout())
+                .await
+                .map(|it| it.status)
+            {
+                Ok(500..) => return ApiResponse::Down,
+                Ok(429) => return ApiResponse::Throttled,
+                Ok(401) => return ApiResponse::Unauthorized,
+                Ok(_) => return ApiResponse::Up,
+                Err(failure) => failure.into(),
+            },
+            None => match self.test_credentials(&[], client).await {
+                CredentialsTest::Failed(error) => error,
+                CredentialsTest::Passed(_) | CredentialsTest::Unsupported => {
+                    return ApiResponse::Up;
+                }
+            },
+        };
+        if error.fault == CredentialsFault::Inconclusive {
+            ApiResponse::Down
+        } else {
+            ApiResponse::LoginRefused
+        }
+    }
+
     /// Tests the current credentials, the account's status, and whether an SMTP relay accepts `senders`.
     pub async fn test_credentials(&self, senders: &[&str], client: &Client) -> CredentialsTest {
         let (adapter, limit) = (self.current_adapter(), self.query_timeout());

@@ -18,6 +18,7 @@ use crate::config::Channel;
 use crate::domain::evidence::controls::{Control, ControlGroups, ControlResult};
 use crate::domain::evidence::resolve::Case;
 use crate::domain::send::outcome::LookupResult;
+use crate::ledger::doubt::backlog::ResolverStep;
 use crate::ledger::doubt::log_controls::{ControlCandidates, ControlQuery};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;
@@ -128,7 +129,9 @@ impl LogSession<'_> {
             return Ok(result);
         }
         // Only the lookup queue has enough lookups to share.
-        if checked.as_ref().is_ok_and(|it| it.is_found()) && self.lease.probes_log {
+        if checked.as_ref().is_ok_and(|it| it.is_found())
+            && self.lease.step == Some(ResolverStep::Lookup)
+        {
             let _waiting = shared.waiting.clone();
             let ended = round_ended.cancelled();
             let ended = self.lease.stop.run_until_cancelled(ended).await;

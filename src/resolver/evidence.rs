@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::api_outage::api_status;
 use super::replay::{Announcement, limit_to_window};
 use super::{Lease, RATE_LIMIT_WAIT, Resolver};
 use crate::config::Channel;
@@ -13,7 +14,10 @@ use crate::domain::message::attachment::total_size;
 use crate::domain::message::notification::Notification;
 use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
+use crate::domain::send::outcome::Doubt;
+use crate::domain::send::resends::ApiStatus;
 use crate::ledger::LedgerError;
+use crate::ledger::availability::api_outage::ApiRecord;
 use crate::ledger::claim::gate::Snapshot;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::provider::log::hiding_header;
@@ -67,6 +71,12 @@ impl Resolver {
         case.has_recovered = self.has_recovered(row, &spares);
         case.provider_is_failing =
             provider.is_some_and(|own| !self.breakers.is_healthy(own, Some(&row.notification)));
+        let api = if case.scheduled_resends() > 0 {
+            self.ledger.api_record(&row.provider).await?
+        } else {
+            ApiRecord::default()
+        };
+        case.api = api_status(api, row, case.request_time(), channel.max_sends);
         // Only a replay needs it, and it may hold memory for attachments.
         let request = request.filter(|_| case.capability.dedupe.window().is_some());
         if row.undecodable.is_some() {
@@ -104,7 +114,7 @@ impl Resolver {
                 (Verdict::LookUp, ..) => {
                     announced = None;
                     let Some(lookup) = self.look_up(row, channel, lease, &mut case).await? else {
-                        return Ok((case, requested));
+                        break;
                     };
                     Evidence::LookUp(lookup)
                 }
@@ -114,14 +124,15 @@ impl Resolver {
                     is_quota_read = true;
                     continue;
                 }
-                (Verdict::Wait { .. }, ..) if !lease.dry_run => {
-                    self.await_recovery(row, &case, &spares).await?;
-                    return Ok((case, requested));
-                }
+                (Verdict::Wait { .. }, ..) => break,
                 _ => return Ok((case, requested)),
             };
             case.evidence = gathered;
         }
+        if !lease.dry_run {
+            self.record_wait(row, &case, &spares, api).await?;
+        }
+        Ok((case, requested))
     }
 
     /// Updates what may change while evidence is gathered.
@@ -286,6 +297,13 @@ fn case(
         has_spare: false,
         provider_is_failing: false,
         has_recovered: false,
+        api: ApiStatus::Normal,
+        // The send key may be older than the claim that was lost.
+        lost_lease: if row.cause == Doubt::WorkerLost {
+            row.key_age.saturating_sub(row.doubt_age).min(channel.lease)
+        } else {
+            Duration::ZERO
+        },
         replay_exhausted: row.replay_exhausted,
         empty_reads: row.empty_reads,
         checks: row.checks,

@@ -17,7 +17,9 @@ use crate::domain::evidence::controls::ControlResult;
 use crate::domain::evidence::resolve::Case;
 use crate::domain::limit::Feedback;
 use crate::domain::send::outcome::LookupResult;
+use crate::domain::send::resends::ApiStatus;
 use crate::ledger::LedgerError;
+use crate::ledger::doubt::backlog::ResolverStep;
 use crate::ledger::doubt::lookup_failures::WHOLE_LOG;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;
@@ -130,7 +132,9 @@ impl Resolver {
             return Ok(None);
         };
         let failing_for = log.health().failing_for(Instant::now());
-        if !lease.probes_log && failing_for.min(row.doubt_age) >= channel.resolve_within {
+        let probes_log =
+            lease.step == Some(ResolverStep::Lookup) || case.api == ApiStatus::Restored;
+        if !probes_log && failing_for.min(row.doubt_age) >= channel.resolve_within {
             case.failing_for = failing_for;
             let text = "skipped, because every lookup has failed for longer than resolve_within";
             return Ok(Some(failed(text)));
@@ -141,7 +145,12 @@ impl Resolver {
             lease,
             progress_within: channel.resolve_within,
         };
-        let left = case.until_deadline();
+        // A row that came to the queue of deadlines early must not keep the others waiting.
+        let left = if lease.step == Some(ResolverStep::Deadline) {
+            Some(Duration::ZERO)
+        } else {
+            case.until_deadline()
+        };
         let limit = left.map_or(Duration::MAX, |left| {
             left.saturating_add(log.provider.query_timeout())
         });

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{Channel, ConfiguredNames};
 use crate::domain::evidence::resolve::{Evidence, Verdict, hold_back, resolve};
 use crate::domain::ordering::stream::Ordering;
-use crate::ledger::doubt::backlog::Backlog;
+use crate::ledger::doubt::backlog::{Backlog, ResolverStep};
 use crate::ledger::query::filter::Filter;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::transition::takeover::{StaleRow, WatchedChannel};
@@ -32,6 +32,7 @@ use crate::worker::breakers::Breakers;
 use crate::worker::limiter::{Limiter, Limiters};
 use crate::worker::templates::TemplateCache;
 
+mod api_outage;
 mod budget;
 mod controls;
 mod earlier_requests;
@@ -87,8 +88,8 @@ struct Lease {
     stop: CancellationToken,
     /// The rows are not really held, so nothing may be sent or written.
     dry_run: bool,
-    /// The rows are looked up even if the log has been failing for longer than `resolve_within`.
-    probes_log: bool,
+    /// The queue that took the rows, if any.
+    step: Option<ResolverStep>,
     controls: Arc<SharedControls>,
 }
 
@@ -100,7 +101,7 @@ impl Lease {
             until: since + length,
             stop,
             dry_run: false,
-            probes_log: false,
+            step: None,
             controls: Arc::default(),
         }
     }

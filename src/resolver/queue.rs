@@ -20,7 +20,6 @@ use super::lookup::{MAX_PAUSE, ProviderLog};
 use super::verdict::CheckResult;
 use super::{Lease, Resolver, ResolverReport, SCAN_SHARE, joined, rows_for_rate};
 use crate::domain::evidence::capability::Capability;
-use crate::domain::policy::Policy;
 use crate::ledger::LedgerError;
 use crate::ledger::doubt::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
 use crate::lock::Mutex;
@@ -151,7 +150,7 @@ impl CheckQueue {
                 .collect();
             let length = self.resolver.lease_length(&self.provider);
             let lease = Lease {
-                probes_log: self.step == ResolverStep::Lookup,
+                step: Some(self.step),
                 controls: self.controls.clone(),
                 ..Lease::new(length, self.stop.clone())
             };
@@ -210,9 +209,8 @@ impl CheckQueue {
             name: &channel.name,
             paused: resolver.breakers.channel_paused(&channel.name).is_some(),
             resolve_within: channel.resolve_within,
-            resends: channel.policy == Policy::AtLeastOnce && channel.resends.max > 0,
-            resend_within: channel.resends.within,
-            resend_after_error: channel.resends.after_error,
+            resends: channel.allows_duplicates(),
+            first_check: channel.resends.first_check(true, None),
             has_spare: channel.providers.iter().any(|spare| {
                 *spare.name != *self.provider && resolver.breakers.is_healthy(spare, None)
             }),

@@ -1,8 +1,10 @@
-//! Hastens further resends once a provider accepts messages again: see [`Case::recovery_delay`].
+//! Records what each resend waits for, and ends the wait when a provider recovers: see [`Case::next_resend`].
 
 use super::Resolver;
 use crate::domain::evidence::resolve::Case;
 use crate::ledger::LedgerError;
+use crate::ledger::availability::api_outage::ApiRecord;
+use crate::ledger::availability::recovery::ResendWait;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::provider::Provider;
 
@@ -15,29 +17,37 @@ impl Resolver {
             .any(|name| *name == row.provider || spares.contains(&name.as_str()))
     }
 
-    /// Arranges for a recovery to end the wait of this row, if it would hasten its resend.
-    pub(super) async fn await_recovery(
+    /// Stores the deadline of this row's next resend, and what would bring it forward.
+    pub(super) async fn record_wait(
         &self,
         row: &StaleRow,
         case: &Case,
         spares: &[&Provider],
+        api: ApiRecord,
     ) -> Result<(), LedgerError> {
-        let Some(delay) = case.recovery_delay().filter(|_| !case.has_recovered) else {
+        let next = case.next_resend();
+        // A row that could have a deadline needs a record even if it has none, or the ranking would keep offering it.
+        let may_have_deadline = case.resends.first_check(true, case.lifetime).is_some();
+        let channel = self.channels.get(&row.notification.channel);
+        if !channel.is_some_and(|it| it.allows_duplicates())
+            || !(may_have_deadline || case.possible_duplicates > 0)
+        {
             return Ok(());
+        }
+        let wait = ResendWait {
+            until_deadline: case.until_deadline(),
+            has_resend: next.is_some(),
+            recovery_delay: next
+                .and_then(|next| next.recovery_delay)
+                .filter(|_| !case.has_recovered),
+            spares: spares.iter().map(|spare| &*spare.name).collect(),
+            api,
         };
-        let spares: Vec<&str> = spares.iter().map(|spare| &*spare.name).collect();
-        self.ledger.record_recovery_wait(row, &spares, delay).await
+        self.ledger.record_resend_wait(row, &wait).await
     }
 
     /// Makes the rows due whose wait a recovery has ended.
     pub(super) async fn wake_recovered(&self) -> Result<(), LedgerError> {
-        if self
-            .channels
-            .values()
-            .all(|channel| channel.resends.within.is_none())
-        {
-            return Ok(());
-        }
         let responding = self.responding(self.providers.values());
         self.ledger.wake_resends(&responding).await
     }

@@ -26,7 +26,7 @@ const ALL_STEPS: [ResolverStep; 4] = [
 ];
 /// The steps that `resolver.max_resends` limits.
 const RESEND_STEPS: [ResolverStep; 2] = [ResolverStep::Policy, ResolverStep::Deadline];
-/// The shortest time between passes that quick resends can cause, which bounds the database's load during an outage.
+/// The shortest time between passes that deadlines can cause, which bounds the database's load during an outage.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// How often a database that failed is checked for accepting writes.
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,6 +53,7 @@ impl Resolver {
 pub struct Scheduler {
     resolver: Arc<Resolver>,
     queues: JoinSet<(CheckQueue, Result<(), LedgerError>)>,
+    api_tests: JoinSet<()>,
     running: HashSet<(String, ResolverStep)>,
     report: Arc<Mutex<ResolverReport>>,
     next_pass: Instant,
@@ -70,6 +71,7 @@ impl Scheduler {
         Self {
             resolver,
             queues: JoinSet::new(),
+            api_tests: JoinSet::new(),
             running: HashSet::new(),
             report: Arc::default(),
             next_pass: Instant::now(),
@@ -88,18 +90,30 @@ impl Scheduler {
         let result = async {
             let started = Instant::now();
             self.scan().await?;
-            let pause = self.pause_after(started, every).await?;
             self.start_queues(&ALL_STEPS, None).await?;
-            self.next_pass = started + pause.max(started.elapsed() * SCAN_SHARE).min(every * 4);
-            timeout_at(self.next_pass, self.join_queues())
-                .await
-                .unwrap_or(Ok(()))
+            let min_pause = (started.elapsed() * SCAN_SHARE).min(every * 4);
+            self.next_pass = started + every.max(min_pause);
+            // Each check may set a deadline that comes before the next pass.
+            loop {
+                let until = self.next_pass.min(Instant::now() + MIN_PAUSE);
+                let done = timeout_at(until, self.join_queues())
+                    .await
+                    .ok()
+                    .transpose()?;
+                if Instant::now() >= self.next_pass {
+                    return Ok(());
+                }
+                self.next_pass = started + self.pause_after(started, every).await?.max(min_pause);
+                if done.is_some() {
+                    return Ok(());
+                }
+            }
         }
         .await;
         self.take_report(result).await
     }
 
-    /// The time from this pass to the next: `every`, unless a quick resend is due earlier.
+    /// The time from this pass to the next: `every`, unless a row of a channel with deadlines is due earlier.
     async fn pause_after(
         &self,
         started: Instant,
@@ -109,7 +123,8 @@ impl Scheduler {
             .resolver
             .channels
             .values()
-            .filter_map(|channel| Some((&*channel.name, channel.resends.after_error?)))
+            .filter(|channel| channel.resends.first_check(true, None).is_some())
+            .map(|channel| &*channel.name)
             .collect();
         if channels.is_empty() || self.is_idle {
             return Ok(every);
@@ -117,7 +132,7 @@ impl Scheduler {
         let next = self
             .resolver
             .ledger
-            .next_quick_resend(&channels, every)
+            .next_check(&channels, started.elapsed(), every)
             .await?;
         Ok(next.map_or(every, |left| {
             (started.elapsed() + left).max(MIN_PAUSE).min(every)
@@ -149,6 +164,9 @@ impl Scheduler {
                     .await;
                 self.scan().await?;
             }
+            while let Some(test) = self.api_tests.join_next().await {
+                joined(test);
+            }
             let mut steps = &ALL_STEPS[..];
             loop {
                 let now = self.resolver.ledger.now().await?;
@@ -166,7 +184,7 @@ impl Scheduler {
         self.take_report(result).await
     }
 
-    /// Does the work that involves no provider. Returns the number of leases that have just expired.
+    /// Does the work that waits for no provider. Returns the number of leases that have just expired.
     async fn scan(&mut self) -> Result<u64, LedgerError> {
         let resolver = &self.resolver;
         resolver.finish_receipts().await?;
@@ -183,6 +201,10 @@ impl Scheduler {
                 .grant_lease_grace(&resolver.watched(), WORKER_GRACE)
                 .await?;
             resolver.wake_recovered().await?;
+            resolver.start_api_tests(&mut self.api_tests).await?;
+        }
+        while let Some(test) = self.api_tests.try_join_next() {
+            joined(test);
         }
         resolver.ledger.prune_lookup_failures().await?;
         let mut report = self.report.lock();

@@ -12,6 +12,7 @@ use crate::domain::policy::Policy;
 use crate::domain::send::outcome::{
     Doubt, LookupResult, NotSent, Outcome, describe as describe_outcome, describe_doubt,
 };
+use crate::domain::send::resends::ResendReason;
 use crate::domain::stored_text::{self, RESENT_ON_ABSENCE};
 use crate::ledger::transition::Move;
 use crate::ledger::transition::takeover::StaleRow;
@@ -241,6 +242,7 @@ fn describe_controls(case: &Case) -> String {
 }
 
 fn describe_decision(case: &Case, verdict: &Verdict) -> String {
+    let reason = case.next_resend().map(|next| next.reason);
     match verdict {
         Verdict::Replay => "the request can be repeated safely under the same key".into(),
         Verdict::LookUp => "the provider's log can be searched".into(),
@@ -261,14 +263,23 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         Verdict::Cancelled => format!("proved not sent, and {CANCELLED}"),
         Verdict::Requeue { new_key: false } => RESENT_ON_ABSENCE.into(),
         Verdict::Requeue { new_key: true } => format!("{RESENT_ON_ABSENCE} under a new key"),
-        Verdict::SendAgain { .. } if case.has_recovered && case.recovery_delay().is_some() => format!(
+        Verdict::SendAgain { .. } if reason == Some(ResendReason::Released) => format!(
+            "not settled, and the provider's API responds again, so {} sends it again: a possible duplicate",
+            case.policy
+        ),
+        Verdict::SendAgain { .. } if reason == Some(ResendReason::Recovered) => format!(
             "not settled, and a provider accepts messages again, so {} sends it again: a possible duplicate",
+            case.policy
+        ),
+        Verdict::SendAgain { .. } if case.is_overdue() && case.cause == Doubt::WorkerLost && case.possible_duplicates == 0 => format!(
+            "not settled {} after the worker's claim, which is past its deadline, so {} sends it again: a possible duplicate",
+            rounded_duration(case.doubt_age + case.lost_lease),
             case.policy
         ),
         Verdict::SendAgain { .. } if case.is_overdue() => format!(
             "not settled within its deadline of {}{}, so {} sends it again: a possible duplicate",
             rounded_duration(case.deadline().unwrap_or_default()),
-            describe_deadline(case),
+            describe_deadline(case, reason),
             case.policy
         ),
         Verdict::SendAgain { .. } => format!(
@@ -287,6 +298,10 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         {
             format!("a receipt may still arrive, next check in {}", rounded_duration(*pause))
         }
+        Verdict::Wait { pause, .. } if reason == Some(ResendReason::Held) => format!(
+            "the next resend is held while the provider's API is down; next check in {}",
+            rounded_duration(*pause)
+        ),
         Verdict::Wait { pause, .. } => format!("next check in {}", rounded_duration(*pause)),
         Verdict::Park if case.cause == Doubt::Unclassified => {
             "no configured rule matches the response, and a resend would get the same one: parked \
@@ -334,11 +349,16 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
 }
 
 /// Where the deadline comes from, unless that is the usual schedule.
-fn describe_deadline(case: &Case) -> &'static str {
-    let follows_quick_resend = case.possible_duplicates > 0 && case.scheduled_resends() == 0;
-    if case.quick_resend().is_some() {
+fn describe_deadline(case: &Case, reason: Option<ResendReason>) -> &'static str {
+    let without_expiry = Case {
+        lifetime: None,
+        ..case.clone()
+    };
+    if reason == Some(ResendReason::Quick) {
         " (resend.after_error)"
-    } else if follows_quick_resend || case.deadline() == case.resends.within {
+    } else if reason == Some(ResendReason::Held) {
+        ", and the provider's API is still down"
+    } else if without_expiry.deadline() == case.deadline() {
         ""
     } else {
         ", which follows from its expiry"

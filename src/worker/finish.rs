@@ -89,9 +89,8 @@ pub(super) async fn finish(
                 ..
             }
         );
-        let quick = channel.resends.after_error.filter(|_| is_plain_error);
-        let waits = [decided.wait, channel.resends.deadline(lifetime), quick];
-        decided.wait = waits.into_iter().flatten().min();
+        let first_check = channel.resends.first_check(is_plain_error, lifetime);
+        decided.wait = decided.wait.into_iter().chain(first_check).min();
     }
     let id = claim.id;
     match as_move(lane, notification, claim, index, outcome, decided) {

@@ -223,6 +223,25 @@ fn every_property_holds_with_a_deadline_alone_and_with_a_spare_beside_the_previo
 }
 
 #[test]
+fn every_property_holds_with_a_listed_resend_and_while_the_api_is_down() {
+    for held_until in [None, Some(5)] {
+        assert_all_hold(scenarios(|scenario| {
+            (scenario.policy == AtLeastOnce && scenario.dedupe == Deduplication::Nothing).then_some(
+                Scenario {
+                    deadline: Some(1),
+                    again_at: Some(2),
+                    held_until,
+                    may_recover: true,
+                    max_sends: 3,
+                    redeliveries: 0,
+                    ..scenario
+                },
+            )
+        }));
+    }
+}
+
+#[test]
 fn every_property_holds_with_a_quick_resend() {
     assert_all_hold(scenarios(|scenario| {
         // Without a log, the model's first resend is immediate anyway.

@@ -5,8 +5,8 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use crate::check::find_counterexample;
 use crate::properties::{
     AT_MOST_ONE, BOUNDED, BY_DEADLINE, CLAIMED, COUNTED, GATED, IN_TIME, LATEST_ONLY, LEGAL,
-    NO_EFFECT, NOTHING_VANISHES, ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT, TERMINATES,
-    UNCLASSIFIED, UNSENT_HAS_REASON,
+    NO_EFFECT, NOT_EARLY, NOTHING_VANISHES, ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT,
+    TERMINATES, UNCLASSIFIED, UNSENT_HAS_REASON,
 };
 use crate::scenario::{Deduplication, Log, LogFault, Mutation, Scenario};
 
@@ -284,6 +284,25 @@ fn detects_a_quick_resend_that_is_late_or_replaces_another() {
         scenario,
         UNSENT_HAS_REASON,
     );
+}
+
+#[test]
+fn detects_a_listed_resend_that_is_late_or_not_held() {
+    for (mutation, held_until, property) in [
+        (Mutation::ListIsIgnored, None, BY_DEADLINE),
+        (Mutation::HoldIsIgnored, Some(5), NOT_EARLY),
+    ] {
+        let scenario = Scenario {
+            policy: AtLeastOnce,
+            deadline: Some(1),
+            again_at: Some(2),
+            held_until,
+            max_sends: 3,
+            log: Log::ByRecipient,
+            ..BY_REFERENCE
+        };
+        assert_detected(mutation, scenario, property);
+    }
 }
 
 #[test]

@@ -35,7 +35,8 @@ pub const NOT_IN_DOUBT: &str =
 pub const ONE_BODY: &str = "a send key never carries two bodies";
 pub const ONE_PROVIDER: &str =
     "at most one of a channel's providers sends the message, unless the copy is counted";
-pub const BY_DEADLINE: &str = "at-least-once: the first resend, and any after a recovery, waits for no evidence beyond the deadline";
+pub const BY_DEADLINE: &str = "at-least-once: the first resend, a listed one, and any after a recovery, waits for no evidence beyond the deadline";
+pub const NOT_EARLY: &str = "at-least-once: without a recovery, a listed resend waits for its time and for the end of a hold";
 pub const NOTHING_VANISHES: &str = "a message is in the queue, held by a worker, or in the ledger";
 pub const TERMINATES: &str = "every behaviour ends with the row final or parked";
 /// A reachability check, which shows that the invariants do not hold vacuously.
@@ -90,6 +91,7 @@ pub fn all() -> Vec<Property<Protocol>> {
         }),
         always(CLAIMED, |_, s| !s.history.unclaimed_request),
         always(IN_TIME, |_, s| !s.history.late_request),
+        always(NOT_EARLY, |_, s| !s.history.early_resend),
         always(BY_DEADLINE, |_, s| !s.history.late_resend),
         always(GATED, |_, s| !s.history.blocked_request),
         always(LATEST_ONLY, |_, s| !s.history.overtaken_request),

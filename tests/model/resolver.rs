@@ -8,6 +8,7 @@ use nuncio::domain::gate::{Path, final_phase};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
 use nuncio::domain::send::outcome::{Doubt, LookupResult, NotSent};
+use nuncio::domain::send::resends::{ApiStatus, ResendTimes};
 use nuncio::domain::send::settle::Source;
 
 use crate::controls::lookups;
@@ -228,13 +229,24 @@ fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change)
     let mut next = with_state(steps, index, Resolver::Writing { attempt, change });
     let scenario = steps.scenario;
     let is_first = takeover.possible_duplicates == 0;
-    let is_hastened = scenario.policy == Policy::AtLeastOnce
+    let has_deadline = scenario.policy == Policy::AtLeastOnce
         && (scenario.fails_over || scenario.dedupe == Deduplication::Nothing)
-        && (is_first || next.recovered)
         && takeover.possible_duplicates < scenario.max_possible_duplicates
         && takeover.sends < scenario.max_sends
         && !next.overtaken
         && !(takeover.is_released || next.expired || next.paused > 0 || change.requested);
+    let is_hastened = has_deadline && (is_first || next.recovered);
+    if let Some(due) = scenario
+        .again_at
+        .max(scenario.held_until)
+        .filter(|_| has_deadline && !is_hastened)
+    {
+        let wait = change.wait.map_or(0, in_ticks);
+        next.history.late_resend |=
+            change.to == Phase::Sending && takeover.last_request_age + wait > due;
+        next.history.early_resend |=
+            change.possible_duplicate && takeover.doubt_age + takeover.since < due;
+    }
     if let Some(deadline) = scenario
         .after_error
         .filter(|_| is_first && takeover.cause == Doubt::ServerError)
@@ -347,7 +359,21 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
             && !scenario.mutated(Mutation::ScopeIsIgnored),
         hidden_by: None,
         trust_absence: scenario.trust_absence,
-        lifetime: None,
+        lifetime: scenario
+            .held_until
+            .map(|age| ticks(age) + std::time::Duration::from_secs(60)),
+        api: if scenario.held_until.is_some() && !scenario.mutated(Mutation::HoldIsIgnored) {
+            ApiStatus::Down
+        } else {
+            ApiStatus::Normal
+        },
+        lost_lease: ticks(
+            if scenario.again_at.is_some() && takeover.cause == Doubt::WorkerLost {
+                TIMEOUT
+            } else {
+                0
+            },
+        ),
         has_spare: scenario.fails_over,
         provider_is_failing: false,
         has_recovered: state.recovered && !scenario.mutated(Mutation::RecoveryIsIgnored),
@@ -368,6 +394,9 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
     }
     if takeover.is_released || scenario.mutated(Mutation::QuickResendIsIgnored) {
         case.resends.after_error = None;
+    }
+    if takeover.is_released || scenario.mutated(Mutation::ListIsIgnored) {
+        case.resends.again_at = ResendTimes::NONE;
     }
     if scenario.mutated(Mutation::QuickResendUsesUpTheLimit) {
         case.first_resend_at = None;

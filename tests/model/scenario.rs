@@ -11,7 +11,8 @@ use nuncio::domain::policy::Policy;
 use nuncio::domain::send::avoidance::TRIAL_PENALTY;
 use nuncio::domain::send::breaker::Availability;
 use nuncio::domain::send::choice::Candidate;
-use nuncio::domain::send::schedule::{Resends, Schedule};
+use nuncio::domain::send::resends::{ResendTimes, Resends};
+use nuncio::domain::send::schedule::Schedule;
 
 pub const TICK: Duration = Duration::from_secs(60);
 /// The request timeout.
@@ -137,6 +138,8 @@ pub enum Mutation {
     NoLaterControlNeeded,
     ScopeIsIgnored,
     AccountLimitIsFinal,
+    ListIsIgnored,
+    HoldIsIgnored,
     RecoveryIsIgnored,
     RecoveryEndsALease,
     OvertakenInDoubtIsSuperseded,
@@ -179,6 +182,10 @@ pub struct Scenario {
     pub deadline: Option<u8>,
     /// `resend.after_error`.
     pub after_error: Option<u8>,
+    /// `resend.again_at`: the time of the second and last resend.
+    pub again_at: Option<u8>,
+    /// Every test of the API fails, and the message would expire a minute after this age of its doubt.
+    pub held_until: Option<u8>,
     /// The spare may refuse the message for its account's limits.
     pub has_limited_spare: bool,
     /// After a resend, the provider may accept other messages again.
@@ -228,6 +235,8 @@ impl Scenario {
             fails_over: false,
             deadline: None,
             after_error: None,
+            again_at: None,
+            held_until: None,
             has_limited_spare: false,
             may_recover: false,
             may_be_overtaken: false,
@@ -327,6 +336,8 @@ impl Scenario {
             longest: Duration::ZERO,
             within: self.deadline.map(ticks),
             after_error: self.after_error.map(ticks),
+            again_at: ResendTimes::new(self.again_at.map(ticks).as_slice())
+                .expect("one time ascends"),
             ..Resends::DEFAULT
         }
     }
@@ -436,6 +447,8 @@ impl fmt::Display for Scenario {
             (", quick resend", self.after_error.is_some()),
             (", deadline", self.deadline.is_some()),
             (", limited spare", self.has_limited_spare),
+            (", listed resend", self.again_at.is_some()),
+            (", API down", self.held_until.is_some()),
             (", recovery", self.may_recover),
             (", newer message", self.may_be_overtaken),
             (", latest only", self.latest_only),

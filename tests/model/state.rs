@@ -23,6 +23,8 @@ pub struct History {
     pub late_request: bool,
     /// A resolver that made no replay decided to wait beyond the deadline.
     pub late_resend: bool,
+    /// A listed resend came before its time or during a hold, without a recovery.
+    pub early_resend: bool,
     /// A request started after an opt-out, or during a pause.
     pub blocked_request: bool,
     /// A request started although a newer message forbade it.

@@ -3,8 +3,10 @@
 mod people;
 mod twilio;
 
+use std::cell::RefCell;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use chrono::Utc;
@@ -12,6 +14,8 @@ use futures_util::future::join_all;
 use nuncio::output::table::{indented, table};
 use serde::Serialize;
 use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use self::people::{CODES, Experience, ORDERS, PEOPLE, Sms, send_plainly, visit};
 use self::twilio::{Fault, SECRET, Twilio};
@@ -24,9 +28,11 @@ struct Scenario {
     name: &'static str,
     fault: Fault,
     seconds: u64,
+    /// One order is the only traffic.
+    is_lone: bool,
 }
 
-const SCENARIOS: [Scenario; 7] = [
+const SCENARIOS: [Scenario; 9] = [
     Scenario::new("502", Fault::Error(StatusCode::BAD_GATEWAY), 3),
     Scenario::new("502", Fault::Error(StatusCode::BAD_GATEWAY), 25),
     Scenario::new("502 after sending", Fault::LostResponse, 3),
@@ -34,6 +40,11 @@ const SCENARIOS: [Scenario; 7] = [
     Scenario::new("responses take 12 s", Fault::Slow, 60),
     Scenario::new("no credit", Fault::NoCredit, 25),
     Scenario::new("late carrier", Fault::LateCarrier, 180),
+    Scenario {
+        is_lone: true,
+        ..Scenario::new("a lone order, 502 on sends", Fault::FailingSends, 90)
+    },
+    Scenario::new("crash after requests hang", Fault::Crash, 3),
 ];
 
 #[derive(Serialize)]
@@ -55,7 +66,7 @@ pub async fn compare(nuncio: &Path) -> Report {
     for scenario in SCENARIOS {
         shops.push(Shop::open(scenario, nuncio).await);
     }
-    let comparisons = join_all(shops.iter().map(Shop::compare)).await;
+    let comparisons = join_all(shops.iter_mut().map(|shop| shop.compare(nuncio))).await;
     Report {
         holds: comparisons.iter().all(|one| one.worse_off == 0),
         text: render(&comparisons),
@@ -69,6 +80,7 @@ impl Scenario {
             name,
             fault,
             seconds,
+            is_lone: false,
         }
     }
 }
@@ -79,8 +91,8 @@ struct Shop {
     twilio: Arc<Twilio>,
     publisher: Publisher,
     client: reqwest::Client,
-    _workers: Vec<Worker>,
-    _setup: Setup,
+    workers: Vec<Worker>,
+    setup: Setup,
 }
 
 impl Shop {
@@ -121,21 +133,33 @@ impl Shop {
             twilio,
             publisher,
             client,
-            _workers: workers,
-            _setup: setup,
+            workers,
+            setup,
         }
     }
 
-    async fn compare(&self) -> Comparison {
+    async fn compare(&mut self, binary: &Path) -> Comparison {
         let twin = Twilio::serve(self.client.clone()).await;
         let publish = async |sms: Sms| {
             let message = json!({ "key": sms.text, "to": sms.to, "text": sms.text, "occurred_at": Utc::now() });
             self.publisher.json(sms.channel, &message).await;
         };
+        let calls = RefCell::new(JoinSet::new());
         let call = async |sms| {
-            tokio::spawn(send_plainly(self.client.clone(), twin.url.clone(), sms));
+            calls
+                .borrow_mut()
+                .spawn(send_plainly(self.client.clone(), twin.url.clone(), sms));
         };
-        let (nuncio, plain) = tokio::join!(
+        let crash = async {
+            if self.scenario.fault == Fault::Crash {
+                sleep(Duration::from_secs(self.scenario.seconds)).await;
+                calls.borrow_mut().abort_all();
+                self.workers.remove(0).kill().await;
+                self.workers = self.setup.start(binary, 1).await;
+            }
+        };
+        let ((), nuncio, plain) = tokio::join!(
+            crash,
             visit(self.scenario, &self.twilio, publish),
             visit(self.scenario, &twin, call)
         );
@@ -188,7 +212,7 @@ fn render(comparisons: &[Comparison]) -> String {
         ]);
     }
     format!(
-        "{PEOPLE} people each, with the plain sender in parentheses:\n{}",
+        "{PEOPLE} people each, except for the lone order, with the plain sender in parentheses:\n{}",
         indented(&table)
     )
 }

@@ -91,7 +91,8 @@ pub async fn visit(
                 .sum(),
         }
     };
-    join_all((0..PEOPLE).map(person)).await
+    let people = if scenario.is_lone { 1..2 } else { 0..PEOPLE };
+    join_all(people.map(person)).await
 }
 
 /// What an application does without nuncio: it calls the vendor, and retries any error three times.

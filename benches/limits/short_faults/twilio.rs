@@ -29,6 +29,10 @@ const SLOW_RESPONSE: Duration = Duration::from_secs(12);
 pub enum Fault {
     /// Sends and lookups get this status, and nothing is sent.
     Error(StatusCode),
+    /// Sends get a 502 and have no effect, while the rest of the API works.
+    FailingSends,
+    /// Sends hang without effect. When that ends, the sender is killed and restarted.
+    Crash,
     /// A send gets a 502, although its message goes out.
     LostResponse,
     /// Sends and lookups succeed after [`SLOW_RESPONSE`].
@@ -156,13 +160,16 @@ async fn create(State(twilio): State<Arc<Twilio>>, body: String) -> Response {
         twilio.current_fault(),
         format!("SM{}", Uuid::new_v4().simple()),
     );
-    if !matches!(fault, Some(Fault::Error(_))) {
+    if fault == Some(Fault::Crash) {
+        return std::future::pending().await;
+    }
+    if !matches!(fault, Some(Fault::Error(_) | Fault::FailingSends)) {
         let message = form_urlencoded::parse(body.as_bytes())
             .into_owned()
             .collect();
         tokio::spawn(twilio.deliver(sid.clone(), message, fault));
     }
-    if fault == Some(Fault::LostResponse) {
+    if matches!(fault, Some(Fault::LostResponse | Fault::FailingSends)) {
         return StatusCode::BAD_GATEWAY.into_response();
     }
     respond(fault, json!({ "sid": sid })).await

@@ -159,11 +159,15 @@ fn the_worst_case_number_of_copies_is_described() {
     assert_eq!(copies, 4);
     assert_eq!(
         description,
-        worst("4 copies") + " (the first, and 3 sent while in doubt)"
+        worst("4 copies")
+            + " (the first, and 3 sent while in doubt); resends with gateway: after 10s, 70s, 430s in doubt"
     );
     let (copies, description) = of("max_sends = 2\n");
     assert_eq!(copies, 2);
-    assert_eq!(description, worst("2 copies") + " (limited by max_sends)");
+    assert_eq!(
+        description,
+        worst("2 copies") + " (limited by max_sends); resends with gateway: after 10s in doubt"
+    );
     let one = (1, worst("one copy"));
     assert_eq!(of("max_possible_duplicates = 0\n"), one);
     let once = MINIMAL.replace("at-least-once", "at-most-once");

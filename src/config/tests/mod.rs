@@ -17,7 +17,8 @@ use crate::domain::evidence::capability::Capability;
 use crate::domain::message::notification::Kind;
 use crate::domain::ordering::stream::Ordering;
 use crate::domain::policy::Policy;
-use crate::domain::send::schedule::{Resends, Schedule};
+use crate::domain::send::resends::Resends;
+use crate::domain::send::schedule::Schedule;
 use crate::provider::SERVICES;
 use crate::provider::guarantees::describe_capability;
 

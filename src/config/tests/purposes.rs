@@ -267,3 +267,64 @@ fn the_timeout_is_24_seconds_if_every_channel_has_a_purpose_and_no_spare_and_the
         );
     }
 }
+
+#[test]
+fn a_purpose_adds_one_resend_unless_the_file_has_its_own_cap_or_times() {
+    for (of, lines, copies, times) in [
+        ("sms transactional twilio", "", 5, "1m, 3m, 15m, 90m"),
+        ("email transactional ses", "", 5, "10s, 3m, 15m, 90m"),
+        ("sms codes twilio", "", 6, "20s, 80s, 5m, 455s"),
+        (
+            "sms transactional twilio",
+            "resend.again_at = false",
+            4,
+            "1m, 1h, 90m",
+        ),
+        (
+            "sms transactional twilio",
+            "resend.within = '30s'",
+            4,
+            "30s, 1h, 90m",
+        ),
+        (
+            "sms transactional twilio",
+            "max_possible_duplicates = 2",
+            3,
+            "1m, 1h",
+        ),
+        (
+            "sms transactional twilio",
+            "resend.again_at = ['2m']",
+            3,
+            "1m, 2m",
+        ),
+    ] {
+        let channel = channel(of, lines);
+        assert_eq!(crate::config::max_copies(&channel), copies, "{of} {lines}");
+        let text = crate::config::describe_copies(&channel).join("\n");
+        assert!(text.contains(&format!("after {times} in doubt")), "{text}");
+    }
+}
+
+#[test]
+fn a_list_of_resends_that_contradicts_itself_or_the_channel_is_refused() {
+    for (lines, cause) in [
+        ("['5m', '3m']", "ascending"),
+        ("[]", "must not be empty"),
+        ("['1m']", "needs a shorter resend.within"),
+        (
+            "['5m']\nmax_possible_duplicates = 3",
+            "remove max_possible_duplicates",
+        ),
+    ] {
+        let file = file(
+            "sms transactional twilio",
+            &format!("resend.again_at = {lines}"),
+        );
+        let errors = crate::config::parse("nuncio.toml", &file, &|_| None)
+            .err()
+            .unwrap()
+            .to_string();
+        assert!(errors.contains(cause), "{errors}");
+    }
+}

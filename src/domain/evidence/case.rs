@@ -9,7 +9,9 @@ use super::scope_header::ScopeHeader;
 use crate::domain::phase::Phase;
 use crate::domain::policy::Policy;
 use crate::domain::send::outcome::{Doubt, LookupResult, NotSent, Outcome};
-use crate::domain::send::schedule::Resends;
+use crate::domain::send::resends::{
+    ApiStatus, NextResend, ResendProgress, ResendSchedule, Resends,
+};
 
 /// The evidence gathered in this pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +90,9 @@ pub struct Case {
     pub provider_is_failing: bool,
     /// A provider that its resend may use has accepted a request that began after this row's last one.
     pub has_recovered: bool,
+    pub api: ApiStatus,
+    /// How long before the start of doubt a crashed worker claimed it. Zero without a crash.
+    pub lost_lease: Duration,
     /// The request was replayed, and another replay would give the same result.
     pub replay_exhausted: bool,
     /// Settled lookups by recipient that found nothing, before this pass. For a log by reference, 1 keeps
@@ -155,91 +160,62 @@ impl Case {
             }
     }
 
-    /// The `doubt_age` at which it is resent without evidence. `resend.within` hastens further resends only after a
-    /// recovery, so that an outage does not use them up.
+    /// When the policy resends it. `None` if it will not, or if a restore caused the doubt, which has no schedule.
     #[must_use]
-    pub fn deadline(&self) -> Option<Duration> {
+    pub fn next_resend(&self) -> Option<NextResend> {
         if !self.may_be_doubled() || self.in_gap {
             return None;
-        }
-        if self.possible_duplicates == 0 {
-            return self.quick_resend().or(self.resends.deadline(self.lifetime));
         }
         // Replays must not postpone it. Where they are possible, each resend starts a send key.
         let since_resend = match self.capability.dedupe.window() {
             Some(_) => self.key_age,
             None => self.last_request_age,
         };
-        let last_resend = self.doubt_age.saturating_sub(since_resend);
-        if self.scheduled_resends() == 0 {
-            // A quick resend that had to wait for its provider gets as much time for evidence as the first request.
-            let earliest = last_resend + self.resends.after_error.unwrap_or_default();
-            return Some(self.first_scheduled_resend().max(earliest));
-        }
-        self.recovery_delay()
-            .filter(|_| self.has_recovered)
-            .map(|delay| last_resend.saturating_add(delay))
-            .into_iter()
-            .chain(self.deadline_by_expiry(last_resend))
-            .min()
-    }
-
-    /// The `doubt_age` of the quick resend, if that comes next. Once a scheduled resend is due, it is too late for one.
-    #[must_use]
-    pub fn quick_resend(&self) -> Option<Duration> {
-        self.resends.after_error.filter(|after| {
-            self.possible_duplicates == 0
-                && self.cause == Doubt::ServerError
-                && self.doubt_age.max(*after) < self.first_scheduled_resend()
+        self.resend_schedule().next(&ResendProgress {
+            now: self.doubt_age,
+            cause: self.cause,
+            resends: self.possible_duplicates,
+            first_resend_at: self.first_resend_at,
+            last_resend_at: self.doubt_age.saturating_sub(since_resend),
+            lost_lease: self.lost_lease,
+            has_spare: self.has_spare,
+            has_recovered: self.has_recovered,
+            api: self.api,
         })
     }
 
-    /// The possible duplicates without the quick resend, which is one that preceded the schedule.
+    #[must_use]
+    pub fn resend_schedule(&self) -> ResendSchedule<'_> {
+        ResendSchedule {
+            resends: &self.resends,
+            capability: self.capability,
+            lifetime: self.lifetime,
+            resolve_within: self.resolve_within,
+            request_time: self.request_time(),
+        }
+    }
+
+    /// How long its last request took to fail, as far as the cause shows.
+    #[must_use]
+    pub fn request_time(&self) -> Duration {
+        if self.cause == Doubt::Timeout {
+            self.request_timeout
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// The `doubt_age` at which it is resent without evidence.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Duration> {
+        self.next_resend()?.deadline
+    }
+
+    /// The possible duplicates without the quick resend.
     #[must_use]
     pub fn scheduled_resends(&self) -> u32 {
-        let had_quick = self.resends.after_error.is_some()
-            && self
-                .first_resend_at
-                .is_some_and(|at| at < self.first_scheduled_resend());
-        self.possible_duplicates.saturating_sub(had_quick.into())
-    }
-
-    fn first_scheduled_resend(&self) -> Duration {
-        let deadline = self.resends.deadline(self.lifetime);
-        self.usual_resend(0).min(deadline.unwrap_or(Duration::MAX))
-    }
-
-    /// The time from a resend to the next once it [has recovered](Case::has_recovered). `None` if that changes nothing.
-    #[must_use]
-    pub fn recovery_delay(&self) -> Option<Duration> {
-        let is_further = self.scheduled_resends() > 0 && self.may_be_doubled() && !self.in_gap;
-        let within = self.resends.within.filter(|_| is_further)?;
-        Some(within.max(self.resends.pause(self.scheduled_resends())))
-    }
-
-    /// A further resend that would miss the expiry waits half of the remaining lifetime.
-    fn deadline_by_expiry(&self, last_resend: Duration) -> Option<Duration> {
-        let end = self.lifetime?;
-        // No earlier than without a deadline, if that is in time: the resends then outlast the same outages.
-        let usual = (0..=self.scheduled_resends())
-            .map(|before| self.usual_resend(before))
-            .take_while(|usual| *usual < end)
-            .last();
-        usual.max(Some(last_resend.saturating_add(end) / 2))
-    }
-
-    /// The earliest `doubt_age` of a resend that follows this many others, if there is no deadline.
-    pub(super) fn usual_resend(&self, before: u32) -> Duration {
-        let for_log = match self.capability.look_up {
-            Lookup::None => Duration::ZERO,
-            Lookup::ByReference { settle, .. } => settle,
-            Lookup::ByRecipient { settle, .. } => settle * super::resolve::EMPTY_READS,
-        };
-        let for_evidence =
-            for_log.max(self.capability.receipts.settle_within().unwrap_or_default());
-        (0..=before)
-            .map(|resend| for_evidence.max(self.resends.pause(resend)))
-            .sum()
+        self.resend_schedule()
+            .index(self.possible_duplicates, self.first_resend_at)
     }
 
     /// The time left for evidence, if the row has a deadline.

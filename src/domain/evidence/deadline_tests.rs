@@ -196,7 +196,7 @@ fn after_a_recovery_a_further_resend_waits_for_the_setting_its_pause_and_a_looku
         case.evidence = Evidence::None;
         assert_eq!(decide(&case), Verdict::LookUp);
         case.in_gap = true;
-        assert_eq!(case.recovery_delay(), None);
+        assert_eq!(case.next_resend(), None);
     }
 }
 
@@ -291,4 +291,10 @@ fn a_quick_resend_yields_to_a_lookup_a_replay_a_pause_and_the_policy() {
         change(&mut case);
         assert!(matches!(decide(&case), Verdict::Wait { .. }), "{case:?}");
     }
+}
+
+#[test]
+fn resends_start_after_seconds_and_are_at_most_an_hour_apart() {
+    let pauses = [0, 1, 2, 3, 4, 4_000_000_000].map(|n| Resends::DEFAULT.pause(n).as_secs());
+    assert_eq!(pauses, [10, 60, 360, 2160, 3600, 3600]);
 }

@@ -11,6 +11,7 @@ use super::controls::ControlResult;
 use super::matching::Pairing;
 use crate::domain::policy::Policy;
 use crate::domain::send::outcome::{Doubt, LookupResult, Outcome};
+use crate::domain::send::resends::ResendReason;
 use crate::domain::send::schedule::Schedule;
 use crate::domain::send::settle::Source;
 
@@ -19,6 +20,9 @@ pub const EMPTY_READS: u32 = 2;
 
 /// The recheck interval for a row that only a request could settle, while its channel or provider is paused.
 pub const PAUSED_RECHECK: Duration = Duration::from_secs(60);
+
+/// The longest pause between replays after the deadline, so that a code follows within a minute of an outage's end.
+const OVERDUE_RECHECK: Duration = Duration::from_secs(45);
 
 /// What the resolver does with a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,9 +79,10 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
 
 /// The *deadline* caps every wait. After it, one lookup is all that can prevent the resend.
 fn apply_deadline(case: &Case, mut verdict: Verdict) -> Verdict {
-    let Some(left) = case.until_deadline() else {
+    let Some(next) = case.next_resend() else {
         return verdict;
     };
+    let left = case.until_deadline().unwrap_or(Duration::MAX);
     // A replay makes no duplicate, so only a better provider is a reason to give it up.
     let keeps_replaying = replay_is_safe(case) && !(case.has_spare && case.provider_is_failing);
     if left.is_zero()
@@ -94,7 +99,15 @@ fn apply_deadline(case: &Case, mut verdict: Verdict) -> Verdict {
         };
     }
     if let Verdict::Wait { pause, empty_read } = &mut verdict {
-        let cap = if left.is_zero() { PAUSED_RECHECK } else { left };
+        let cap = if left.is_zero() && case.paused {
+            PAUSED_RECHECK
+        } else if left.is_zero() {
+            OVERDUE_RECHECK
+        } else if next.reason == ResendReason::Held {
+            left.min(PAUSED_RECHECK) // held: a spare may become healthy
+        } else {
+            left
+        };
         // Empty reads count only if they are a settle time apart.
         *empty_read &= *pause <= cap;
         *pause = cap.min(*pause);
@@ -304,7 +317,10 @@ fn without_evidence(case: &Case) -> Verdict {
         since_request = since_request.max(case.resends.pause(case.scheduled_resends()));
     }
     let pause = since_request.saturating_sub(case.last_request_age);
-    let pause = pause.max(until_second_resend(case));
+    let earliest = case
+        .next_resend()
+        .map_or(Duration::ZERO, |next| next.earliest);
+    let pause = pause.max(earliest.saturating_sub(case.doubt_age));
     if pause > Duration::ZERO {
         return wait_for(pause);
     }
@@ -317,18 +333,6 @@ fn without_evidence(case: &Case) -> Verdict {
     } else {
         Verdict::Park
     }
-}
-
-/// Without a spare, the second resend is no earlier than without a deadline, so the resends outlast the same outages.
-fn until_second_resend(case: &Case) -> Duration {
-    if case.resends.deadline(case.lifetime).is_none()
-        || case.scheduled_resends() != 1
-        || case.has_spare
-        || !case.may_be_doubled()
-    {
-        return Duration::ZERO;
-    }
-    case.usual_resend(1).saturating_sub(case.doubt_age)
 }
 
 fn send_again(case: &Case) -> Verdict {

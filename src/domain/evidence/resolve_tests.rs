@@ -7,12 +7,14 @@ use crate::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSup
 use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::evidence::receipt::Delivery;
 use crate::domain::send::outcome::{Blame, NotSent};
-use crate::domain::send::schedule::Resends;
+use crate::domain::send::resends::{ApiStatus, Resends};
 
 #[path = "absence_tests.rs"]
 mod absence;
 #[path = "deadline_tests.rs"]
 mod deadline;
+#[path = "outage_tests.rs"]
+mod outage;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -63,6 +65,8 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         has_spare: false,
         provider_is_failing: false,
         has_recovered: false,
+        api: ApiStatus::Normal,
+        lost_lease: Duration::ZERO,
         first_resend_at: None,
         replay_exhausted: false,
         empty_reads: 0,

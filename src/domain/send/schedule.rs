@@ -1,4 +1,4 @@
-//! Retry and resend schedules: capped exponential backoff with jitter, and `Retry-After`.
+//! Retry schedules: capped exponential backoff with jitter, and `Retry-After`.
 
 use std::time::Duration;
 
@@ -58,66 +58,6 @@ impl RelapseWait {
     }
 }
 
-/// When and how often at-least-once resends a notification that no evidence can settle.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Resends {
-    /// Possible duplicates of one notification; then an operator decides.
-    pub max: u32,
-    /// From the last request to the first of them.
-    pub first: Duration,
-    /// No pause is longer than this.
-    pub longest: Duration,
-    /// `resend.within`: how long doubt may last before the first resend, whatever evidence may still come.
-    pub within: Option<Duration>,
-    /// `resend.after_error`: one *quick resend* this long after an error response, before the others and beyond `max`.
-    pub after_error: Option<Duration>,
-    /// `resend.latest_only`: no automatic resend or replay once a provider has accepted a newer message of the channel
-    /// to the same recipient.
-    pub latest_only: bool,
-    /// `resend.undelivered`: one resend through a spare after a failed receipt that blames the route or is unclear.
-    pub undelivered: bool,
-    /// `resend.undelivered_after`: the same resend after this long without a final receipt.
-    pub undelivered_after: Option<Duration>,
-}
-
-impl Resends {
-    /// After 10 s, 1 min and 6 min. A fault that loses responses for that long will not clear by itself, and every
-    /// further copy reaches the recipient.
-    pub const DEFAULT: Self = Self {
-        max: 3,
-        first: Duration::from_secs(10),
-        longest: Duration::from_secs(3600),
-        within: None,
-        after_error: None,
-        latest_only: false,
-        undelivered: false,
-        undelivered_after: None,
-    };
-
-    /// The most possible duplicates of one notification, with the quick resend.
-    #[must_use]
-    pub fn max_total(&self) -> u32 {
-        self.max + u32::from(self.after_error.is_some())
-    }
-
-    /// How long doubt may last before the first resend. `lifetime` is the time from its start to the expiry: half of that
-    /// is left for the resend.
-    #[must_use]
-    pub fn deadline(&self, lifetime: Option<Duration>) -> Option<Duration> {
-        self.within
-            .into_iter()
-            .chain(lifetime.map(|lifetime| lifetime / 2))
-            .min()
-    }
-
-    /// The pause after the last request, given the number of earlier possible duplicates.
-    #[must_use]
-    pub fn pause(&self, before: u32) -> Duration {
-        let factor = 6_u32.saturating_pow(before);
-        self.first.saturating_mul(factor).min(self.longest)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,11 +98,5 @@ mod tests {
         assert_eq!(pause(retry_after(90)), 90);
         assert_eq!(pause(retry_after(0)), 1);
         assert_eq!(pause(retry_after(1_000_000_000)), 3600);
-    }
-
-    #[test]
-    fn resends_start_after_seconds_and_are_at_most_an_hour_apart() {
-        let pauses = [0, 1, 2, 3, 4, 4_000_000_000].map(|n| Resends::DEFAULT.pause(n).as_secs());
-        assert_eq!(pauses, [10, 60, 360, 2160, 3600, 3600]);
     }
 }

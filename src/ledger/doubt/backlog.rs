@@ -9,6 +9,7 @@ use serde::{Serialize, Serializer};
 use uuid::Uuid;
 
 use crate::domain::evidence::resolve::EMPTY_READS;
+use crate::ledger::named_query::named_query;
 use crate::ledger::{Ledger, LedgerError, age, seconds, to_usize};
 use crate::output::format;
 
@@ -117,10 +118,8 @@ pub struct SelectedChannel<'a> {
     pub resolve_within: Duration,
     /// Its policy resends in doubt.
     pub resends: bool,
-    /// `resend.within`.
-    pub resend_within: Option<Duration>,
-    /// `resend.after_error`.
-    pub resend_after_error: Option<Duration>,
+    /// No resend has a deadline sooner after the request, unless the message expires.
+    pub first_check: Option<Duration>,
     /// Another of its providers is healthy.
     pub has_spare: bool,
 }
@@ -168,32 +167,27 @@ impl Ledger {
         Ok(backlog.collect())
     }
 
-    /// The time until the next quick resend of these channels, each with its `resend.after_error`. Only rows that are due
-    /// `within` that time are read.
-    pub async fn next_quick_resend(
+    /// The time until the next row in doubt of these channels is due, if that is `within` this time. Rows that were
+    /// already due `ago` are ignored.
+    pub async fn next_check(
         &self,
-        channels: &[(&str, Duration)],
+        channels: &[&str],
+        ago: Duration,
         within: Duration,
     ) -> Result<Option<Duration>, LedgerError> {
-        let (names, delays): (Vec<&str>, Vec<f64>) = channels
-            .iter()
-            .map(|(name, after)| (*name, seconds(*after)))
-            .unzip();
         let query = sqlx::query_scalar!(
-            "select greatest(extract(epoch from at - now()), 0)::float8
-             from unnest((select $1::text[]), (select $2::float8[])) c(name, delay), lateral (
-                select doubt_since + make_interval(secs => delay) as at from entry
+            "select extract(epoch from min(due_at) - now())::float8
+             from unnest((select $1::text[])) c(name), lateral (
+                select due_at from entry
                 where channel = name and attempt > 0
-                    and due_at between now() - make_interval(secs => delay + 1) and now() + make_interval(secs => $3)
-                    and (phase = 'sending' and doubt_cause = 'server_error' and counted_resends(id, possible_duplicates) = 0) is true
-                offset 0) resend
-             -- A row may become due a moment after its deadline.
-             where at > now() - interval '1 second' order by at limit 1",
-            &names as &[&str],
-            &delays,
+                    and due_at between now() - make_interval(secs => $2) and now() + make_interval(secs => $3)
+                    and (phase = 'sending' and doubt_since is not null) is true
+                order by due_at limit 1) soonest",
+            channels as &[&str],
+            seconds(ago),
             seconds(within),
         );
-        Ok(self.fetch_optional(query).await?.flatten().map(age))
+        Ok(self.fetch_one(query).await?.map(age))
     }
 
     /// Returns up to `limit` ids in the order in which to [take them over](Ledger::take_over). This reads the whole
@@ -213,10 +207,7 @@ impl Ledger {
         let paused: Vec<bool> = channels().map(|c| c.paused).collect();
         let within: Vec<f64> = channels().map(|c| seconds(c.resolve_within)).collect();
         let resends: Vec<bool> = channels().map(|c| c.resends && !c.paused).collect();
-        let resend_within: Vec<_> = channels().map(|c| c.resend_within.map(seconds)).collect();
-        let after_error: Vec<_> = channels()
-            .map(|c| c.resend_after_error.map(seconds))
-            .collect();
+        let first_check: Vec<_> = channels().map(|c| c.first_check.map(seconds)).collect();
         let has_spare: Vec<bool> = channels().map(|c| c.has_spare).collect();
         let step = match selection.step {
             ResolverStep::Replay => "replay",
@@ -224,78 +215,92 @@ impl Ledger {
             ResolverStep::Policy => "policy",
             ResolverStep::Deadline => "deadline",
         };
-        let query = sqlx::query_scalar!(
-            r#"with candidate as not materialized (
+        let query = named_query!(
+            "rank the backlog",
+            {
+                // These arrays have one element for each channel.
+                "channels": "text[]" = &names as &[&str],
+                "paused": "bool[]" = &paused,
+                "resolve_within": "float8[]" = &within,
+                "resends": "bool[]" = &resends,
+                "first_check": "float8[]" = &first_check as &[Option<f64>],
+                "has_spare": "bool[]" = &has_spare,
+
+                "provider": "text" = selection.provider,
+                "step": "text" = step,
+                "replay_window": "float8" = selection.replay_window.map(seconds),
+                "retention": "float8" = selection.retention.map(seconds),
+                "log_failing_for": "float8" = seconds(selection.log_failing_for),
+                "due_by": "timestamptz" = selection.due_by,
+                "max_empty_reads": "int4" = EMPTY_READS.cast_signed(),
+                "max_rows": "int8" = i64::from(limit),
+                "newest_first": "bool" = newest_first,
+            },
+            r#",
+            -- The provider's due rows, apart from expired leases that have not had their grace period.
+            due as not materialized (
+                select e.*, array_position(arg.channels, channel) as c, requested_at,
+                    requested_at + make_interval(secs => arg.replay_window) as replay_until,
+                    requested_at + make_interval(secs => arg.retention) as logged_until
+                from arg, entry e, lateral (select coalesce(first_request_at, accepted_at) as requested_at) t
+                where due_at <= least(now(), arg.due_by) and attempt > 0 and e.provider = arg.provider
+                    and case phase when 'sending' then due_at is distinct from last_request_at
+                        else delivery is not null end
+            ),
+            -- Those that need this step, each with the time at which it loses a way to be settled.
+            candidate as not materialized (
                 select id, channel, due_at, doubt_since, least(
                     case when delivery is not null then now() end,
                     case when expires_at > now() then expires_at end,
                     case when replay_until > now() then replay_until end,
                     case when logged_until > now() then logged_until end) as deadline
-                from entry cross join lateral (select
-                    array_position($1::text[], channel) as c,
-                    coalesce(first_request_at, accepted_at) + make_interval(secs => $6) as replay_until,
-                    coalesce(first_request_at, accepted_at) + make_interval(secs => $7) as logged_until) t
-                where due_at <= least(now(), $9) and attempt > 0 and provider = $4
-                    and case phase when 'sending' then due_at is distinct from last_request_at
-                        else delivery is not null end
-                    and case
-                        when delivery is not null then $5 = 'policy'
-                        when ($13::bool[])[c] and doubt_generation <> gap_generation()
-                            and doubt_cause <> 'unintelligible' and (expires_at <= now()) is not true
-                            and now() >= case when ($16::float8[])[c] is not null and counted_resends(id, possible_duplicates) <= 1
-                                    then doubt_since + make_interval(secs => $16[c])
-                                when counted_resends(id, possible_duplicates) = 0 then doubt_since + least(
-                                    make_interval(secs => ($14::float8[])[c]), (expires_at - doubt_since) / 2)
-                                when last_request_at + make_interval(secs => $14[c]) <= now() and last_request_at < (
-                                    select max(requested_at) from last_acceptance a
-                                    -- The range avoids a sequential scan, whose cost would distort the whole plan.
-                                    where a.provider >= '' and (a.provider = $4 or ($15::bool[])[c])) then now()
-                                when $6 is not null then first_request_at + (expires_at - first_request_at) / 2
-                                else last_request_at + (expires_at - last_request_at) / 2 end
-                            and (($15::bool[])[c] or (replay_until > now()) is not true
-                                or doubt_cause = 'replayed_failure') then $5 = 'deadline'
-                        when replay_until > now() and not ($2::bool[])[c] and (expires_at <= now()) is not true
-                            and doubt_cause is distinct from 'replayed_failure' then $5 = 'replay'
-                        when $7 is null or empty_reads >= $10 then $5 = 'policy'
-                        -- The log has failed for too long. Look-ups continue, in case it recovers.
-                        when ($3::float8[])[c] <= $8 and doubt_since <= now() - make_interval(secs => $3[c])
-                            then $5 in ('lookup', 'policy')
-                        else $5 = 'lookup' end
-             ), urgent as (
+                from arg, due, lateral (select
+                    (expires_at <= now()) is not true as is_current,
+                    (replay_until > now() and doubt_cause is distinct from 'replayed_failure') is true as can_replay) t
+                where case
+                    when delivery is not null then arg.step = 'policy'
+                    when arg.resends[c] and is_current and (arg.has_spare[c] or not can_replay)
+                        and doubt_generation <> gap_generation() and doubt_cause <> 'unintelligible'
+                        and coalesce(
+                            (select w.deadline <= now() from recovery_wait w
+                                where w.notification_id = due.id and w.attempt = due.attempt),
+                            -- No resolver has stored its deadline yet. Once that could have passed, both steps offer it.
+                            arg.step = 'deadline' and now() >= requested_at
+                                + least(make_interval(secs => arg.first_check[c]), (expires_at - requested_at) / 2))
+                        then arg.step = 'deadline'
+                    when can_replay and is_current and not arg.paused[c] then arg.step = 'replay'
+                    when arg.retention is null or empty_reads >= arg.max_empty_reads then arg.step = 'policy'
+                    -- The log has failed for too long. Lookups continue, in case it recovers.
+                    when arg.resolve_within[c] <= arg.log_failing_for
+                        and doubt_since <= now() - make_interval(secs => arg.resolve_within[c])
+                        then arg.step in ('lookup', 'policy')
+                    else arg.step = 'lookup' end
+            ),
+            -- The first order: by that time.
+            urgent as (
                 select id, row_number() over (order by deadline, due_at) as position from (
-                    select * from candidate where channel = any($1) order by deadline, due_at limit $11) u
-             ), fresh as (
-                -- Channels tie on each turn, and only the first row of a ranking may be served.
+                    select candidate.* from arg, candidate where channel = any(arg.channels)
+                    order by deadline, due_at limit (select max_rows from arg)) u
+            ),
+            -- The second order: each channel's newest doubt. Channels tie on each turn, and only the first row of a
+            -- ranking may be served, so ties are broken at random.
+            fresh as (
                 select id, row_number() over (order by turn, random()) as position
-                from unnest($1) as watched(name) cross join lateral (
+                from arg, unnest(arg.channels) as watched(name) cross join lateral (
                     select id, row_number() over (order by doubt_since desc) as turn from (
                         select id, doubt_since from candidate
                         where channel = watched.name and due_at > now() - interval '15 minutes'
                             and doubt_since > now() - interval '15 minutes'
-                        order by doubt_since desc limit $11) newest) f
-             )
-             select id as "id!" from (
+                        order by doubt_since desc limit (select max_rows from arg)) newest) f
+            )
+            -- Alternate between them.
+            select id as "id!" from (
                 select id, 2 * position as position from urgent
-                union all select id, 2 * position + case when $12 then -1 else 1 end from fresh) merged
-             order by position limit 2 * $11"#,
-            &names as &[&str],                    // $1
-            &paused,                              // $2
-            &within,                              // $3
-            selection.provider,                   // $4
-            step,                                 // $5
-            selection.replay_window.map(seconds), // $6
-            selection.retention.map(seconds),     // $7
-            seconds(selection.log_failing_for),   // $8
-            selection.due_by,                     // $9
-            EMPTY_READS.cast_signed(),            // $10
-            i64::from(limit),                     // $11
-            newest_first,                         // $12
-            &resends,                             // $13
-            &resend_within as &[Option<f64>],     // $14
-            &has_spare,                           // $15
-            &after_error as &[Option<f64>],       // $16
+                union all
+                select id, 2 * position + case when arg.newest_first then -1 else 1 end from arg, fresh) merged
+            order by position limit (select 2 * max_rows from arg)"#,
         );
-        let mut ids = self.fetch_all(query).await?;
+        let mut ids = Vec::from_iter(self.fetch_all(query).await?.into_iter().map(|row| row.id));
         let mut seen = HashSet::new();
         ids.retain(|id| seen.insert(*id));
         ids.truncate(limit.into());

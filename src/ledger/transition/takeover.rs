@@ -46,7 +46,8 @@ pub struct StaleRow {
     pub behind: bool,
     /// How often it was resent while in doubt.
     pub possible_duplicates: u32,
-    /// The age of its doubt when the first of those resends was queued.
+    /// The age of its doubt when the first of those resends was queued. `None` after a crash, whose early resend is
+    /// not the quick one.
     pub first_resend_at: Option<Duration>,
     /// Its request was replayed, and another replay would get the same unclassified response.
     pub replay_exhausted: bool,
@@ -327,8 +328,11 @@ async fn take(
             n.id, n.channel, n.key, n.recipient, n.content, n.stream, n.seq, n.send_at,
             n.expires_at, n.attempt, n.sends, n.generation, n.provider, n.checks,
             -- Queueing a resend records the request before it.
-            (select extract(epoch from min(recorded_at - n.doubt_since))::float8 from provider_request
-                where n.possible_duplicates > 0 and notification_id = n.id and (recorded_at >= n.doubt_since) is true
+            (select extract(epoch from queued_at - n.doubt_since)::float8 from (
+                select min(recorded_at) as queued_at from provider_request
+                where n.possible_duplicates > 0 and notification_id = n.id and (recorded_at >= n.doubt_since) is true) resend
+             where (select true from lost_claim l
+                where l.at between n.doubt_since and queued_at and l.notification_id = n.id limit 1) is null
             ) as first_resend_at,
             counted_resends(n.id, n.possible_duplicates) as "possible_duplicates!",
             exists (select from unread_answer a where a.notification_id = n.id and a.repeated

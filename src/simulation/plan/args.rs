@@ -18,7 +18,7 @@ use crate::domain::evidence::{
     capability::{Dedupe, Lookup},
     controls::AbsenceTrust,
 };
-use crate::domain::send::schedule::Resends;
+use crate::domain::send::resends::Resends;
 
 /// The most attempts that the model follows.
 const MAX_TRIES: u32 = 64;
@@ -204,6 +204,8 @@ pub struct ConfiguredChannel {
     pub provider: String,
     #[serde(skip)]
     trust_absence: AbsenceTrust,
+    #[serde(skip)]
+    resends: Resends,
 }
 
 impl PlanArgs {
@@ -226,6 +228,7 @@ impl PlanArgs {
             policy: channel.policy.to_string(),
             provider: provider.name.to_string(),
             trust_absence: provider.trust_absence,
+            resends: channel.resends,
         });
     }
 
@@ -249,6 +252,11 @@ impl PlanArgs {
                 .resend_after_error
                 .filter(|_| self.max_possible_duplicates != Some(0)),
             expires_after: self.expires_after,
+            listed_resends: self
+                .configured
+                .as_ref()
+                .map(|channel| channel.resends)
+                .filter(|it| !it.again_at.is_empty() && it.within == self.resend_within),
             is_quiet: false,
             act_after: self.act_after.unwrap_or(Duration::from_secs(60)),
             margin: self.margin.unwrap_or(Duration::from_secs(10)),

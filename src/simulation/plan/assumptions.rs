@@ -1,12 +1,16 @@
 //! The assumptions behind the numbers. They are printed with every decision, and are part of its JSON.
 
+use std::time::Duration;
+
 use super::decision::MILLION;
 use super::predict::predict;
 use super::situation::Situation;
 use super::text::count;
-use crate::domain::evidence::capability::Lookup;
+use crate::config::describe_times;
+use crate::domain::evidence::capability::{Capability, Lookup};
 use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::policy::Policy;
+use crate::domain::send::resends::ResendSchedule;
 use crate::section::values::format_duration;
 
 const GENERAL: [&str; 8] = [
@@ -47,6 +51,7 @@ pub(super) fn describe_assumptions(situation: &Situation) -> Vec<String> {
     [
         describe_traffic(situation),
         deadline,
+        describe_schedule(situation),
         describe_quick_resend(situation),
         Some(expiry),
     ]
@@ -54,6 +59,25 @@ pub(super) fn describe_assumptions(situation: &Situation) -> Vec<String> {
     .flatten()
     .chain(GENERAL.map(str::to_owned))
     .collect()
+}
+
+fn describe_schedule(situation: &Situation) -> Option<String> {
+    let resends = Some(situation.resends()).filter(|it| !it.again_at.is_empty())?;
+    let schedule = ResendSchedule {
+        resends: &resends,
+        capability: Capability {
+            dedupe: situation.dedupe,
+            look_up: situation.lookup,
+            ..Capability::NONE
+        },
+        lifetime: situation.expires_after,
+        resolve_within: Duration::ZERO,
+        request_time: Duration::ZERO,
+    };
+    let times = describe_times(&schedule, situation.tries.saturating_sub(1).max(1));
+    Some(format!(
+        "The channel's resends come {times} (resend.again_at)."
+    ))
 }
 
 /// What changes if doubts come from error responses, which the loss rates do not tell from timeouts.

@@ -17,7 +17,8 @@ use crate::domain::evidence::{
 use crate::domain::policy::Policy;
 use crate::domain::send::{
     outcome::{Doubt, LookupResult},
-    schedule::{Resends, Schedule},
+    resends::ApiStatus,
+    schedule::Schedule,
 };
 
 /// One path of a message, to its end.
@@ -204,15 +205,13 @@ fn decide(
         older_key_in_doubt: truth.possible_duplicates > 0 && situation.dedupe != Dedupe::None,
         sends_left: !last,
         possible_duplicates: truth.possible_duplicates,
-        resends: Resends {
-            max: situation.max_possible_duplicates,
-            within: situation.resend_within,
-            ..Resends::DEFAULT
-        },
+        resends: situation.resends(),
         lifetime: situation.expires_after,
         has_spare: false,
         provider_is_failing: false,
         has_recovered: false,
+        api: ApiStatus::Normal,
+        lost_lease: Duration::ZERO,
         first_resend_at: None,
         replay_exhausted: false,
         other_scope: false,
@@ -228,11 +227,16 @@ fn decide(
         request_timeout: situation.margin,
         resolve_within: Duration::ZERO,
     };
+    // Listed times count from the first doubt.
+    let resent_at = match (truth.possible_duplicates as usize).checked_sub(1) {
+        Some(last) if !case.resends.again_at.is_empty() => case.resend_schedule().times()[last],
+        Some(_) | None => Duration::ZERO,
+    };
     loop {
-        case.doubt_age = case.key_age;
+        case.doubt_age = case.key_age.saturating_add(resent_at);
         case.expired = situation
             .expires_after
-            .is_some_and(|age| case.key_age >= age);
+            .is_some_and(|age| case.doubt_age >= age);
         case.evidence = match resolve(&case, &Schedule::DEFAULT, 1.0) {
             Verdict::Replay => {
                 return Continue(Truth {

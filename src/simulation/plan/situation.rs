@@ -9,7 +9,7 @@ use super::probability::Probability;
 use crate::domain::evidence::capability::{Dedupe, Lookup};
 use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::policy::Policy;
-use crate::domain::send::schedule::Resends;
+use crate::domain::send::resends::Resends;
 
 /// A channel as far as the numbers need it: everything except its policy.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -55,6 +55,9 @@ pub struct Situation {
     /// The channel's `resend.after_error`.
     #[serde(skip)]
     pub resend_after_error: Option<Duration>,
+    /// The resends of the channel, if it lists their times and no option changes them.
+    #[serde(skip)]
+    pub listed_resends: Option<Resends>,
     /// The lifetime of a message.
     #[serde(skip)]
     pub expires_after: Option<Duration>,
@@ -87,6 +90,7 @@ impl Situation {
             is_quiet: false,
             resend_within: None,
             resend_after_error: None,
+            listed_resends: None,
             expires_after: None,
         }
     }
@@ -128,11 +132,20 @@ impl Situation {
 
     /// How long at-least-once waits for evidence before its first resend.
     pub(super) fn deadline(&self) -> Option<Duration> {
+        self.resends().deadline(self.expires_after)
+    }
+
+    /// The resend settings without the quick resend, which no timeout gets.
+    pub(super) fn resends(&self) -> Resends {
+        let listed = self
+            .listed_resends
+            .filter(|it| it.max == self.max_possible_duplicates);
         Resends {
+            max: self.max_possible_duplicates,
             within: self.resend_within,
-            ..Resends::DEFAULT
+            after_error: None,
+            ..listed.unwrap_or(Resends::DEFAULT)
         }
-        .deadline(self.expires_after)
     }
 
     /// How long after an attempt the resolver acts on it, when the request was repeated so often before.

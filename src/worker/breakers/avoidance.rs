@@ -21,8 +21,9 @@ use crate::domain::send::breaker::Availability;
 use crate::domain::send::outcome::Outcome;
 use crate::ledger::availability::routes::{AvoidedRoute, FailingProvider};
 use crate::lock::Mutex;
+use crate::provider::Provider;
 use crate::provider::client::Client;
-use crate::provider::{Provider, Request};
+use crate::provider::credentials::ApiResponse;
 
 /// The penalty of a route that receipts blame. It is the highest, because only some channels resend what it loses.
 const ROUTE_PENALTY: u32 = u32::MAX;
@@ -227,31 +228,17 @@ impl Breakers {
 /// Whether a provider's failures can change anything: it has a spare, or its test can save at-most-once a probe.
 #[must_use]
 pub fn needs_watch(config: &Config, provider: &Provider) -> bool {
-    let has_test = provider.adapter.transport().is_some() || test_request(provider).is_some();
     let has_risky_probes = config.channels.iter().any(|channel| {
         is_risky_probe(channel.policy, channel.expires_after.is_some())
             && channel.providers.iter().any(|it| it.name == provider.name)
     });
-    config.names.has_spare(&provider.name) || (has_test && has_risky_probes)
-}
-
-fn test_request(provider: &Provider) -> Option<Request> {
-    // That of an `http` provider reaches only its token server.
-    provider
-        .current_adapter()
-        .credentials_test()
-        .filter(|_| provider.kind != "http")
+    config.names.has_spare(&provider.name) || (provider.has_api_test() && has_risky_probes)
 }
 
 /// Makes a request that sends nothing. A provider that has none passes.
 async fn responds(provider: &Provider, client: &Client) -> bool {
-    let (adapter, limit) = (provider.current_adapter(), provider.query_timeout());
-    if let Some(transport) = adapter.transport() {
-        return matches!(timeout(limit, transport.test(&[])).await, Ok(Ok(())));
-    }
-    let Some(request) = test_request(provider) else {
-        return true;
-    };
-    let response = client.exchange(request, limit).await;
-    response.is_ok_and(|response| response.status < 500 && response.status != 429)
+    matches!(
+        provider.test_api(client).await,
+        ApiResponse::Up | ApiResponse::Unauthorized
+    )
 }

@@ -125,7 +125,8 @@ pub(super) async fn assert_incident_is_posted(
     receiver: &Receiver,
     same: &[&str],
 ) {
-    let post_again = sqlx::query("update incident set posted = 0, alert_due_at = now()");
+    let post_again = sqlx::raw_sql("update incident set posted = 0, alert_due_at = now();
+         update finding_change set alert_due_at = now(), alert_states = null where alert_states is not null");
     post_again.execute(&world.database.pool).await.unwrap();
 
     let released: Value = serde_json::from_str(&release.read("alert.json")).unwrap();

@@ -13,6 +13,7 @@ fn the_purposes_page_is_current() {
         for it in purpose.values() {
             let value = match it.preset {
                 Preset::Text(text) => format!("`{text:?}`"),
+                Preset::List(items) => format!("`{items:?}`"),
                 Preset::Flag(flag) => format!("`{flag}`"),
                 Preset::Expiry => "that of `expires_after`".to_owned(),
             };

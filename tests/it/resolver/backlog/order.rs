@@ -42,8 +42,7 @@ async fn the_nearest_deadline_alternates_with_the_newest_doubt() {
             step,
             channels: vec![SelectedChannel {
                 resends: false,
-                resend_within: None,
-                resend_after_error: None,
+                first_check: None,
                 has_spare: false,
                 name: "sms",
                 paused,
@@ -104,8 +103,7 @@ async fn the_newest_doubt_of_each_channel_at_a_provider_can_lead_a_ranking() {
     .await;
     let channel = |name| SelectedChannel {
         resends: false,
-        resend_within: None,
-        resend_after_error: None,
+        first_check: None,
         has_spare: false,
         name,
         paused: false,
@@ -126,4 +124,44 @@ async fn the_newest_doubt_of_each_channel_at_a_provider_can_lead_a_ranking() {
         leaders.extend(ledger.rank_backlog(&selection, 1, true).await.unwrap());
     }
     assert_eq!(leaders, HashSet::from(newest));
+}
+
+#[tokio::test]
+async fn a_stored_deadline_chooses_one_queue_and_a_row_without_one_is_offered_to_both() {
+    let world = World::new().await;
+    let ids = seed(&world, "sms", 3).await;
+    execute(
+        &world,
+        "insert into recovery_wait (notification_id, attempt, checks, spares, delay, deadline)
+         select id, attempt, 0, '{}', '1 h', case key when '1' then now() else 'infinity' end from entry where key <> '3'",
+    )
+    .await;
+    let ledger = Ledger::open(world.database.url.as_str()).unwrap();
+    for (step, own) in [
+        (ResolverStep::Deadline, ids[0]),
+        (ResolverStep::Lookup, ids[1]),
+    ] {
+        let selection = BacklogSelection {
+            provider: "sms",
+            step,
+            channels: vec![SelectedChannel {
+                resends: true,
+                first_check: Some(Duration::ZERO),
+                has_spare: false,
+                name: "sms",
+                paused: false,
+                resolve_within: HOUR,
+            }],
+            replay_window: None,
+            retention: Some(24 * HOUR),
+            log_failing_for: Duration::ZERO,
+            due_by: None,
+        };
+        let ranked = ledger.rank_backlog(&selection, 100, false).await.unwrap();
+        assert_eq!(
+            ranked.into_iter().collect::<HashSet<_>>(),
+            HashSet::from([own, ids[2]]),
+            "{step:?}"
+        );
+    }
 }

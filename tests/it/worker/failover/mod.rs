@@ -13,5 +13,6 @@ mod resend_waits;
 mod resends;
 mod routes;
 mod routing;
+mod schedule;
 mod short_faults;
 mod stand_in;
