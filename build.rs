@@ -6,7 +6,7 @@ use std::process::Command;
 /// Everything that is compiled into the programs.
 const SOURCES: [&str; 7] = [
     "src",
-    "jobs/bin",
+    "jobs",
     "migrations",
     ".sqlx",
     "docs/openapi.json",

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::config::Outline;
+use crate::duration;
 use crate::ledger::Ledger;
 use crate::ops::prune::{self, PruneRequest};
 use crate::ops::{events, time};
 use crate::output::terminal::{print_result, print_stderr};
 use crate::signals::stop_on_signal;
-use crate::{duration, telemetry};
+use crate::telemetry;
 
 /// Delete notifications that ended longer ago than `retention.keep`.
 ///

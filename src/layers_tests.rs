@@ -48,16 +48,23 @@ fn a_module_imports_only_those_after_it_in_the_list_of_layers() {
         let module = module.trim_end_matches(';');
         assert!(position(module).is_some(), "{module} is not in the list");
     }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut violations = Vec::new();
-    for file in sources(&root) {
+    for file in ["src", "jobs"]
+        .iter()
+        .flat_map(|it| sources(&root.join(it)))
+    {
         let text = std::fs::read_to_string(&file).expect("a text");
         let file = file
             .strip_prefix(&root)
-            .expect("below src")
+            .expect("in the package")
             .display()
             .to_string();
-        let module = file.split(['/', '.']).next().unwrap_or_default();
+        let module = match file.strip_prefix("src/") {
+            Some(path) => path.split(['/', '.']).next().unwrap_or_default(),
+            // `jobs/` is compiled as a part of this module.
+            None => "cli",
+        };
         // lib.rs, main.rs and the modules for tests are in no layer.
         let Some(own) = position(module) else {
             continue;
@@ -65,7 +72,7 @@ fn a_module_imports_only_those_after_it_in_the_list_of_layers() {
         for (line, number) in text.lines().zip(1..) {
             let upwards = |used: &&str| *used != "manual" && position(used) < Some(own);
             for used in named(line).filter(upwards) {
-                violations.push(format!("src/{file}:{number}: {module} uses {used}"));
+                violations.push(format!("{file}:{number}: {module} uses {used}"));
             }
         }
     }
