@@ -49,11 +49,11 @@ impl KeyQuery {
         let spellings = [key, literal].map(|key| (notification_id(&channel, &key), key));
         let mut known = Vec::new();
         for (id, _) in &spellings {
-            known.extend(api.ledger.copies_of(&[*id], 1).await?.first().map(|_| *id));
+            known.extend(api.reads.copies_of(&[*id], 1).await?.first().map(|_| *id));
         }
         if known.is_empty() {
             for (id, _) in &spellings {
-                known.extend(api.ledger.quarantine_status(*id).await?.map(|_| *id));
+                known.extend(api.reads.quarantine_status(*id).await?.map(|_| *id));
             }
         }
         let mut existing = spellings.into_iter().filter(|(id, _)| known.contains(id));

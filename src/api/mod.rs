@@ -53,6 +53,8 @@ const SEARCH: &str = "/v1/notifications/search";
 /// The state that all requests share. SMTP submission uses the same callers, channels and memory budget.
 pub struct Api {
     pub(crate) ledger: Ledger,
+    /// For requests that only read. Applications may poll faster than the database responds.
+    reads: Ledger,
     pub(crate) callers: Callers,
     pub(crate) channels: BTreeMap<Arc<str>, Submissions>,
     in_flight: Arc<InFlightKeys>,
@@ -65,7 +67,8 @@ pub struct Api {
 }
 
 impl Api {
-    /// An API for the configured callers and these channels, on a listener that holds this many `connections` until `stop`.
+    /// An API for the configured callers and these channels, on a listener that holds this many `connections`.
+    /// After `stop`, no response waits for its message to be sent.
     #[must_use]
     pub fn new(
         config: &IntakeConfig,
@@ -82,6 +85,7 @@ impl Api {
         let body_budget = BodyBudget::new(channels.values().map(|one| one.max_body_bytes));
         Self {
             waiters: Waiters::start(ledger.clone(), connections, stop),
+            reads: ledger.for_api_reads(),
             ledger,
             callers: Callers::new(config, names),
             channels,

@@ -52,7 +52,7 @@ impl Searches {
     /// Connects on first use. Fails if the database URL is invalid.
     pub fn open(config: &Config) -> Result<Self, LedgerError> {
         Ok(Self {
-            ledger: Mutex::new(Ledger::open(LedgerSettings::with_pool(config, 1))?),
+            ledger: Mutex::new(Ledger::open(LedgerSettings::for_occasional_use(config, 1))?),
             names: config.names.clone(),
         })
     }

@@ -14,8 +14,8 @@ use super::key_query::KeyQuery;
 use super::problem::Problem;
 use crate::domain::message::identity::{notification_id, notification_of};
 use crate::domain::phase::Phase;
-use crate::ledger::LedgerError;
 use crate::ledger::query::row::Row;
+use crate::ledger::{Ledger, LedgerError};
 use crate::ops::OpsError;
 use crate::ops::applications::{self, MAX_COPIES};
 
@@ -38,8 +38,8 @@ pub(super) async fn get_by_id(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let caller = api.callers.authenticate(&headers)?;
-    let id = api.ledger.message_named_by(parse_id(&id)?).await?;
-    status(&api, id, &find(&api, &caller, id).await?).await
+    let id = api.reads.message_named_by(parse_id(&id)?).await?;
+    status(&api.reads, id, &find(&api.reads, &caller, id).await?).await
 }
 
 pub(super) async fn get_by_key(
@@ -51,7 +51,7 @@ pub(super) async fn get_by_key(
     let caller = api.callers.authenticate(&headers)?;
     let (channel, key) = params.resolve(&api, &caller, query.as_deref()).await?;
     let id = notification_id(&channel, &key);
-    status(&api, id, &find(&api, &caller, id).await?).await
+    status(&api.reads, id, &find(&api.reads, &caller, id).await?).await
 }
 
 pub(super) async fn cancel_by_id(
@@ -63,7 +63,7 @@ pub(super) async fn cancel_by_id(
     // A restore must be detected before a row is assumed to be unsent.
     api.ledger.may_lack_rows().await?;
     let id = api.ledger.message_named_by(parse_id(&id)?).await?;
-    let rows = find(&api, &caller, id).await?;
+    let rows = find(&api.ledger, &caller, id).await?;
     applications::cancel_later_copies(&api.ledger, id, &rows).await?;
     cancel(&api, &caller, id).await
 }
@@ -91,14 +91,14 @@ pub(super) async fn cancel_by_key(
     cancel(&api, &caller, id).await
 }
 
-async fn status(api: &Api, id: Uuid, rows: &[Row]) -> Result<Response, Problem> {
+async fn status(ledger: &Ledger, id: Uuid, rows: &[Row]) -> Result<Response, Problem> {
     let (row, others) = rows.split_first().ok_or_else(Problem::not_found)?;
-    Ok(Json(applications::status(&api.ledger, id, row, others).await?).into_response())
+    Ok(Json(applications::status(ledger, id, row, others).await?).into_response())
 }
 
 /// Stops every copy that can be stopped, and succeeds only if all are cancelled.
 async fn cancel(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Response, Problem> {
-    let rows = find(api, caller, id).await?;
+    let rows = find(&api.ledger, caller, id).await?;
     if rows.len() > MAX_COPIES {
         let detail = format!("it has more than {MAX_COPIES} copies: use `nuncio cancel`");
         return Err(Problem::bad_key(detail));
@@ -106,7 +106,7 @@ async fn cancel(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Response, Pro
     for row in rows {
         applications::cancel(&api.ledger, row, &caller.name, "requested over HTTP").await?;
     }
-    let rows = find(api, caller, id).await?;
+    let rows = find(&api.ledger, caller, id).await?;
     let left: Vec<&Row> = rows
         .iter()
         .filter(|row| row.phase != Phase::Cancelled)
@@ -118,7 +118,7 @@ async fn cancel(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Response, Pro
                 applications::COPIES_MAY_BE_LOST.to_owned(),
             ));
         }
-        return status(api, id, &rows).await;
+        return status(&api.ledger, id, &rows).await;
     };
     let detail = match row.phase {
         Phase::Sending | Phase::Queued | Phase::Parked => {
@@ -148,16 +148,13 @@ fn begun(phase: Phase, detail: String) -> Problem {
 
 /// The row and its message's other copies, if they are on one of the caller's channels. A quarantined message is not a
 /// notification, so it stays a 404, with more fields.
-async fn find(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Vec<Row>, Problem> {
-    let mut rows = api
-        .ledger
-        .rows_with_copies(vec![id], MAX_COPIES + 1)
-        .await?;
+async fn find(ledger: &Ledger, caller: &ApiCaller, id: Uuid) -> Result<Vec<Row>, Problem> {
+    let mut rows = ledger.rows_with_copies(vec![id], MAX_COPIES + 1).await?;
     rows.retain(|row| caller.channels.contains(&*row.channel));
     if !rows.is_empty() {
         return Ok(rows);
     }
-    let message = api.ledger.quarantine_status(id).await?;
+    let message = ledger.quarantine_status(id).await?;
     let message = message.filter(|message| caller.channels.contains(&*message.channel));
     let message = message.ok_or_else(Problem::not_found)?;
     let detail = format!("its message was quarantined: {}", message.detail);

@@ -94,7 +94,7 @@ pub(super) async fn post(
         }
         changed = Some(update.changed > 0);
     }
-    let status = suppress::status(&api.ledger, &body.to, None, category)
+    let status = suppress::status(&api.reads, &body.to, None, category)
         .await
         .map_err(failed)?;
     Ok(Json(SuppressionResponse { changed, status }).into_response())

@@ -5,21 +5,19 @@ use std::sync::Arc;
 
 use percent_encoding::percent_decode_str;
 use secrecy::{ExposeSecret as _, SecretString};
-use sqlx::PgPool;
+use sqlx::postgres::PgConnectOptions;
 use url::Url;
 
-use crate::lock::Mutex;
 use crate::section::secret_reload::Reloadable;
 use crate::section::{Section, secret_file};
 
-/// The file that holds a database URL, and the pools that connect with it.
+/// The file that holds a database URL.
 pub struct UrlFile {
     path: String,
     /// The URL at startup.
     url: SecretString,
     /// `None` until it is rotated.
     password: Reloadable<Option<SecretString>>,
-    pools: Mutex<Vec<PgPool>>,
 }
 
 impl UrlFile {
@@ -29,16 +27,17 @@ impl UrlFile {
         let url = section.context.files.read(&path).ok()?;
         Some(Arc::new(Self {
             password: Reloadable::new([(path.clone(), url.clone())].into(), None),
-            pools: Mutex::default(),
             path,
             url,
         }))
     }
 
-    /// Makes the pool's new connections use the file's current password.
-    pub(crate) fn attach(&self, pool: &PgPool) {
-        self.apply(pool);
-        self.pools.lock().push(pool.clone());
+    /// The options for a new connection.
+    pub(crate) fn with_current_password(&self, options: PgConnectOptions) -> PgConnectOptions {
+        match self.password.get() {
+            Some(password) => options.password(password.expose_secret()),
+            None => options,
+        }
     }
 
     /// Reads the file again. `section` names it in the log.
@@ -50,14 +49,6 @@ impl UrlFile {
                 format!("the URL in {path} differs in more than a new password: restart to use it")
             })
         });
-        self.pools.lock().iter().for_each(|pool| self.apply(pool));
-    }
-
-    fn apply(&self, pool: &PgPool) {
-        if let Some(password) = self.password.get() {
-            let options = Arc::unwrap_or_clone(pool.connect_options());
-            pool.set_connect_options(options.password(password.expose_secret()));
-        }
     }
 }
 

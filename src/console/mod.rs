@@ -63,9 +63,6 @@ use crate::provider::client::Client;
 /// The console has its own pool, so its queries never delay claims.
 const POOL_SIZE: u32 = 2;
 
-/// A closed connection fails at once. The page itself reports a database that does not respond.
-const CONNECTION_TEST_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// Further requests get a 503.
 const MAX_CONCURRENT: usize = 16;
 
@@ -113,7 +110,7 @@ impl Console {
         let Some(own) = &config.console else {
             return Ok(None);
         };
-        let ledger = Ledger::open(LedgerSettings::with_pool(config, POOL_SIZE))?;
+        let ledger = Ledger::open(LedgerSettings::for_occasional_use(config, POOL_SIZE))?;
         Ok(Some(Self {
             names: config.names.clone(),
             queues: QueuePoller::new(config.broker.clone(), config.channels.clone()),
@@ -129,16 +126,6 @@ impl Console {
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
             under_way: Mutex::default(),
         }))
-    }
-
-    /// Nothing uses the pool between pages, so an outage would otherwise fail the first ones after it.
-    async fn drop_dead_connections(&self) {
-        for _ in 0..POOL_SIZE {
-            let test = tokio::time::timeout(CONNECTION_TEST_TIMEOUT, self.ledger.now());
-            if !matches!(test.await, Ok(Err(_))) {
-                break;
-            }
-        }
     }
 
     /// Serves until `stop`, then completes the requests in flight.

@@ -7,6 +7,7 @@ use sqlx::migrate::MigrateError;
 use thiserror::Error;
 
 use super::STATEMENT_TIMEOUT;
+use super::pool::AcquireTimeout;
 use super::schema::sequences::is_collision;
 
 /// Why a ledger operation failed.
@@ -200,8 +201,8 @@ fn is_closed_before_handshake(error: &sqlx::Error) -> bool {
 }
 
 fn describe(error: &sqlx::Error) -> String {
-    if matches!(error, sqlx::Error::PoolTimedOut) {
-        "timed out waiting for a database connection".into()
+    if let Some(timeout) = AcquireTimeout::find_in(error) {
+        timeout.to_string()
     } else if is_closed_before_handshake(error) {
         "the database closed the connection without a response, as a proxy does while there is no primary".into()
     } else if let Some(problem) = pgbouncer_problem(error) {

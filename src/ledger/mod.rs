@@ -77,7 +77,8 @@ use claim::batch::FinishedBatches;
 use claim::gate_batch::GateQueues;
 use clock::ClockReading;
 pub use error::LedgerError;
-use pool::{Outages, Pool, PoolShare, PooledConnection};
+pub use pool::ConnectionTest;
+use pool::{Connector, Outages, Pool, PoolShare, PooledConnection};
 use process::processes::ProcessId;
 use restore::detection::{RestoreDetector, VerifiedLedger};
 use schema::session::CommitLevel;
@@ -121,7 +122,12 @@ impl Ledger {
         let settings = settings.into();
         let outages = Arc::<Outages>::default();
         Ok(Self {
-            pool: pool::open(&settings, outages.clone())?,
+            pool: Pool::new(
+                Connector::for_ledger(&settings)?,
+                settings.pool,
+                settings.connection_test,
+                outages.clone(),
+            ),
             share: PoolShare::Whole,
             clock: Arc::default(),
             outages,
@@ -144,10 +150,16 @@ impl Ledger {
     #[must_use]
     pub fn for_task(&self, task: &Task) -> Self {
         self.with_share(if task.is_background {
-            PoolShare::Half
+            PoolShare::Background
         } else {
             PoolShare::Whole
         })
+    }
+
+    /// A handle for the reads that applications request, which must leave connections for sending.
+    #[must_use]
+    pub fn for_api_reads(&self) -> Self {
+        self.with_share(PoolShare::ApiReads)
     }
 
     fn with_share(&self, share: PoolShare) -> Self {
@@ -193,7 +205,9 @@ impl Ledger {
     }
 
     fn acquire(&self) -> BoxFuture<'_, Result<PooledConnection, sqlx::Error>> {
-        Box::pin(self.pool.acquire(self.share))
+        // The server may have come back with an earlier state.
+        let on_lost = |error: sqlx::Error| self.detector.record_error(&error.into());
+        Box::pin(self.pool.acquire(self.share, on_lost))
     }
 
     fn record_failure(&self, connection: PooledConnection, error: &LedgerError) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
-use super::SegmentCounter;
+use super::{ConnectionTest, SegmentCounter};
 use crate::config::{Channel, Config, Outline, UrlFile};
 use crate::domain::gate::consent::ConsentRules;
 
@@ -17,6 +17,7 @@ pub struct LedgerSettings {
     pub url_file: Option<Arc<UrlFile>>,
     /// The maximum number of connections.
     pub pool: u32,
+    pub connection_test: ConnectionTest,
     /// Connections go through PgBouncer in transaction mode.
     pub pgbouncer: bool,
     /// Only standbys that have every acknowledged commit are promoted.
@@ -78,6 +79,7 @@ impl From<&Config> for LedgerSettings {
             url: database.url.clone(),
             url_file: database.url_file.clone(),
             pool: database.pool,
+            connection_test: ConnectionTest::AfterFailure,
             pgbouncer: database.pgbouncer,
             synchronous_replication: database.synchronous_replication,
             // PgBouncer shares sessions, and ends them when it likes.
@@ -92,6 +94,15 @@ impl From<&Config> for LedgerSettings {
 }
 
 impl LedgerSettings {
+    /// For a separate pool that is idle between the requests that it serves.
+    #[must_use]
+    pub fn for_occasional_use(config: &Config, pool: u32) -> Self {
+        Self {
+            connection_test: ConnectionTest::Always,
+            ..Self::with_pool(config, pool)
+        }
+    }
+
     /// The same settings with another pool size.
     #[must_use]
     pub fn with_pool(settings: impl Into<Self>, pool: u32) -> Self {

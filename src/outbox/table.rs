@@ -6,17 +6,14 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use secrecy::ExposeSecret as _;
-use sqlx::postgres::{PgArguments, PgPoolOptions, PgRow};
+use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
 use sqlx::{AssertSqlSafe, Connection as _, FromRow, PgConnection, Postgres};
 
 use crate::config::connect_options;
 use crate::config::outbox::Outbox;
 use crate::intake::decode::Rejection;
-use crate::ledger::pool::{Pool, PoolShare};
-
-/// Only the relay waits for these connections.
-const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::ledger::pool::{AcquireTimeout, ConnectionTest, Connector, Pool, PoolShare};
 
 /// The table may be locked, or the server may disappear silently.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -85,15 +82,9 @@ impl OutboxTable {
             .application_name("nuncio outbox")
             // PgBouncer rejects this parameter, and no floats are used.
             .extra_float_digits(None);
-        let pool = PgPoolOptions::new()
-            .max_connections(2)
-            .acquire_timeout(ACQUIRE_TIMEOUT)
-            .connect_lazy_with(options);
-        if let Some(file) = &config.url_file {
-            file.attach(&pool);
-        }
+        let connector = Connector::new(options, config.url_file.clone());
         Ok(Self {
-            pool: Pool::new(pool, Arc::default()),
+            pool: Pool::new(connector, 2, ConnectionTest::Always, Arc::default()),
             name: format!("{}.outbox", quoted(&config.schema)),
             outbox: config.name.clone(),
         })
@@ -101,11 +92,10 @@ impl OutboxTable {
 
     /// Describes an error, with the remedy if it is known.
     pub(super) fn describe_error(&self, error: &sqlx::Error) -> String {
-        // The pool retries refused connections, and reports only a timeout.
-        if matches!(error, sqlx::Error::PoolTimedOut) {
+        if let Some(AcquireTimeout { suffix }) = AcquireTimeout::find_in(error) {
             let options = self.pool.connect_options();
             let (host, port) = (options.get_host(), options.get_port());
-            return format!("the database at {host}:{port} accepts no connection");
+            return format!("the database at {host}:{port} accepts no connection{suffix}");
         }
         let Some(error) = error.as_database_error() else {
             return error.to_string();
@@ -131,7 +121,7 @@ impl OutboxTable {
         &self,
         query: Query<'_, Postgres, PgArguments>,
     ) -> Result<Vec<PgRow>, sqlx::Error> {
-        let mut connection = self.pool.acquire(PoolShare::Whole).await?;
+        let mut connection = self.pool.acquire(PoolShare::Whole, drop).await?;
         let done = tokio::time::timeout(STATEMENT_TIMEOUT, query.fetch_all(&mut *connection)).await;
         let done = done.unwrap_or_else(|_| {
             let cause = "a statement timed out; the table may be locked";

@@ -171,7 +171,6 @@ impl Console {
                  forward the Host header.",
             ));
         }
-        self.drop_dead_connections().await;
         let key = self.signing_key.key().await?;
         if let Some(user) = self.auth.authenticate(&key, headers, from.ip())? {
             return Ok(Admission::User(user));

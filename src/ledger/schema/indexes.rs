@@ -125,7 +125,7 @@ impl Ledger {
     ) -> Result<Vec<String>, LedgerError> {
         let options = self.pool.connect_options();
         let unlimited = [("statement_timeout", "0"), ("lock_timeout", "0")];
-        let options = options.as_ref().clone().options(unlimited);
+        let options = options.options(unlimited);
         let mut session = PgConnection::connect_with(&options).await?;
         confine(&mut session, SettingScope::Session).await?;
         while !try_lock_builder(&mut session).await? {

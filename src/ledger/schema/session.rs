@@ -75,7 +75,7 @@ impl CommitLevel {
 }
 
 impl Ledger {
-    /// Connects outside the pool, which would report only a timeout. Behind PgBouncer, also checks that it supports
+    /// Connects outside the pool, which would retry until its timeout. Behind PgBouncer, also checks that it supports
     /// prepared statements.
     pub async fn connect(&self) -> Result<(), LedgerError> {
         let options = self.pool.connect_options();
@@ -94,7 +94,7 @@ impl Ledger {
     }
 
     /// Checks that a server listens at the database's address, and otherwise names the address and cause. For
-    /// commands: the pool retries refused connections, and would report only a timeout.
+    /// commands: the pool would retry a refused connection until its timeout.
     pub async fn check_reachable(&self) -> Result<(), String> {
         let options = self.pool.connect_options();
         let at = match options.get_socket() {

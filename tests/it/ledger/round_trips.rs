@@ -3,6 +3,7 @@
 use chrono::{DateTime, TimeDelta};
 use futures_util::future::try_join_all;
 use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::{Claim, ClaimTerms};
 use nuncio::ledger::receipt::DeliveryUpdate;
 use nuncio::periodic::schedule::HEALTH;
@@ -43,6 +44,15 @@ async fn a_heartbeat_takes_one_round_trip_and_also_reads_the_clock() {
 
 #[tokio::test]
 async fn background_tasks_leave_half_of_the_pool_free() {
+    assert_half_stays_free(|ledger| ledger.for_task(&HEALTH)).await;
+}
+
+#[tokio::test]
+async fn api_reads_leave_half_of_the_pool_free() {
+    assert_half_stays_free(Ledger::for_api_reads).await;
+}
+
+async fn assert_half_stays_free(limit: fn(&Ledger) -> Ledger) {
     let world = World::new().await;
     let (ledger, pool) = (open(&world, 4), &world.database.pool);
     let mut lock = pool.begin().await.unwrap();
@@ -50,8 +60,8 @@ async fn background_tasks_leave_half_of_the_pool_free() {
         .execute(&mut *lock)
         .await
         .unwrap();
-    let background = ledger.for_task(&HEALTH);
-    let scans = try_join_all((0..8).map(|_| background.availability_snapshot()));
+    let limited = limit(&ledger);
+    let scans = try_join_all((0..8).map(|_| limited.availability_snapshot()));
     let sending = async {
         wait_for_blocked(&world, 2).await;
         ledger.now().await.expect("a free connection");
@@ -61,8 +71,7 @@ async fn background_tasks_leave_half_of_the_pool_free() {
         done = scans => panic!("the scans ended: {done:?}"),
         () = sending => {}
     }
-    open(&world, 1)
-        .for_task(&HEALTH)
+    limit(&open(&world, 1))
         .now()
         .await
         .expect("a pool of one works");

@@ -132,3 +132,17 @@ async fn a_slow_search_delays_no_post_and_its_timeout_names_the_missing_index() 
     assert_eq!(keys(&search(&shop, &json!({})).await), ["order/1"]);
     worker.stop().await;
 }
+
+#[tokio::test]
+async fn the_first_search_after_lost_connections_succeeds() {
+    let world = World::new().await;
+    let proxy = Proxy::for_url(&world.database.url).await;
+    let config = with_search(&world).database_via(proxy.address);
+    let mut worker = world.start_with_roles(&config, "intake").await;
+    let shop = Application::connect(&mut worker, "secret").await;
+    let filter = json!({ "to": ANN });
+    assert_eq!(search(&shop, &filter).await.status, 200);
+    proxy.cut();
+    assert_eq!(search(&shop, &filter).await.status, 200);
+    worker.stop().await;
+}

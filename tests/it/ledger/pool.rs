@@ -1,0 +1,52 @@
+//! How callers get their connections while connecting is slow or refused.
+
+use futures_util::future::try_join_all;
+use nuncio::ledger::{Ledger, LedgerSettings};
+
+use super::execute;
+use super::outages::ledger_via;
+use crate::harness::{Proxy, Server, World};
+
+#[tokio::test]
+async fn a_connection_attempt_outlives_its_caller() {
+    let world = World::new().await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let ledger = ledger_via(&world, &proxy, 1);
+    proxy.hold_after_statement("synchronous_commit");
+    tokio::select! {
+        done = ledger.now() => panic!("the session's setup was not held: {done:?}"),
+        () = proxy.wait_for_trap() => {}
+    }
+    proxy.release();
+    ledger.now().await.unwrap();
+    assert_eq!(proxy.connections(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_share_the_connections_that_postgres_grants_and_learn_why_there_are_no_more() {
+    let (mut world, server) = tokio::join!(World::new(), Server::primary());
+    let _route = server.host(&mut world).await;
+    execute(&world, "create role app login connection limit 1").await;
+    let url = world.database.url.as_str().replace("postgres@", "app@");
+    let open = || Ledger::open(LedgerSettings::with_pool(&*url, 4)).unwrap();
+    let ledger = open();
+    ledger.now().await.unwrap();
+    let calls = try_join_all((0..16).map(|_| ledger.now()));
+    calls.await.expect("each gets the released connection");
+
+    let error = open().now().await.unwrap_err();
+    assert!(error.is_transient() && error.is_connection_failure());
+    insta::assert_snapshot!(error, @r#"timed out waiting for a database connection: too many connections for role "app""#);
+}
+
+#[tokio::test]
+async fn every_waiting_caller_gets_an_error_that_no_retry_can_fix() {
+    let world = World::new().await;
+    let mut url = world.database.url.clone();
+    url.set_path("no_such_database");
+    let ledger = Ledger::open(LedgerSettings::with_pool(url.as_str(), 2)).unwrap();
+    for result in futures_util::future::join_all((0..4).map(|_| ledger.now())).await {
+        let error = result.unwrap_err();
+        assert!(!error.is_transient(), "{error}");
+    }
+}
