@@ -189,7 +189,7 @@ pub(super) async fn pause(
     }
     if has_old_workers {
         terminal.print(
-            "A worker of an earlier version serves this channel. It ignores pauses and keeps sending: stop it.\n",
+            "A worker of an earlier version is running. It ignores pauses and keeps sending: stop it.\n",
         )?;
     }
     Ok(DONE)

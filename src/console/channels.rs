@@ -131,7 +131,7 @@ pub(super) async fn start(
             "Paused. Workers stop within 2 seconds, or one database statement if that takes longer, and complete requests in flight.",
         ),
         Some("paused-not-everywhere") => Some(
-            "Paused, but a worker of an earlier version serves this channel. It ignores pauses and keeps sending: stop it.",
+            "Paused, but a worker of an earlier version is running. It ignores pauses and keeps sending: stop it.",
         ),
         Some("resumed") => Some("Sending resumes within 2 seconds, unless the database is slow."),
         Some("acknowledged") => Some("Acknowledged. The finding returns if the problem does."),

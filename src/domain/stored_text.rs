@@ -15,7 +15,7 @@ pub const RUN_DETAIL: &str = "repeated refusals";
 /// The detail of a provider that accepted messages but refused the account in receipts.
 pub const RECEIPT_DETAIL: &str = "told in receipts";
 
-/// The detail of a provider that was available when an operator paused it.
+/// The detail of a provider that was available when an operator paused it. Only releases up to 0.7.0 write it.
 pub const PAUSED_DETAIL: &str = "paused";
 
 /// Replaces history details: providers echo recipients and content, and operators write names into reasons.

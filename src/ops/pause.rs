@@ -52,9 +52,9 @@ impl<'a> PausePlan<'a> {
         (ledger.pause(self.part, self.name, self.until, by, reason)).await
     }
 
-    /// Whether the channel is served by a worker of an older version, which ignores channel pauses.
+    /// Whether the target is served by a worker of the first release, which ignores pauses.
     pub(crate) async fn has_old_workers(&self, ledger: &Ledger) -> Result<bool, LedgerError> {
-        Ok(self.part == PauseTarget::Channel && ledger.has_old_workers(self.name).await?)
+        ledger.has_old_workers(self.part, self.name).await
     }
 }
 

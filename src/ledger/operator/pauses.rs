@@ -8,6 +8,7 @@ use chrono::{DateTime, Utc};
 use crate::domain::request::resend_wait::ResendWait;
 use crate::domain::send::outcome::codes;
 use crate::domain::stored_text::PAUSED_DETAIL;
+use crate::ledger::named_query::named_query;
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 codes! {
@@ -46,6 +47,53 @@ impl Pause {
 /// `ended_for` of a pause that another replaced. Must never change: the audit page of released programs matches it.
 const REPLACED: &str = "paused anew";
 
+/// `named_query!` for a statement that first ends the current pause of a target. It needs the argument `resumes`.
+///
+/// Releases up to 0.7.0 also copy a provider's pause to its circuit breaker, for ten years if the pause has no end.
+/// That copy must end with the pause.
+macro_rules! end_pause_query {
+    ($title:literal, ($part:expr, $name:expr, $by:expr, $ended_for:expr), { $($own:tt)* }, $sql:literal) => {
+        named_query!(
+            $title,
+            {
+                "part": "text" = $part.as_str(),
+                "name": "text" = $name,
+                "operator": "text" = $by,
+                "ended_for": "text" = $ended_for,
+                "paused_detail": "text" = PAUSED_DETAIL,
+                $($own)*
+            },
+            ",
+            ended as (
+                update pause p set ended_at = now(), ended_by = arg.operator, ended_for = arg.ended_for
+                from arg where (p.part, p.name) = (arg.part, arg.name) and p.ended_at is null
+                    and (not arg.resumes or coalesce(p.until > now(), true))
+                returning p.part, p.name, p.since, p.until
+            ),
+            breaker as (
+                select c.provider, (c.opens_at = ended.until or c.opens_at > ended.since + interval '9 years') is true as has_copy,
+                    -- Once receipts have refused the account, the end of a `Retry-After` is in `probed_at`.
+                    -- `pause` must work before a migration has added that column.
+                    case when c.detail = 'throttled' then c.opens_at
+                        else (to_jsonb(c) ->> 'probed_at')::timestamptz end as retry_at
+                from ended join closed_provider c on ended.part = 'provider' and c.provider = ended.name
+            ),
+            -- Delete a row that is nothing but a copy.
+            deleted as (
+                delete from closed_provider c using arg, breaker b
+                where c.provider = b.provider and c.detail = arg.paused_detail
+            ),
+            -- Probe a provider that was unavailable anyway, because the operator may have fixed the cause.
+            probe_due as (
+                update closed_provider c set opens_at = case when b.has_copy then now() else greatest(now(), b.retry_at) end
+                from arg, breaker b
+                where c.provider = b.provider and c.detail <> arg.paused_detail and (arg.resumes or b.has_copy)
+            ) ",
+            $sql
+        )
+    };
+}
+
 impl Ledger {
     /// Pauses a channel or provider for every worker, replacing any earlier pause of it.
     /// Safe to retry after an error.
@@ -57,35 +105,22 @@ impl Ledger {
         by: &str,
         reason: &str,
     ) -> Result<(), LedgerError> {
-        let query = sqlx::query!(
-            "with before as (
-                update pause set ended_at = now(), ended_by = $4, ended_for = $7
-                where part = $1 and name = $2 and ended_at is null
-             ), made_unavailable as (
-                -- Workers of every version obey this row. An earlier cause is kept. Incrementing `times` keeps
-                -- outcomes of earlier requests from ending or shortening the pause.
-                insert into closed_provider as c (provider, cause, detail, opens_at, times)
-                select $2, 'throttled', $6, coalesce($3, now() + interval '10 years'), 1
-                where $1 = 'provider'
-                on conflict (provider) do update set
-                    opens_at = excluded.opens_at,
-                    times = c.times + 1,
-                    probe_ends_at = null
-             )
-             insert into pause (part, name, until, paused_by, reason) values ($1, $2, $3, $4, $5)",
-            part.as_str(),
-            name,
-            until,
-            by,
-            reason,
-            PAUSED_DETAIL,
-            REPLACED,
+        let query = end_pause_query!(
+            "pause",
+            (part, name, by, Some(REPLACED)),
+            {
+                "resumes": "bool" = false,
+                "until": "timestamptz" = until,
+                "reason": "text" = reason,
+            },
+            "insert into pause (part, name, until, paused_by, reason)
+             select arg.part, arg.name, arg.until, arg.operator, arg.reason from arg"
         );
         self.execute(query).await?;
         Ok(())
     }
 
-    /// Ends a pause for every worker. Returns whether there was one.
+    /// Ends a pause for every worker. Returns whether there was one. A provider's `Retry-After` keeps running.
     /// Safe to retry after an error.
     pub async fn resume(
         &self,
@@ -94,41 +129,32 @@ impl Ledger {
         by: &str,
         reason: Option<&str>,
     ) -> Result<bool, LedgerError> {
-        let query = sqlx::query_scalar!(
-            r#"with ended as (
-                update pause set ended_at = now(), ended_by = $3, ended_for = $4
-                where part = $1 and name = $2 and ended_at is null and coalesce(until > now(), true)
-                returning since
-             ), made_available as (
-                delete from closed_provider
-                where $1 = 'provider' and provider = $2 and detail = $5 and exists (select from ended)
-             ), probe_due as (
-                -- It was unavailable before the pause, and has not been probed since.
-                update closed_provider set opens_at = now()
-                where $1 = 'provider' and provider = $2 and detail <> $5 and exists (select from ended)
-             )
-             select count(*) as "ended!" from ended"#,
-            part.as_str(),
-            name,
-            by,
-            reason,
-            PAUSED_DETAIL,
+        let query = end_pause_query!(
+            "resume",
+            (part, name, by, reason),
+            { "resumes": "bool" = true, },
+            r#"select exists (select from ended) as "was_paused!""#
         );
-        let was_paused = self.fetch_one(query).await? > 0;
+        let was_paused = self.fetch_one(query).await?.was_paused;
         self.wake_waiting_resends(ResendWait::Pause).await?;
         Ok(was_paused)
     }
 
-    /// Whether an unregistered process claims messages of a channel: a worker of a release that ignores pauses.
-    pub async fn has_old_workers(&self, channel: &str) -> Result<bool, LedgerError> {
+    /// Whether an unregistered process claims messages of a channel or provider: a worker of a release that ignores pauses.
+    pub async fn has_old_workers(
+        &self,
+        part: PauseTarget,
+        name: &str,
+    ) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select exists (
                 select from claim_batch b
                 where lease_ends > now()
                     and not exists (select from process where id = left(b.token::text, 13))
-                    and exists (select from entry where id = b.ids[1] and channel = $1)
+                    and exists (select from entry where id = b.ids[1] and $2 = case $1 when 'channel' then channel else provider end)
              ) as "has!""#,
-            channel,
+            part.as_str(),
+            name,
         );
         self.fetch_one(query).await
     }

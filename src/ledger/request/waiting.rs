@@ -6,8 +6,6 @@ use uuid::Uuid;
 use super::delivery_resend::PAGE;
 use crate::domain::request::Requests;
 use crate::domain::request::resend_wait::{MAX_WAIT, ResendWait};
-use crate::ledger::availability::breakers::AvailabilitySnapshot;
-use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::{Ledger, LedgerError, seconds, to_usize};
 
 /// The resends of one channel that have one reason to wait.
@@ -94,18 +92,9 @@ impl Ledger {
         if recovered.is_empty() {
             return Ok(());
         }
-        let AvailabilitySnapshot {
-            unavailable,
-            pauses,
-            ..
-        } = self.availability_snapshot().await?;
-        for row in unavailable {
-            let is_paused = pauses
-                .iter()
-                .any(|it| it.part == PauseTarget::Provider && it.name == row.provider);
+        for row in self.unavailable_providers().await? {
             if recovered.contains(&row.provider)
                 && row.awaits_delivery()
-                && !is_paused
                 && self.mark_available(&row.provider, row.times).await?
             {
                 tracing::info!(provider = %row.provider, "provider delivered a probe, and is available again");
