@@ -1,4 +1,6 @@
 //! Graceful shutdown: requests in flight are completed and recorded within the grace period.
+//!
+//! The listeners keep accepting meanwhile, because the next process may not start before this one has ended.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,6 +18,10 @@ use crate::worker::lane::Lane;
 /// The time allowed after the grace period for each of three steps: stopping background tasks, deregistering, and
 /// closing connections. Orchestrators add a second or two before they kill.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The listeners close at the latest this long before the grace period ends. Submissions that are under way have the
+/// first half to arrive, and the second half to be stored and get their reply.
+const REPLY_MARGIN: Duration = Duration::from_secs(2);
 
 /// Returns the token that starts the drain, `delay` after readiness began to fail. Load balancers send requests until
 /// they notice, and nothing stops in that time, so those are handled like any other.
@@ -49,18 +55,11 @@ impl RunningProcess {
         deadline: Instant,
         is_orderly: bool,
     ) -> ShutdownReport {
-        let end_sessions = async {
-            self.smtp_listeners.close();
-            let _ = timeout_at(deadline, self.smtp_listeners.wait()).await;
-            self.submissions_stop.cancel();
+        self.accept_while_draining(workers.as_ref(), deadline).await;
+        let in_flight = match workers {
+            Some(workers) => workers.drain(deadline).await,
+            None => 0,
         };
-        let drain = async {
-            match workers {
-                Some(workers) => workers.drain(deadline).await,
-                None => 0,
-            }
-        };
-        let ((), in_flight) = tokio::join!(end_sessions, drain);
         self.background_stop.cancel();
         self.background.close();
         // A resolver pass may use the rest of the grace period.
@@ -80,12 +79,45 @@ impl RunningProcess {
             panicked: self.supervisor.has_panicked(),
         }
     }
+
+    /// Closes the listeners once no request to a provider is in flight, and then stops storing submissions.
+    async fn accept_while_draining(&self, workers: Option<&WorkerTasks>, deadline: Instant) {
+        let (smtp, http) = (&self.smtp_listeners, &self.http_listeners);
+        let margin = REPLY_MARGIN.min(self.config.shutdown_grace);
+        let drained = async {
+            if let Some(workers) = workers {
+                workers.wait_for_sends().await;
+            }
+            join_tasks(&self.resolving).await;
+        };
+        let _ = timeout_at(deadline - margin, drained).await;
+        smtp.stop.cancel();
+        if !smtp.tasks.is_empty() || !http.tasks.is_empty() {
+            tracing::info!("closing the listeners");
+        }
+        // An idle SMTP session takes seconds to end, in which HTTP can still be served.
+        let _ = timeout_at(deadline - margin, join_tasks(&smtp.tasks)).await;
+        http.stop.cancel();
+        for listeners in [smtp, http] {
+            let _ = timeout_at(deadline - margin / 2, join_tasks(&listeners.tasks)).await;
+        }
+        self.submissions_stop.cancel();
+    }
+}
+
+/// The listeners of one protocol. After `stop`, each ends with its last connection.
+#[derive(Clone, Default)]
+pub(super) struct ListenerTasks {
+    pub(super) tasks: TaskTracker,
+    pub(super) stop: CancellationToken,
 }
 
 /// The tasks of all channels, in the order in which they drain.
 pub(super) struct WorkerTasks {
     pub(super) lanes: Vec<Arc<Lane>>,
     pub(super) intake: TaskTracker,
+    /// The tasks that store submissions. During shutdown they only queue them.
+    pub(super) submitting: TaskTracker,
     pub(super) sending: TaskTracker,
     pub(super) writing: TaskTracker,
     /// Stops the outcome writer's retries.
@@ -93,26 +125,35 @@ pub(super) struct WorkerTasks {
 }
 
 impl WorkerTasks {
+    /// Waits until nothing is claimed any more, and every claim has its outcome recorded, which frees its slot.
+    async fn wait_for_sends(&self) {
+        let slots: Vec<_> = self.lanes.iter().map(slots).collect();
+        let in_flight: usize = slots.iter().map(in_flight).sum();
+        tracing::info!(in_flight, "stopping: waiting for messages in flight");
+        join_tasks(&self.intake).await;
+        for (slots, all) in slots {
+            drop(
+                slots
+                    .acquire_many(u32::try_from(all).unwrap_or(u32::MAX))
+                    .await,
+            );
+        }
+    }
+
     /// Waits until all outcomes are recorded, or until the deadline. Returns the number still in flight.
     async fn drain(self, deadline: Instant) -> usize {
         let slots: Vec<_> = self.lanes.iter().map(slots).collect();
         let in_flight = || slots.iter().map(in_flight).sum();
-        tracing::info!(
-            in_flight = in_flight(),
-            "stopping: waiting for messages in flight"
-        );
         let drain = async {
-            self.intake.close();
-            self.intake.wait().await;
+            join_tasks(&self.intake).await;
+            join_tasks(&self.submitting).await;
             for lane in &self.lanes {
                 lane.work.close();
             }
-            self.sending.close();
-            self.sending.wait().await;
+            join_tasks(&self.sending).await;
             // This drops the last settlers, so the writer flushes and ends.
             drop(self.lanes);
-            self.writing.close();
-            self.writing.wait().await;
+            join_tasks(&self.writing).await;
         };
         let in_time = timeout_at(deadline, drain).await.is_ok();
         let left = in_flight();
@@ -125,6 +166,11 @@ impl WorkerTasks {
         }
         left
     }
+}
+
+async fn join_tasks(tasks: &TaskTracker) {
+    tasks.close();
+    tasks.wait().await;
 }
 
 /// A lane's semaphore and its capacity.

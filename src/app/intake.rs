@@ -139,12 +139,13 @@ impl RunningProcess {
             connections: intake.connections,
             certificate,
             metrics: self.metrics.smtp.clone(),
-            stop: self.stop.clone(),
+            stop: self.smtp_listeners.stop.clone(),
         });
         let serve_api = |listener: HttpListener| {
             let routes = api.clone().routes(&self.metrics.http);
             tracing::info!(address = %listener.address(), "listening for notifications");
-            self.spawn_background(listener.serve(routes, self.stop.clone()));
+            let http = &self.http_listeners;
+            self.spawn_in(&http.tasks, listener.serve(routes, http.stop.clone()));
         };
         if let Some(listener) = intake.mounted {
             serve_api(listener);
@@ -157,7 +158,7 @@ impl RunningProcess {
                 Protocol::Smtp { implicit_tls } => {
                     tracing::info!(implicit_tls, %address, "listening for SMTP");
                     let serving = smtp.clone().serve(socket, implicit_tls);
-                    self.supervisor.spawn(&self.smtp_listeners, serving);
+                    self.spawn_in(&self.smtp_listeners.tasks, serving);
                 }
             }
             self.health.set_serving(protocol.listener());

@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::drain::ListenerTasks;
 use self::start::Listeners;
 use crate::broker::connection::BrokerError;
 use crate::broker::topology::Topology;
@@ -117,11 +118,14 @@ struct RunningProcess {
     supervisor: Supervisor,
     /// Tasks other than the workers.
     background: TaskTracker,
-    /// The SMTP listeners, which end with their last session.
-    smtp_listeners: TaskTracker,
-    /// Cancelled when shutdown begins: no new work is started.
+    /// The background tasks that may be waiting for a provider when shutdown begins.
+    resolving: TaskTracker,
+    smtp_listeners: ListenerTasks,
+    /// The HTTP API and receipts.
+    http_listeners: ListenerTasks,
+    /// Cancelled when shutdown begins: no new request to a provider is started.
     stop: CancellationToken,
-    /// Cancelled once no SMTP session can submit an email any more.
+    /// Cancelled once the listeners have ended, or there would be no time left to reply to a submission.
     submissions_stop: CancellationToken,
     /// Cancelled once the workers have drained.
     background_stop: CancellationToken,
@@ -130,6 +134,15 @@ struct RunningProcess {
 impl RunningProcess {
     fn spawn_background<T: 'static>(&self, task: impl Future<Output = T> + Send + 'static) {
         self.supervisor.spawn(&self.background, task);
+    }
+
+    /// Spawns a background task that an earlier step of the shutdown waits for, through `group`.
+    fn spawn_in<T: 'static>(
+        &self,
+        group: &TaskTracker,
+        task: impl Future<Output = T> + Send + 'static,
+    ) {
+        self.spawn_background(group.track_future(task));
     }
 
     /// Repeats `pass` from now until the workers have drained.
@@ -172,7 +185,9 @@ pub async fn run(
         supervisor: Supervisor::new(stop.clone()),
         background: TaskTracker::new(),
         stop: stop.clone(),
-        smtp_listeners: TaskTracker::new(),
+        resolving: TaskTracker::new(),
+        smtp_listeners: ListenerTasks::default(),
+        http_listeners: ListenerTasks::default(),
         submissions_stop: CancellationToken::new(),
         background_stop: CancellationToken::new(),
     };

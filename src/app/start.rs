@@ -345,7 +345,10 @@ impl RunningProcess {
                     &self.config.channels,
                 );
                 let (provider, stop) = (provider.clone(), self.stop.clone());
-                self.spawn_background(reconciler.run_continuously(provider, schedule, stop));
+                self.spawn_in(
+                    &self.resolving,
+                    reconciler.run_continuously(provider, schedule, stop),
+                );
             }
         }
         let resolver = Resolver::new(
@@ -357,7 +360,10 @@ impl RunningProcess {
             &self.config,
         );
         let every = self.config.resolver.every;
-        self.spawn_background(resolve_every(resolver, every, self.stop.clone()));
+        self.spawn_in(
+            &self.resolving,
+            resolve_every(resolver, every, self.stop.clone()),
+        );
     }
 
     fn start_receipts(&self, listener: HttpListener) {
@@ -366,7 +372,8 @@ impl RunningProcess {
         if let Some(mut receipts) = receipts {
             receipts.has_unmatched = Some(self.wakeups.unmatched_receipts.clone());
             tracing::info!(address = %listener.address(), "listening for receipts");
-            self.spawn_background(receipts.serve(listener, self.stop.clone()));
+            let http = &self.http_listeners;
+            self.spawn_in(&http.tasks, receipts.serve(listener, http.stop.clone()));
             self.health.set_serving("receipts");
         }
     }

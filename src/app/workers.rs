@@ -38,7 +38,7 @@ impl RunningProcess {
         let (config, ledger) = (&self.config, &self.ledger);
         let abort = CancellationToken::new();
         let (settler, writer) = Settler::new(ledger.clone(), self.metrics.clone(), abort.clone());
-        let [intake, sending, writing] = [(); 3].map(|()| TaskTracker::new());
+        let [intake, submitting, sending, writing] = [(); 4].map(|()| TaskTracker::new());
         self.supervisor.spawn(&writing, writer);
         let shared = LaneContext {
             limiters,
@@ -58,6 +58,7 @@ impl RunningProcess {
         WorkerTasks {
             lanes: lanes.collect(),
             intake,
+            submitting,
             sending,
             writing,
             abort,
@@ -100,10 +101,11 @@ impl RunningProcess {
     ) -> Vec<Submissions> {
         let intake = || self.ingester(true);
         let all = workers.lanes.iter().map(|lane| {
-            let (submissions, claimers) = Submissions::new(lane, is_worker, intake);
+            let (submissions, claimers) =
+                Submissions::new(lane, is_worker.then_some(&self.stop), intake);
             for claimer in claimers {
                 let claiming = claimer.run(self.submissions_stop.clone());
-                self.supervisor.spawn(&workers.intake, claiming);
+                self.supervisor.spawn(&workers.submitting, claiming);
             }
             submissions
         });

@@ -70,15 +70,15 @@ pub struct Claimer {
     inbox: async_channel::Receiver<Submission>,
     intake: Ingester,
     progress: Arc<SliceProgress>,
-    /// Whether this process also sends. If not, all rows are queued for the workers.
-    sends: bool,
+    /// `None` if this process does not send. Then, and once it is cancelled, all rows are queued for other workers.
+    sends_until: Option<CancellationToken>,
 }
 
 impl Submissions {
     /// Creates the handle for a channel, and its [`CLAIMS`] claimers.
     pub fn new(
         lane: &Arc<Lane>,
-        sends: bool,
+        sends_until: Option<&CancellationToken>,
         intake: impl Fn() -> Ingester,
     ) -> (Self, [Claimer; CLAIMS]) {
         let (outbox, inbox) = async_channel::bounded(MAX_BATCH);
@@ -88,7 +88,7 @@ impl Submissions {
             inbox: inbox.clone(),
             intake: intake(),
             progress: progress.clone(),
-            sends,
+            sends_until: sends_until.cloned(),
         });
         let submissions = Self {
             channel: lane.channel.name.clone(),
@@ -197,11 +197,11 @@ impl Claimer {
     ) -> Vec<IngestResult> {
         let mut results = Vec::with_capacity(messages.len());
         let mut left = messages;
-        let mut may_send = self.sends;
+        let mut may_send = true;
         while !left.is_empty() {
             let limit = fitting(left);
             let slots = match may_send {
-                true => self.slots(limit, stop).await,
+                true => self.slots(limit).await,
                 false => None,
             };
             // No part may be sent before the newer messages of the next are stored.
@@ -232,7 +232,8 @@ impl Claimer {
     }
 
     /// Slots for as many as can be sent now.
-    async fn slots(&self, messages: usize, stop: &CancellationToken) -> Option<Slots> {
+    async fn slots(&self, messages: usize) -> Option<Slots> {
+        let stop = self.sends_until.as_ref().filter(|it| !it.is_cancelled())?;
         let limit = match self.lane.route() {
             Route::Available(_) => messages,
             Route::Probe(_) => 1,

@@ -28,7 +28,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the last replies may wait for a client that does not read.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a session may go on after shutdown has begun. A client that gets 421 for its QUIT raises an error, and its
+/// How long a session may go on after its listener has closed. A client that gets 421 for its QUIT raises an error, and its
 /// job sends the email again. An idle connection delays shutdown by this much.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 

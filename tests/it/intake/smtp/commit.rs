@@ -61,7 +61,7 @@ async fn shutdown_closes_idle_sessions_and_completes_a_commit() {
     lock.execute(&mut session).await.unwrap();
     assert_eq!(busy.begin(FROM, &[ANN]).await.unwrap().code, 354);
     worker.terminate();
-    worker.wait_for_log("stopping").await;
+    worker.wait_for_log("closing the listeners").await;
     busy.write(&(email("k", "Hi") + ".\r\n")).await.unwrap();
     world.database.wait_for_blocked_claims(1).await;
 
@@ -82,7 +82,7 @@ async fn shutdown_refuses_only_a_new_email() {
     assert_eq!(reply.unwrap().code, 250);
 
     worker.terminate();
-    worker.wait_for_log("stopping").await;
+    worker.wait_for_log("closing the listeners").await;
     expect(&mut done, &[("RSET", "250 "), ("QUIT", "221 ")]).await;
     expect(
         &mut pooled,

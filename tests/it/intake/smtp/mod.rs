@@ -3,6 +3,7 @@
 mod commit;
 mod limits;
 mod refusals;
+mod restart;
 mod tls;
 
 use base64::Engine as _;
