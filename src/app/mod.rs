@@ -166,6 +166,16 @@ pub async fn run(
     counters::initialize(&metrics, &config);
     let health = Arc::new(start::health(&config, roles, &listeners, &signal));
     let stop = drain::delay_stop(health.clone(), config.shutdown_delay);
+    let mut wakeups = Wakeups::default();
+    if let Some(events) = &config.events
+        && roles.contains(&Role::Events)
+    {
+        wakeups.events = events
+            .destinations
+            .iter()
+            .map(|it| (*it, Arc::default()))
+            .collect();
+    }
     let process = RunningProcess {
         ledger: Ledger::open(LedgerSettings {
             segment_counter: Some(metrics.clone()),
@@ -181,7 +191,7 @@ pub async fn run(
         metrics,
         queues: watch::Sender::default(),
         leases: watch::Sender::default(),
-        wakeups: Wakeups::default(),
+        wakeups,
         supervisor: Supervisor::new(stop.clone()),
         background: TaskTracker::new(),
         stop: stop.clone(),

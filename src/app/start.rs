@@ -314,7 +314,14 @@ impl RunningProcess {
     async fn start_events(&self) {
         let (ledger, client) = (self.ledger.clone(), self.client.clone());
         let (metrics, topology) = (self.metrics.clone(), self.topology.clone());
-        let events = EventDispatcher::new(&self.config, ledger, client, metrics, topology);
+        let events = EventDispatcher::new(
+            &self.config,
+            ledger,
+            client,
+            metrics,
+            topology,
+            self.wakeups.clone(),
+        );
         events.enable().await;
         self.spawn_background(events.run(self.background_stop.clone()));
     }

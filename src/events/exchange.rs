@@ -53,7 +53,7 @@ pub(super) async fn publish(
         retries: RetryPacing::new(Instant::now()),
         warning: LogThrottle::default(),
     };
-    run_with_lease(&events.ledger, Exchange, &mut sink, stop).await;
+    run_with_lease(events, Exchange, &mut sink, stop).await;
 }
 
 struct ExchangeSink<'e> {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::EventSendError;
+use super::{EventDispatcher, EventSendError};
 use crate::domain::event::Destination;
 use crate::ledger::{Ledger, LedgerError};
 use crate::periodic::schedule;
@@ -18,8 +18,14 @@ const LEASE: Duration = Duration::from_secs(60);
 /// The lease time that a pass needs: up to 30 s for a publisher confirm or 40 s for webhook requests, plus database time.
 const MIN_REMAINING: Duration = Duration::from_secs(45);
 
-/// How often the holder polls for events, and how often other processes try to acquire the lease.
-const POLL_INTERVAL: Duration = schedule::EVENTS.period;
+/// How often the holder checks for more events, until there were none for `IDLE_AFTER`.
+const BUSY_INTERVAL: Duration = Duration::from_millis(250);
+const IDLE_AFTER: Duration = Duration::from_secs(2);
+
+/// An idle holder waits for the process's poll to report events, but at most this long, because it must renew the lease.
+const IDLE_INTERVAL: Duration = schedule::EVENTS.period;
+
+/// How often other processes try to acquire the lease.
 const ACQUIRE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How often a process without the lease tries to install missing triggers.
@@ -36,11 +42,19 @@ pub(super) trait EventSink: Send {
 
 /// Sends until `stop`, whenever this process holds the lease.
 pub(super) async fn run_with_lease<S: EventSink>(
-    ledger: &Ledger,
+    events: &EventDispatcher,
     destination: Destination,
     sink: &mut S,
     stop: &CancellationToken,
 ) {
+    let ledger = &events.ledger;
+    let has_events = events
+        .wakeups
+        .events
+        .get(&destination)
+        .cloned()
+        .unwrap_or_default();
+    let mut busy_at = Instant::now();
     let mut lease = SenderLease {
         ledger,
         destination,
@@ -60,9 +74,15 @@ pub(super) async fn run_with_lease<S: EventSink>(
         let pause = match done {
             Ok(Some(Some(pause))) => {
                 reconnect.reset();
+                busy_at = Instant::now();
                 pause
             }
-            Ok(Some(None)) => POLL_INTERVAL,
+            Ok(Some(None)) if busy_at.elapsed() < IDLE_AFTER => BUSY_INTERVAL,
+            Ok(Some(None)) => {
+                let woken = tokio::time::timeout(IDLE_INTERVAL, has_events.notified());
+                let _ = stop.run_until_cancelled(woken).await;
+                continue;
+            }
             Ok(None) => ACQUIRE_INTERVAL,
             Err(error) => {
                 if warning.is_due() {

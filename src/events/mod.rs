@@ -39,6 +39,7 @@ use crate::ledger::{Ledger, LedgerError};
 use crate::provider::client::Client;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::metrics::events::destination as label;
+use crate::worker::poll::Wakeups;
 
 #[derive(Debug, Error)]
 enum EventSendError {
@@ -57,6 +58,7 @@ pub struct EventDispatcher {
     metrics: Arc<Metrics>,
     broker: Broker,
     topology: Arc<Topology>,
+    wakeups: Wakeups,
     settings: Option<config::EventsConfig>,
     /// The configured topics are recorded in the ledger.
     is_subscribed: AtomicBool,
@@ -71,6 +73,7 @@ impl EventDispatcher {
         client: Client,
         metrics: Arc<Metrics>,
         topology: Arc<Topology>,
+        wakeups: Wakeups,
     ) -> Self {
         Self {
             ledger,
@@ -78,6 +81,7 @@ impl EventDispatcher {
             metrics,
             broker: config.broker.clone(),
             topology,
+            wakeups,
             settings: config.events.clone(),
             is_subscribed: AtomicBool::new(false),
         }

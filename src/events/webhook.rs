@@ -61,7 +61,7 @@ pub(super) async fn post(
         has_more: false,
         warning: LogThrottle::default(),
     };
-    run_with_lease(&events.ledger, webhook.destination, &mut sink, stop).await;
+    run_with_lease(events, webhook.destination, &mut sink, stop).await;
 }
 
 struct WebhookSink<'e> {
@@ -81,9 +81,10 @@ impl EventSink for WebhookSink<'_> {
         let first = self.window.pick(WebhookAttempt::First);
         let retries = self.window.pick(WebhookAttempt::Retry);
         let destination = self.webhook.destination;
+        let mut has_moved = false;
         if first.limit() > 0 || destination.is_named() {
             let top_up = top_up(self.events, self.settings, self.webhook, self.has_more);
-            self.window.slide_during(top_up).await?;
+            has_moved = self.window.slide_during(top_up).await?;
         }
         let (events, busy) = (self.events, Vec::from_iter(self.window.busy()));
         let due = events
@@ -97,7 +98,11 @@ impl EventSink for WebhookSink<'_> {
             self.has_more = new.count() == first.limit();
         }
         let is_behind = self.has_more || due.len() >= retries.limit().max(1);
+        let is_idle = !has_moved && due.is_empty() && self.window.busy().next().is_none();
         self.window.refill(due, start_by);
+        if is_idle {
+            return Ok(None);
+        }
         let pause = if is_behind { MIN_PAUSE } else { MAX_PAUSE };
         self.window.slide_during(sleep(pause)).await;
         let _ = timeout(MAX_PAUSE - pause, self.window.slide_until_low()).await;
@@ -137,25 +142,25 @@ impl WebhookSink<'_> {
     }
 }
 
-/// Moves new events to the webhook's queue until it has enough.
+/// Moves new events to the webhook's queue until it has enough. Returns whether there were any.
 async fn top_up(
     events: &EventDispatcher,
     settings: &config::EventsConfig,
     webhook: &config::WebhookConfig,
     has_more: bool,
-) -> Result<(), LedgerError> {
+) -> Result<bool, LedgerError> {
     let mut queued = 0;
     if has_more && !webhook.destination.is_named() {
         queued = events.ledger.count_new_webhook_events(QUEUE_TARGET).await?;
     }
     while queued < QUEUE_TARGET {
         let moved = enqueue(events, settings, webhook).await?;
+        queued += moved;
         if moved < MAX_ROWS {
             break;
         }
-        queued += moved;
     }
-    Ok(())
+    Ok(queued > 0)
 }
 
 /// Moves one batch, and returns the number of its events, including those that the webhook filters out.

@@ -71,8 +71,8 @@ schedule! {
     OUTBOX: 200 ms, Each;
     /// Marks an outbox's rows of unknown channels, and deletes old rejected rows.
     OUTBOX_CLEANUP: 10_000 ms, Each;
-    /// Sends the pending events of a destination.
-    EVENTS: 250 ms, First;
+    /// Sends the pending events of a destination. At once when the poll finds any, and every 0.25 s while more arrive.
+    EVENTS: 15_000 ms, First;
     /// Posts pending alerts.
     ALERTS: 5_000 ms, First;
     /// Evaluates the health rules. Up to a minute if that is slow.

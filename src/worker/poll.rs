@@ -1,5 +1,6 @@
 //! Polls the ledger once for the whole process, and wakes the tasks that have work. An idle channel runs no statements.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::breakers::{self, Breakers};
 use super::budget::poll_budgets;
 use super::lane::Lane;
+use crate::domain::event::Destination;
 use crate::ledger::LedgerError;
 use crate::ledger::process::pending::{PolledChannel, StreamCheck};
 use crate::periodic::repeat;
@@ -24,6 +26,8 @@ const LEFTOVER_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Wakeups {
     pub delivery_resends: Arc<Notify>,
     pub unmatched_receipts: Arc<Notify>,
+    /// The destinations that this process sends events to.
+    pub events: BTreeMap<Destination, Arc<Notify>>,
 }
 
 /// Polls until `stop`. `lanes` are those that this process sends for.
@@ -92,7 +96,8 @@ impl Poller {
             },
             resend_timer: lane.channel.resend_timer(),
         }));
-        let work = self.breakers.poll_with(&channels).await?;
+        let destinations = Vec::from_iter(self.wakeups.events.keys().copied());
+        let work = self.breakers.poll_with(&channels, &destinations).await?;
         for (lane, had_due_rows) in self.lanes.iter().zip(&mut self.had_due_rows) {
             let is_in = |names: &[String]| names.iter().any(|it| **it == *lane.channel.name);
             // One more pass after the last due row, which ends a wait for the queue's watermark.
@@ -108,6 +113,11 @@ impl Poller {
         }
         if work.has_receipts {
             self.wakeups.unmatched_receipts.notify_one();
+        }
+        for (destination, wakeup) in &self.wakeups.events {
+            if work.events.contains(destination) {
+                wakeup.notify_one();
+            }
         }
         match self.lanes.first() {
             Some(lane) => poll_budgets(&self.lanes, &lane.ledger).await,

@@ -5,16 +5,12 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::routes::{AvoidedRoute, FailingProvider};
 use crate::domain::recipient::mailbox;
 use crate::domain::send::breaker::{RECEIPT_TRIP_PAUSE, TripCause};
 use crate::domain::send::outcome::NotSent;
-use crate::domain::send::route::CountryRoute;
 use crate::domain::stored_text::{PAUSED_DETAIL, RECEIPT_DETAIL};
 use crate::ledger::claim::content::read_content;
-use crate::ledger::operator::blocks::{self, BlockedRange};
-use crate::ledger::operator::pauses::{Pause, PauseTarget};
-use crate::ledger::{Ledger, LedgerError, age, count, seconds};
+use crate::ledger::{Ledger, LedgerError, count, seconds};
 
 /// A provider that is unavailable, or was throttled and has accepted nothing since.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,133 +49,10 @@ impl UnavailableProvider {
     }
 }
 
-/// Unavailable providers, active pauses, blocked ranges and avoided routes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AvailabilitySnapshot {
-    /// Ordered by name. Includes paused providers, so that they count as unavailable everywhere.
-    pub unavailable: Vec<UnavailableProvider>,
-    pub pauses: Vec<Pause>,
-    pub blocks: Vec<BlockedRange>,
-    pub avoided: Vec<AvoidedRoute>,
-    pub failing: Vec<FailingProvider>,
-}
-
-/// A row of `availability_query!`. The meaning of its columns depends on `part`.
-pub(in crate::ledger) struct AvailabilityRow {
-    pub part: Option<String>,
-    pub name: String,
-    pub why: String,
-    pub detail: String,
-    pub since: DateTime<Utc>,
-    pub until: Option<DateTime<Utc>>,
-    pub times: i32,
-    pub now: DateTime<Utc>,
-    pub pause: f64,
-    pub probe: f64,
-}
-
-/// The statement of an [`AvailabilitySnapshot`], continued by more SQL whose arguments begin at `$2`.
-macro_rules! availability_query {
-    ($more:literal $(, $argument:expr)*) => {
-        sqlx::query_as!(
-            $crate::ledger::availability::breakers::AvailabilityRow,
-            r#"select null as part, provider as "name!", cause as "why!", detail as "detail!",
-                    closed_since as "since!",
-                    -- `pause` must work before a migration has added this column.
-                    (to_jsonb(closed_provider) ->> 'probed_at')::timestamptz as until, times as "times!", now() as "now!",
-                    greatest(extract(epoch from opens_at - now()), 0)::float8 as "pause!",
-                    greatest(extract(epoch from probe_ends_at - now()), 0)::float8 as "probe!"
-               from closed_provider
-               union all
-               (select distinct on (part, name) part, name, reason, paused_by, since, until, 0, now(), 0, 0
-                from pause where ended_at is null and coalesce(until > now(), true)
-                order by part, name, since desc)
-               union all
-               select 'route', provider, channel, country, last_at, avoided_until,
-                    -- Whether it is only late.
-                    (cardinality(recipients) < $1 and exists (select from route_profile p
-                        where (p.provider, destination) = (r.provider, country) and record->>'was_late' = 'true'))::int,
-                    now(), 0, 0
-               from failing_route r where avoided_until > now()
-               union all
-               select 'failing', provider, '', record::text, updated_at, null, 0, now(), 0, 0 from failing_provider
-               "# + $more + " order by 1, 2",
-            $crate::domain::send::attribution::RUN_LENGTH.cast_signed()
-            $(, $argument)*
-        )
-    };
-}
-pub(in crate::ledger) use availability_query;
-
-impl AvailabilitySnapshot {
-    pub(in crate::ledger) fn from_rows(rows: Vec<AvailabilityRow>) -> Self {
-        let mut found = Self::default();
-        for row in rows {
-            match row.part.as_deref().map(PauseTarget::from_name) {
-                None => found.unavailable.push(UnavailableProvider {
-                    provider: row.name,
-                    cause: TripCause::from_name(&row.why).unwrap_or(TripCause::Failing),
-                    detail: row.detail,
-                    since: row.since,
-                    times: count(row.times),
-                    pause_left: age(row.pause),
-                    probe_left: age(row.probe),
-                    probed_at: row.until,
-                    now: row.now,
-                }),
-                Some(Some(part)) => found.pauses.push(Pause {
-                    part,
-                    name: row.name,
-                    since: row.since,
-                    until: row.until,
-                    by: row.detail,
-                    reason: row.why,
-                    now: row.now,
-                }),
-                Some(None) if row.part.as_deref() == Some(blocks::PART) => {
-                    found.blocks.push(BlockedRange {
-                        prefix: row.name,
-                        since: row.since,
-                        by: row.detail,
-                        reason: row.why,
-                    });
-                }
-                Some(None) if row.part.as_deref() == Some("route") => {
-                    let route = CountryRoute {
-                        channel: row.why,
-                        provider: row.name,
-                        country: row.detail,
-                    };
-                    found.avoided.push(AvoidedRoute {
-                        is_only_late: row.times > 0,
-                        route,
-                        until: row.until.unwrap_or(row.now),
-                        now: row.now,
-                    });
-                }
-                Some(None) if row.part.as_deref() == Some("failing") => {
-                    found
-                        .failing
-                        .push(FailingProvider::read(row.name, &row.detail, row.now));
-                }
-                // Written by a later release.
-                Some(None) => {}
-            }
-        }
-        found
-    }
-}
-
 impl Ledger {
     /// Every unavailable provider, ordered by name.
     pub async fn unavailable_providers(&self) -> Result<Vec<UnavailableProvider>, LedgerError> {
         Ok(self.availability_snapshot().await?.unavailable)
-    }
-
-    /// Reads unavailable providers and pauses. Running processes get them from [`Ledger::poll`].
-    pub async fn availability_snapshot(&self) -> Result<AvailabilitySnapshot, LedgerError> {
-        let rows = self.fetch_all(availability_query!("")).await?;
-        Ok(AvailabilitySnapshot::from_rows(rows))
     }
 
     /// Marks a provider unavailable for the `times`th consecutive time. Of concurrent workers, one gets `true`.
@@ -226,7 +99,7 @@ impl Ledger {
              on conflict (provider) do update set
                 cause = excluded.cause,
                 detail = excluded.detail,
-                -- Somebody may have paused it for longer.
+                -- A `Retry-After` may last longer.
                 opens_at = greatest(c.opens_at, excluded.opens_at),
                 -- Nor may an early probe cut a `Retry-After` short.
                 probed_at = case when c.detail = 'throttled' then c.opens_at else c.probed_at end,

@@ -11,3 +11,4 @@ pub mod recovery;
 pub mod refusals;
 mod route_profiles;
 pub mod routes;
+pub mod snapshot;

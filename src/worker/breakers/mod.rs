@@ -6,8 +6,8 @@
 //! The ledger is authoritative, so no worker has to fail to learn what another one knows. Each process polls it before
 //! its first claim and then [at least once a second](super::poll). A local trip applies at once and is written with one statement.
 //!
-//! The same poll reads operators' pauses. A paused provider has a row like an unavailable one; a paused channel has no
-//! route to any provider. It also reads the blocked number ranges, and the providers and routes to avoid.
+//! The same poll reads operators' pauses. A paused provider counts as unavailable, whatever its breaker says; a paused
+//! channel has no route to any provider. The poll also reads the blocked number ranges, and the providers and routes to avoid.
 
 mod avoidance;
 mod pauses;
@@ -31,6 +31,7 @@ use self::probes::WithheldProbes;
 use self::refusals::AcceptanceBuffer;
 pub use self::state::BreakerPermit;
 use self::state::{BreakerState, BreakerTransition, Trip};
+use crate::domain::event::Destination;
 use crate::domain::message::notification::Notification;
 use crate::domain::recipient::destination::in_range;
 use crate::domain::send::breaker::{Availability, HealthSignal, TripCause, health_signal};
@@ -91,7 +92,6 @@ impl Breakers {
     /// A provider's availability, and the minimum time for which it stays unavailable.
     #[must_use]
     pub fn availability(&self, provider: &Provider) -> (Availability, Duration) {
-        // The ledger also marks it unavailable, but a worker of a release without pauses may clear that mark.
         if let Some(left) = self.pauses.left(PauseTarget::Provider, &provider.name) {
             return (Availability::Unavailable, left);
         }
@@ -281,13 +281,14 @@ impl Breakers {
     /// # Errors
     /// When the database is unreachable; the local state is unchanged.
     pub async fn poll(&self) -> Result<(), LedgerError> {
-        self.poll_with(&[]).await.map(drop)
+        self.poll_with(&[], &[]).await.map(drop)
     }
 
-    /// Like [`Breakers::poll`]. The same statement finds the pending work of these channels.
+    /// Like [`Breakers::poll`]. The same statement finds the pending work of these channels and event destinations.
     pub(super) async fn poll_with(
         &self,
         channels: &[PolledChannel<'_>],
+        destinations: &[Destination],
     ) -> Result<PendingWork, LedgerError> {
         let before: HashMap<Arc<str>, u64> = {
             let states = self.states.lock();
@@ -297,7 +298,7 @@ impl Breakers {
                 .collect()
         };
         let began = Instant::now();
-        let polled = self.ledger.poll(channels).await;
+        let polled = self.ledger.poll(channels, destinations).await;
         self.is_cut_off.store(polled.is_err(), Ordering::Relaxed);
         // Timed pauses still end.
         let (found, work) = polled.inspect_err(|_| self.update_gauges())?;

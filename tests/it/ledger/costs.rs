@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use nuncio::domain::event::Destination;
 use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
@@ -78,11 +79,14 @@ async fn polls_gates_and_single_receipts_reuse_their_plans() {
         let provider = "sms".into();
         let batch = [IncomingReceipt { provider, receipt }];
         recorder.receive(&batch).await.expect("recorded");
-        let poll = recorder.ledger.poll(&[PolledChannel {
-            name: "sms",
-            streams: StreamCheck::Skip,
-            resend_timer: None,
-        }]);
+        let poll = recorder.ledger.poll(
+            &[PolledChannel {
+                name: "sms",
+                streams: StreamCheck::Skip,
+                resend_timer: None,
+            }],
+            &[Destination::Webhook],
+        );
         poll.await.expect("polled");
         let gate = recorder
             .ledger

@@ -17,6 +17,8 @@ mod outages;
 mod password;
 mod pgbouncer;
 mod plans;
+mod poll;
+mod pool;
 mod privileges;
 mod races;
 mod rate_schedule;

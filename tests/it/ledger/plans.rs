@@ -368,7 +368,7 @@ async fn due_row_queries_avoid_the_phase_index_despite_stale_statistics() {
     let ledger_settings = sqlx::raw_sql("set enable_seqscan = off");
     ledger_settings.execute(&mut session).await.expect("set");
     for part in [
-        "select 'rows' from entry",
+        "/* poll */",
         "/* take due rows */",
         "due as not materialized",
         "where sends = 0 and (send_at",

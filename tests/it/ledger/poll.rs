@@ -1,0 +1,124 @@
+//! What the poll reports about pauses, circuit breakers and events.
+
+use std::time::Duration;
+
+use nuncio::domain::event::Destination;
+use nuncio::domain::send::breaker::TripCause::{Account, Throttled};
+use nuncio::ledger::Ledger;
+use nuncio::ledger::operator::pauses::PauseTarget::Provider;
+
+use super::{execute, open};
+use crate::harness::World;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// The hours for which a provider's circuit breaker stays open, rounded.
+async fn hours_left(ledger: &Ledger, name: &str) -> Option<u64> {
+    let all = ledger.poll(&[], &[]).await.unwrap().0.unavailable;
+    let found = all.iter().find(|it| it.provider == name)?;
+    Some((found.pause_left + HOUR / 2).as_secs() / HOUR.as_secs())
+}
+
+#[tokio::test]
+async fn a_pause_leaves_the_breaker_alone_and_resume_keeps_only_a_retry_after() {
+    let world = World::new().await;
+    let ledger = open(&world, 1);
+    for (name, cause, detail) in [
+        ("throttled", Throttled, "throttled"),
+        ("both", Throttled, "throttled"),
+        ("refused", Account, "401"),
+    ] {
+        ledger
+            .mark_unavailable(name, cause, detail, 5 * HOUR, 1)
+            .await
+            .unwrap();
+    }
+    ledger.mark_unavailable_by_receipt("both").await.unwrap();
+    let soon = ledger.now().await.unwrap() + HOUR;
+    for (name, paused, resumed) in [
+        ("healthy", None, None),
+        ("throttled", Some(5), Some(5)),
+        ("both", Some(5), Some(5)),
+        ("refused", Some(5), Some(0)),
+    ] {
+        for until in [Some(soon), None] {
+            ledger
+                .pause(Provider, name, until, "ann", "a test")
+                .await
+                .unwrap();
+            assert_eq!(hours_left(&ledger, name).await, paused, "{name}");
+        }
+        assert!(ledger.resume(Provider, name, "ann", None).await.unwrap());
+        assert_eq!(hours_left(&ledger, name).await, resumed, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn an_earlier_releases_copy_ends_when_its_pause_is_resumed_or_replaced() {
+    let world = World::new().await;
+    let ledger = open(&world, 1);
+    for resumes in [true, false] {
+        execute(
+            &world,
+            "truncate pause, closed_provider;
+             insert into pause (part, name, until, paused_by, reason)
+             select 'provider', name, case name when 'timed' then now() + interval '5 hours' end, 'ann', 'a test'
+             from unnest(array['healthy', 'timed', 'endless']) name;
+             insert into closed_provider (provider, cause, detail, opens_at, times)
+             select name, 'throttled', case name when 'healthy' then 'paused' else 'throttled' end,
+                coalesce(until, now() + interval '10 years'), 1
+             from pause",
+        )
+        .await;
+        for (name, left) in [("healthy", None), ("timed", Some(0)), ("endless", Some(0))] {
+            if resumes {
+                ledger.resume(Provider, name, "bob", None).await.unwrap();
+            } else {
+                ledger
+                    .pause(Provider, name, None, "bob", "again")
+                    .await
+                    .unwrap();
+            }
+            assert_eq!(hours_left(&ledger, name).await, left, "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_poll_reports_the_destinations_with_new_or_due_events() {
+    let world = World::new().await;
+    let ledger = open(&world, 1);
+    let all = [
+        Destination::Exchange,
+        Destination::Webhook,
+        Destination::named("shop").unwrap(),
+    ];
+    for (change, expected) in [
+        ("select", &all[..0]),
+        (
+            "insert into webhook_event (notification_id, event_id, at, body) values (gen_random_uuid(), '1', now(), '{}')",
+            &all[1..2],
+        ),
+        (
+            "insert into named_webhook_event (destination, notification_id, event_id, at, body)
+             values ('webhook:shop', gen_random_uuid(), '1', now(), '{}')",
+            &all[1..],
+        ),
+        (
+            "insert into event (destination, ids, attempt, phase) values ('exchange', array[gen_random_uuid()], 1, 'sent')",
+            &all[..],
+        ),
+        (
+            "update named_webhook_event set due_at = now() + interval '1 hour'",
+            &all[..2],
+        ),
+        (
+            "update webhook_event set due_at = now() + interval '1 hour'",
+            &all[..1],
+        ),
+    ] {
+        execute(&world, change).await;
+        let (_, work) = ledger.poll(&[], &all).await.unwrap();
+        assert_eq!(work.events, expected, "{change}");
+    }
+}
