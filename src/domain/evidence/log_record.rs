@@ -1,4 +1,4 @@
-//! One record of a provider's log.
+//! One record of a provider's log, and what it means.
 
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
@@ -29,13 +29,64 @@ pub struct LogRecord {
     pub cause: Option<FailureCause>,
     /// The recipient has opted out.
     pub opted_out: bool,
-    /// The provider rejected the message, either in its response or after accepting it, and the log does not say
-    /// which. Such a record proves nothing: it only applies to a row that is already sent under its `provider_id`.
+    /// The message never left the provider, which either refused the request or failed after accepting it. Logs do not
+    /// say which. See [`RecordMeaning`].
     pub rejected: bool,
     /// The number of SMS segments.
     pub segments: Option<u32>,
     /// The price of the whole message. Providers add it late, or never.
     pub cost: Option<Cost>,
+}
+
+impl LogRecord {
+    #[must_use]
+    pub fn meaning(&self) -> RecordMeaning {
+        let code = self.error_code.as_deref();
+        RecordMeaning::of(self.rejected, code, self.cause, self.opted_out)
+    }
+}
+
+/// What a record says about a request in doubt. Lookups, listings and exports all use this rule. If a request has several
+/// records, the greatest meaning counts.
+///
+/// A rejected record with the id of an accepted request is only that request's receipt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum RecordMeaning {
+    /// Nothing was sent, and another request may succeed. The record may belong to an earlier request, so doubt remains.
+    Retryable,
+    /// Nothing was sent, for a reason that is permanent or unknown. Only an operator may resend the message.
+    Failed,
+    /// Nothing was sent, because of an opt-out or a filter, which no resend may bypass.
+    Blocked,
+    /// The provider accepted the message, whether or not it was then delivered.
+    Sent,
+}
+
+impl RecordMeaning {
+    /// The meaning of these fields of a [`LogRecord`]. A rejection that gives no reason forbids nothing.
+    #[must_use]
+    pub const fn of(
+        rejected: bool,
+        error_code: Option<&str>,
+        cause: Option<FailureCause>,
+        opted_out: bool,
+    ) -> Self {
+        match (cause, error_code) {
+            _ if !rejected => Self::Sent,
+            _ if opted_out => Self::Blocked,
+            (Some(FailureCause::Refused), _) => Self::Blocked,
+            (Some(FailureCause::Route | FailureCause::Unclear), _) | (None, None) => {
+                Self::Retryable
+            }
+            (Some(FailureCause::Recipient), _) | (None, Some(_)) => Self::Failed,
+        }
+    }
+
+    /// Whether it ends a message in doubt as `unconfirmed`, under either policy.
+    #[must_use]
+    pub const fn forbids_resend(self) -> bool {
+        matches!(self, Self::Failed | Self::Blocked)
+    }
 }
 
 /// An amount of money.
@@ -64,6 +115,26 @@ impl Cost {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_rejected_record_is_judged_by_its_code() {
+        use FailureCause::{Recipient, Refused, Route, Unclear};
+        use RecordMeaning::{Blocked, Failed, Retryable, Sent};
+
+        for (code, cause, opted_out, expected) in [
+            (None, None, false, Retryable),
+            (Some("63038"), Some(Route), false, Retryable),
+            (Some("30008"), Some(Unclear), false, Retryable),
+            (Some("21211"), Some(Recipient), false, Failed),
+            (Some("99999"), None, false, Failed),
+            (Some("30450"), Some(Refused), false, Blocked),
+            (None, None, true, Blocked),
+        ] {
+            let meaning = |rejected| RecordMeaning::of(rejected, code, cause, opted_out);
+            assert_eq!(meaning(true), expected, "{code:?}");
+            assert_eq!(meaning(false), Sent, "{code:?}");
+        }
+    }
 
     #[test]
     fn an_amount_is_parsed_exactly_or_not_at_all() {

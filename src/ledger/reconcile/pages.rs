@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::runs::RunClaim;
+use crate::domain::evidence::log_record::RecordMeaning;
 use crate::domain::evidence::matching::{DueTimes, Period};
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::phase::Phase;
@@ -137,6 +138,14 @@ pub struct StagedRecord {
     /// The price, in millionths.
     pub cost_micros: Option<i64>,
     pub currency: Option<String>,
+}
+
+impl StagedRecord {
+    #[must_use]
+    pub fn meaning(&self) -> RecordMeaning {
+        let (code, opted_out) = (self.error_code.as_deref(), self.opted_out_at.is_some());
+        RecordMeaning::of(self.is_rejected, code, self.cause, opted_out)
+    }
 }
 
 impl Ledger {
