@@ -12,7 +12,7 @@ use nuncio::domain::message::identity::notification_id;
 use nuncio::domain::message::notification::{Content, Kind, Notification};
 use nuncio::domain::send::outcome::{LookupResult, Outcome};
 use nuncio::provider::client::MAX_RESPONSE_BYTES;
-use nuncio::provider::{LookupQuery, Message, Response};
+use nuncio::provider::{LookupQuery, LookupStep, Message, Response};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// The recipient of every message.
@@ -60,19 +60,19 @@ fn look_up(channel: &Channel, answer: &Response) -> &'static str {
     let query = lookup_query(channel, &notification);
     let look = || {
         let search = adapter.look_up(&query, std::slice::from_ref(answer));
-        search
-            .into_result()
-            .expect("one response completes the search")
+        lookup_result(search).expect("one response completes the search")
     };
     let found = look();
     assert_eq!(found, look(), "the lookup result is not deterministic");
     log::assert_supported(&channel.name, &query, answer, &found);
     match found {
-        LookupResult::Found(ids) => {
+        LookupResult::Found(records) => {
+            let ids: Vec<String> = records.iter().map(|record| record.id()).collect();
             assert!(ids.is_sorted_by(|a, b| a < b), "duplicate id: {ids:?}");
             ids.iter().for_each(|id| id_is_clean(id));
             "log: found"
         }
+        LookupResult::Refused(_) => "log: refused",
         LookupResult::Absent => "log: absent",
         LookupResult::Failed { retry_after, text } => {
             text_is_clean(&text, recipient(channel));
@@ -205,4 +205,12 @@ fn text_is_clean(text: &str, to: &str) {
     text::is_clean(text, MAX_TEXT_LENGTH);
     let digits = to.trim_start_matches('+');
     assert!(!text.contains(digits), "the recipient is in {text:?}");
+}
+
+/// `None` if the lookup needs another request.
+pub fn lookup_result(step: LookupStep) -> Option<LookupResult> {
+    match step {
+        LookupStep::Request(_) => None,
+        LookupStep::Done(records) => Some(records.map_or_else(Into::into, LookupResult::of)),
+    }
 }

@@ -35,7 +35,7 @@ fn by_reference(query: &LookupQuery<'_>, list: &Value, found: &LookupResult) {
         reference.trim().eq_ignore_ascii_case(&key)
     };
     match found {
-        LookupResult::Found(_) => {
+        LookupResult::Found(_) | LookupResult::Refused(_) => {
             assert!(records(list).iter().any(ours), "found in {list}");
         }
         LookupResult::Absent => assert!(list.as_array().is_some_and(Vec::is_empty)),
@@ -64,7 +64,7 @@ fn by_recipient(query: &LookupQuery<'_>, list: &Value, found: &LookupResult) {
         at.is_some_and(|at: DateTime<Utc>| (query.from..=query.until).contains(&at))
     };
     match found {
-        LookupResult::Found(_) => {
+        LookupResult::Found(_) | LookupResult::Refused(_) => {
             assert!(records(list).iter().any(fits), "found in {list}");
         }
         LookupResult::Absent => {

@@ -13,7 +13,7 @@ use nuncio::domain::send::outcome::{LookupResult, Outcome};
 use nuncio::provider::listing::PageQuery;
 use nuncio::provider::{LookupQuery, Response, WebhookAction, WebhookError, WebhookRequest};
 
-use super::answer::{lookup_query, notification, read};
+use super::answer::{lookup_query, lookup_result, notification, read};
 use super::text;
 
 /// The accounts from docs/reference/providers.md, each on a channel named after its service.
@@ -126,14 +126,14 @@ fn log(channel: &Channel, answer: &Response) -> &'static str {
     let notification = notification(channel);
     let query: LookupQuery<'_> = lookup_query(channel, &notification);
     let search = adapter.look_up(&query, std::slice::from_ref(answer));
-    match search.into_result() {
+    match lookup_result(search) {
         None => "log: asks on",
         Some(LookupResult::Found(ids)) => {
             assert!((200..300).contains(&answer.status), "found in {answer:?}");
             assert!(!ids.is_empty(), "found nothing in {answer:?}");
             "log: found"
         }
-        Some(LookupResult::Absent) => {
+        Some(LookupResult::Absent | LookupResult::Refused(_)) => {
             assert!(
                 (200..300).contains(&answer.status),
                 "absent from {answer:?}"
@@ -168,7 +168,7 @@ fn page(channel: &Channel, answer: &Response) -> &'static str {
     };
     assert_eq!(origin(page.next.as_deref()), origin(None));
     for record in &page.records {
-        assert!(!record.rejected || record.reference.is_none(), "{record:?}");
+        assert!(!record.rejected || record.reports_problem(), "{record:?}");
         let code = record.error_code.as_deref();
         assert_eq!(code.and_then(error_code::clean).as_deref(), code);
     }

@@ -92,6 +92,7 @@ fn other_counts(report: &Reconciliation) -> String {
     let counts = &report.counts;
     let lines = [
         ("In ledger and log", counts.matched),
+        ("Closed after a logged refusal", counts.refused),
         ("Delivery states without a receipt", counts.deliveries),
         ("Recipients newly suppressed", counts.suppressions),
         ("STOP and START texts", counts.keywords),

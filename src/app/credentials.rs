@@ -91,13 +91,16 @@ impl CredentialsMonitor {
                 self.ledger.set_credentials_rejected(name, true).await?;
                 tracing::warn!(provider = %name, "the provider rejects its credentials: run `nuncio check`");
             }
-            Ok(_) | Err(CredentialsFault::MissingPermission) => {
+            Ok(_)
+            | Err(CredentialsFault::MissingPermission | CredentialsFault::InactiveAccount(_)) => {
                 self.ledger.set_credentials_rejected(name, false).await?
             }
             Err(CredentialsFault::Rejected | CredentialsFault::Inconclusive) => {}
         }
         let restriction = match result {
-            Ok(AccountStatus::Restricted(why)) => Some(why),
+            Ok(AccountStatus::Restricted(why)) | Err(CredentialsFault::InactiveAccount(why)) => {
+                Some(why)
+            }
             Ok(AccountStatus::Unrestricted) => None,
             Ok(AccountStatus::Unreadable) | Err(_) => return Ok(()),
         };

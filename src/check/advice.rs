@@ -184,7 +184,12 @@ fn for_marketing(channel: &Channel) -> Vec<String> {
     let name = &channel.name;
     let mut warnings = Vec::new();
     let unmet = channel.effective.left_out.get("one_click_unsubscribe");
-    if let Some(unmet) = unmet.filter(|it| **it != Condition::Email) {
+    // A vendor's stream for campaigns adds its own unsubscribe headers.
+    let has_vendor_links = channel.providers.iter().all(|provider| {
+        matches!(provider.facts.suppression, SuppressionScope::Stream { .. })
+            && missing_bulk_stream(channel, provider).is_none()
+    });
+    if let Some(unmet) = unmet.filter(|it| **it != Condition::Email && !has_vendor_links) {
         warnings.push(format!(
             "channel {name} sends campaigns without one-click unsubscribe, which mailboxes require of bulk senders. It \
              is added if {}, and nuncio must then stay reachable for the links. If the emails have their own, set \

@@ -10,7 +10,6 @@ use super::{CheckReport, ProviderTest};
 use crate::config::{Channel, Config};
 use crate::domain::evidence::capability::Lookup;
 use crate::domain::message::notification::{Content, Kind, Notification};
-use crate::domain::send::outcome::LookupResult;
 use crate::provider::client::Client;
 use crate::provider::credentials::{
     AccountStatus, CredentialsError, CredentialsFault, CredentialsTest,
@@ -85,6 +84,8 @@ async fn test_credentials(
             {
                 text =
                     format!("they may be able to send, but this test needs {permission} ({text})");
+            } else if let CredentialsFault::InactiveAccount(why) = fault {
+                text = format!("{why} ({text})");
             }
             report.record_for(Some(test), what, Err(text));
         }
@@ -115,8 +116,8 @@ async fn look_up(channel: &Channel, provider: &Provider, client: &Client) -> Res
         until: Utc::now(),
     };
     match log::look_up(client, provider, &lookup).await {
-        LookupResult::Absent => Ok(()),
-        LookupResult::Found(_) => Err("it returned a message that was never sent".into()),
-        LookupResult::Failed { text, .. } => Err(text),
+        Ok(records) if records.is_empty() => Ok(()),
+        Ok(_) => Err("it returned a message that was never sent".into()),
+        Err(failure) => Err(failure.text),
     }
 }

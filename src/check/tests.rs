@@ -157,7 +157,7 @@ fn file(head: &str, channel: &str, lines: &str) -> config::Config {
 fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_value() {
     let old = "policy = 'at-most-once'\nper_recipient = '5/h'\nignores_suppression = true";
     #[rustfmt::skip]
-    let table: [(_, _, &[&str]); 20] = [
+    let table: [(_, _, &[&str]); 21] = [
         ("sms - twilio", old, &["no `purpose` on c", "`request_timeout = \"24s\"` on twilio."]),
         ("sms false twilio vonage", old, &[]),
         ("email false timed", old, &[]),
@@ -177,6 +177,7 @@ fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_valu
         ("email 'marketing' postmark", "category = false", &["added if the channel has `category`", "import the old stream's"]),
         ("email 'marketing' outbound", "one_click_unsubscribe = false", &["`message_stream = \"broadcast\"`"]),
         ("email 'marketing' stream", "one_click_unsubscribe = false", &[]),
+        ("email 'marketing' stream", "category = false", &[]),
         ("email 'transactional' postmark", "", &[]),
     ];
     for (channel, lines, expected) in table {

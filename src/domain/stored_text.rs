@@ -103,6 +103,9 @@ pub fn with_provider_text(description: &str, text: &str) -> String {
     }
 }
 
+/// Begins a worker's line about a request whose outcome is unknown, which therefore explains no refusal in a log.
+pub const IN_DOUBT: &str = "in doubt, ";
+
 /// The line of a lookup that found nothing. `without_provider_text` keeps it whole, with any [`RESENT_ON_ABSENCE`].
 #[must_use]
 pub fn empty_lookup(provider: &str, send_key: Uuid, circumstances: &str) -> String {

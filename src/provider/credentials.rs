@@ -14,6 +14,8 @@ pub enum CredentialsFault {
     Rejected,
     /// They are valid, but may not make the test's request. They may still send.
     MissingPermission,
+    /// The vendor refuses every request of the account, so new credentials would not help: why, and the remedy.
+    InactiveAccount(&'static str),
     /// Nothing about them, as in an outage.
     Inconclusive,
 }

@@ -7,22 +7,52 @@ use url::Url;
 use uuid::Uuid;
 
 use super::client::Client;
-use super::response::clean_id;
 use super::{Credentials, LookupQuery, Message, Provider, Request, Response};
+use crate::domain::evidence::log_record::{LogRecord, merge_events};
+use crate::domain::evidence::matching::is_same_text;
 use crate::domain::evidence::scope_header::ScopeHeader;
 use crate::domain::message::notification::{Content, Kind};
+use crate::domain::recipient::mailbox::{has_sender, sender_key};
+use crate::domain::recipient::phone;
 use crate::domain::send::outcome::LookupResult;
 use crate::domain::stored_text::{NO_SCOPE, UNKNOWN_SCOPE};
 
 /// The maximum of requests per lookup: pages, or a list and its details. A lookup that needs more fails.
 const MAX_REQUESTS: usize = 20;
 
+/// The records that a lookup has read, one for each message.
+pub type LookupRecords = Result<Vec<LogRecord>, LookupFailure>;
+
+/// Why a log could not be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LookupFailure {
+    pub retry_after: Option<Duration>,
+    /// Sanitized and short.
+    pub text: String,
+}
+
+impl LookupFailure {
+    #[must_use]
+    pub fn new(text: impl Into<String>) -> Self {
+        Self {
+            retry_after: None,
+            text: text.into(),
+        }
+    }
+}
+
+impl From<LookupFailure> for LookupResult {
+    fn from(LookupFailure { retry_after, text }: LookupFailure) -> Self {
+        Self::Failed { retry_after, text }
+    }
+}
+
 /// The next step of a lookup, given the responses so far.
 pub enum LookupStep {
     /// Make this request.
     Request(Box<Request>),
     /// The lookup is complete.
-    Done(LookupResult),
+    Done(LookupRecords),
 }
 
 impl LookupStep {
@@ -37,42 +67,40 @@ impl LookupStep {
         Self::request(Request::get(url).with_credentials(credentials))
     }
 
-    /// Completes with the provider's ids of the matching records. No ids means absent.
+    /// Completes with these records. None means absent.
     #[must_use]
-    pub fn found(mut ids: Vec<String>) -> Self {
-        ids.sort();
-        ids.dedup(); // A message may have several records.
-        Self::Done(match ids.is_empty() {
-            true => LookupResult::Absent,
-            false => LookupResult::Found(ids),
-        })
+    pub fn found(records: Vec<LogRecord>) -> Self {
+        Self::Done(Ok(merge_events(records)))
     }
 
-    /// Like [`LookupStep::found`], for a log filtered by reference. If it returned only unrelated records, it ignored the
-    /// filter, and ours may be on another page.
+    /// Completes with the records that have the send key. If a log returns unrelated records instead of our message, it
+    /// ignored the filter, and ours may be on another page.
     #[must_use]
-    pub fn by_reference(ids: Vec<String>, shows_any: bool) -> Self {
-        match ids.is_empty() && shows_any {
-            true => {
-                Self::failed("the log returned unrelated messages: it ignored the reference filter")
-            }
-            false => Self::found(ids),
+    pub fn by_reference(send_key: Uuid, records: impl IntoIterator<Item = LogRecord>) -> Self {
+        let (ours, unrelated): (Vec<_>, Vec<_>) = records
+            .into_iter()
+            .partition(|it| it.reference == Some(send_key));
+        if ours.iter().all(|it| it.rejected) && !unrelated.is_empty() {
+            return Self::failed(
+                "the log returned unrelated messages: it ignored the reference filter",
+            );
         }
+        Self::found(ours)
     }
 
-    /// Like [`LookupStep::found`], but fails if there is no match and an unidentifiable record could be ours.
+    /// Like [`LookupStep::found`], but fails if none was accepted and an unidentifiable record could be ours.
     #[must_use]
-    pub fn among(ids: Vec<String>, has_unreadable: bool) -> Self {
-        match ids.is_empty() && has_unreadable {
-            true => Self::failed("the log has a message without a reference"),
-            false => Self::found(ids),
+    pub fn among(records: Vec<LogRecord>, has_unreadable: bool) -> Self {
+        if records.iter().all(|it| it.rejected) && has_unreadable {
+            return Self::failed("the log has a message without a reference");
         }
+        Self::found(records)
     }
 
     /// Fails the lookup. `text` must be sanitized and short.
     #[must_use]
     pub fn failed(text: impl Into<String>) -> Self {
-        Self::Done(failed(text))
+        Self::Done(Err(LookupFailure::new(text)))
     }
 
     /// The next request, if any.
@@ -81,15 +109,6 @@ impl LookupStep {
         match self {
             Self::Request(request) => Some(*request),
             Self::Done(_) => None,
-        }
-    }
-
-    /// The result, if the lookup is complete.
-    #[must_use]
-    pub fn into_result(self) -> Option<LookupResult> {
-        match self {
-            Self::Request(_) => None,
-            Self::Done(response) => Some(response),
         }
     }
 }
@@ -104,19 +123,34 @@ pub fn spellings(address: &str) -> Vec<String> {
     spellings
 }
 
-/// The id of a matching record, or the reference if the id is unusable: the record still counts.
-#[must_use]
-pub fn record_id(id: &str, reference: Uuid) -> String {
-    clean_id(id).unwrap_or_else(|| reference.to_string())
+/// Keeps the records of a lookup by recipient whose sender and text allow them to be this message's. The sender may have
+/// changed since the request, so another sender's record counts if it has the exact text and is not another
+/// application's. Only such a record keeps its `from`.
+pub fn retain_similar(provider: &Provider, message: &Message<'_>, records: &mut Vec<LogRecord>) {
+    let message = provider.message(message);
+    let sender = message.sender().unwrap_or_default();
+    // Logs normalize numbers to E.164.
+    let sender = sender_key(phone(sender, None).as_deref().unwrap_or(sender));
+    let text = message.content.text.as_deref().unwrap_or_default();
+    records.retain_mut(|record| {
+        record.from.take_if(|from| sender_key(from) == sender);
+        // An opt-out concerns the recipient, even if the provider has rewritten the text.
+        if record.rejected && record.opted_out && record.from.is_none() {
+            return true;
+        }
+        let logged = record.text.as_deref();
+        logged.is_none_or(|logged| is_same_text(text, logged))
+            && record
+                .from
+                .as_deref()
+                .is_none_or(|from| logged.is_some() && !has_sender(&provider.other_senders, from))
+    });
 }
 
 /// A failed lookup. `text` must be sanitized and short.
 #[must_use]
 pub fn failed(text: impl Into<String>) -> LookupResult {
-    LookupResult::Failed {
-        retry_after: None,
-        text: text.into(),
-    }
+    LookupFailure::new(text).into()
 }
 
 /// Identifies the part of the log that lookups search, for a channel with the sender `default_from`: account, stream,
@@ -237,11 +271,30 @@ impl<'a> LogReader<'a> {
 }
 
 /// Looks up one message without a rate limiter, to test a configuration.
+///
+/// # Errors
+/// As [`read_records`].
 pub async fn look_up(
     client: &Client,
     provider: &Provider,
     question: &LookupQuery<'_>,
-) -> LookupResult {
+) -> LookupRecords {
+    let mut records = read_records(client, provider, question).await?;
+    if provider.adapter.capability().look_up.is_by_recipient() {
+        retain_similar(provider, &question.message, &mut records);
+    }
+    Ok(records)
+}
+
+/// Reads a lookup's records without a rate limiter.
+///
+/// # Errors
+/// If the log cannot be read completely.
+pub async fn read_records(
+    client: &Client,
+    provider: &Provider,
+    question: &LookupQuery<'_>,
+) -> LookupRecords {
     let mut reader = LogReader::new(provider, question);
     loop {
         let request = match reader.next_step() {
@@ -251,7 +304,7 @@ pub async fn look_up(
         let started = Instant::now();
         match client.exchange(request, reader.time_left()).await {
             Ok(response) => reader.push(response, started.elapsed()),
-            Err(failure) => return failed(failure.to_string()),
+            Err(failure) => return Err(LookupFailure::new(failure.to_string())),
         }
     }
 }

@@ -47,7 +47,7 @@ use crate::domain::message::notification::{Content, Kind, Notification};
 use crate::domain::message::unsubscribe;
 use crate::domain::recipient::mailbox;
 use crate::domain::sanitize::{redact, sanitize};
-use crate::domain::send::outcome::{LookupResult, Outcome};
+use crate::domain::send::outcome::Outcome;
 
 pub use adapters::SERVICES;
 pub use client::Transport;
@@ -155,10 +155,10 @@ impl LookupQuery<'_> {
     #[must_use]
     pub fn failed(&self, response: &Response, why: &str) -> LookupStep {
         let detail = format!("{why}: {}", response.text(""));
-        LookupStep::Done(LookupResult::Failed {
+        LookupStep::Done(Err(log::LookupFailure {
             retry_after: response.retry_after(),
             text: redact(&detail, self.message.to).into_owned(),
-        })
+        }))
     }
 }
 
@@ -242,8 +242,8 @@ pub trait Adapter: Send + Sync {
         false
     }
 
-    /// The next step of a lookup, given the responses so far (initially none). Must discard records that do not match,
-    /// even if the provider was asked to filter.
+    /// The next step of a lookup, given the responses so far (initially none). Its records have the send key, or else
+    /// the recipient and time, whatever their status. Others must be discarded, even if the provider was asked to filter.
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
         let _ = (lookup, responses);
         LookupStep::failed("the provider does not support lookups")

@@ -13,7 +13,7 @@ use crate::ledger::receipt::{IncomingReceipt, MessageRouting};
 
 impl ReceiptRecorder {
     /// Completes the receipts of these rows. It reads only the code, which logs and stored receipts have too.
-    pub(super) async fn apply_channel_rules<'b>(
+    pub(crate) async fn apply_channel_rules<'b>(
         &self,
         batch: &'b [IncomingReceipt],
         ids: &[Option<Uuid>],

@@ -289,18 +289,21 @@ impl LogSession<'_> {
         let content = &control.notification.content;
         let is_erased = !content.has_body();
         Ok(match self.read(&query, Priority::Control).await? {
-            LookupResult::Found(_) => {
+            // A message may fail after its acceptance. Any other failed record belongs to an earlier request.
+            Ok(records)
+                if records
+                    .iter()
+                    .any(|it| !it.rejected || it.provider_id == control.provider_id) =>
+            {
                 self.log.health().open_window(self.resolver.batch as usize);
                 Ok(ControlResult::Found)
             }
-            LookupResult::Absent if control.key_age + started.elapsed() >= retention => {
-                Ok(ControlResult::None)
-            }
-            LookupResult::Absent if is_erased && reads_content(&self.log.provider) => Err(failed(
+            Ok(_) if control.key_age + started.elapsed() >= retention => Ok(ControlResult::None),
+            Ok(_) if is_erased && reads_content(&self.log.provider) => Err(failed(
                 "the lookup needs content that keep_content has erased from the controls",
             )),
-            LookupResult::Absent => Ok(ControlResult::not_found(control.age, settle)),
-            failure @ LookupResult::Failed { .. } => Err(failure),
+            Ok(_) => Ok(ControlResult::not_found(control.age, settle)),
+            Err(failure) => Err(failure.into()),
         })
     }
 

@@ -7,16 +7,18 @@ use super::lookup::{Interrupted, LogSession};
 use super::{Lease, Resolver};
 use crate::config::Channel;
 use crate::domain::evidence::capability::Lookup;
+use crate::domain::evidence::log_record::LogRecord;
+use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::evidence::resolve::{Case, Evidence, Verdict, resolve};
 use crate::domain::message::identity::{generation_of, of_generation};
 use crate::domain::request::{ProviderRequest, RequestOutcome};
-use crate::domain::send::outcome::LookupResult::{self, Found};
+use crate::domain::send::outcome::LookupResult::{self, Found, Refused};
 use crate::ledger::LedgerError;
 use crate::ledger::transition::takeover::StaleRow;
 
 impl Resolver {
     /// Before a row is resent again or given up, searches for its requests under earlier send keys. If a log has one,
-    /// `row` and `case` describe that request afterwards. Any other result changes nothing.
+    /// as accepted or refused, `row` and `case` describe that request afterwards. Any other result changes nothing.
     pub(super) async fn look_up_earlier_keys(
         &self,
         row: &mut StaleRow,
@@ -44,6 +46,7 @@ impl Resolver {
         let earlier: Vec<StaleRow> = keys
             .filter_map(|requests| under_earlier_key(row, requests))
             .collect();
+        let mut refused = None;
         for earlier in earlier {
             let Some(log) = self.logs.get(&*earlier.provider) else {
                 continue;
@@ -65,7 +68,7 @@ impl Resolver {
             let search = async {
                 let search = timeout(
                     log.provider.query_timeout(),
-                    session.read_own(&earlier, channel),
+                    session.read_row(&earlier, channel),
                 );
                 search.await.unwrap_or(Err(Interrupted::NoPermit))
             };
@@ -74,40 +77,56 @@ impl Resolver {
                 Err(Interrupted::NoPermit) => continue,
                 Err(Interrupted::Ledger(error)) => return Err(error),
             };
+            // As with receipts, a copy that did not arrive must not stop the one at the spare.
+            if is_resend
+                && earlier.provider != row.provider
+                && matches!(&result, Found(records) if records.iter().all(|it| is_undelivered(it) && it.cause.is_some_and(FailureCause::allows_resend)))
+            {
+                continue;
+            }
+            let is_refused = matches!(result, Refused(_));
             found.evidence = Evidence::LookUp(result);
             if matches!(verdict(&found), Verdict::Sent { .. }) {
                 (*row, *case) = (earlier, found);
-                break;
+                return Ok(());
             }
+            if is_refused {
+                refused = Some((earlier, found));
+            }
+        }
+        if let Some(refused) = refused {
+            (*row, *case) = refused;
         }
         Ok(())
     }
 
     /// If the row has a request for each message that a lookup found, records all but one on the earlier requests, and
-    /// returns that one as the proof. So several ids remain only if they are more than nuncio sent.
+    /// returns that one as the proof. So several records remain only if they are more than nuncio sent.
     pub(super) async fn record_copies(
         &self,
         row: &StaleRow,
         lease: &Lease,
         result: LookupResult,
     ) -> Result<LookupResult, LedgerError> {
-        let Found(mut ids) = result else {
+        let Found(mut records) = result else {
             return Ok(result);
         };
-        if ids.len() < 2 || row.possible_duplicates == 0 {
-            return Ok(Found(ids));
+        // The proof must be a message that may have arrived, if there is one.
+        records.sort_by_key(is_undelivered);
+        if records.len() < 2 || row.possible_duplicates == 0 {
+            return Ok(Found(records));
         }
         let id = row.notification.id;
         let key = of_generation(id, row.generation);
         if lease.dry_run {
             for mut requests in self.ledger.requests(&[id]).await?.into_values() {
-                accept_copies(&mut requests, key, &mut ids);
+                accept_copies(&mut requests, key, &mut records);
             }
-            return Ok(Found(ids));
+            return Ok(Found(records));
         }
         self.ledger
             .edit_requests(&[id], &mut |requests| {
-                for copy in accept_copies(&mut requests.list, key, &mut ids) {
+                for copy in accept_copies(&mut requests.list, key, &mut records) {
                     let provider = &row.provider;
                     requests.notes.push(format!(
                         "{provider} also has an earlier request's message ({copy})"
@@ -115,7 +134,7 @@ impl Resolver {
                 }
             })
             .await?;
-        Ok(Found(ids))
+        Ok(Found(records))
     }
 }
 
@@ -140,19 +159,24 @@ fn under_earlier_key(row: &StaleRow, requests: &[&ProviderRequest]) -> Option<St
     })
 }
 
-/// Moves all `ids` but one to the requests under `key`, and returns those that were new. Does nothing if there are too
-/// few requests.
+fn is_undelivered(record: &LogRecord) -> bool {
+    record.delivery == Some(Delivery::Undelivered)
+}
+
+/// Moves all `records` but one to the requests under `key`, and returns the ids of those that were new. Does nothing if
+/// there are too few requests.
 fn accept_copies(
     requests: &mut [ProviderRequest],
     key: Uuid,
-    ids: &mut Vec<String>,
+    records: &mut Vec<LogRecord>,
 ) -> Vec<String> {
-    let mut new = ids.clone();
-    new.retain(|id| {
+    let mut new = records.clone();
+    new.retain(|record| {
         requests
             .iter()
-            .all(|it| it.provider_id.as_ref() != Some(id))
+            .all(|it| it.provider_id != Some(record.id()))
     });
+    new.sort_by_key(|record| !is_undelivered(record));
     let open: Vec<_> = requests
         .iter_mut()
         .filter(|it| {
@@ -164,12 +188,16 @@ fn accept_copies(
     if new.len() > open.len() {
         return Vec::new();
     }
-    *ids = Vec::from_iter(new.pop().or_else(|| ids.pop()));
-    for (request, id) in open.into_iter().zip(&new) {
+    *records = Vec::from_iter(new.pop().or_else(|| records.first().cloned()));
+    for (request, record) in open.into_iter().zip(&new) {
         request.outcome = RequestOutcome::Accepted;
-        request.provider_id = Some(id.clone());
+        request.provider_id = Some(record.id());
+        if is_undelivered(record) && request.delivery < record.delivery {
+            (request.delivery, request.delivery_at) = (record.delivery, Some(record.at));
+            (request.cause, request.error_code) = (record.cause, record.error_code.clone());
+        }
     }
-    new
+    new.iter().map(LogRecord::id).collect()
 }
 
 #[cfg(test)]
@@ -199,10 +227,11 @@ mod tests {
             (request(Unknown, Uuid::max(), None), "xy", None),
         ] {
             let mut requests = [first, request(Unknown, key, None)];
-            let mut ids = vec!["x".to_owned(), "y".to_owned()];
-            accept_copies(&mut requests, key, &mut ids);
+            let mut records = ["x", "y"].map(LogRecord::accepted).to_vec();
+            accept_copies(&mut requests, key, &mut records);
+            let ids: String = records.iter().map(LogRecord::id).collect();
             assert_eq!(
-                (&*ids.concat(), requests[0].provider_id.as_deref()),
+                (&*ids, requests[0].provider_id.as_deref()),
                 (proof, recorded)
             );
         }

@@ -23,7 +23,7 @@ use crate::ledger::doubt::backlog::ResolverStep;
 use crate::ledger::doubt::lookup_failures::WHOLE_LOG;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;
-use crate::provider::log::{LogReader, failed};
+use crate::provider::log::{LogReader, LookupFailure, LookupRecords, failed};
 use crate::provider::{LookupQuery, LookupStep, Message, Provider};
 use crate::worker::limiter::{Limiter, Permit};
 
@@ -282,37 +282,15 @@ impl LogSession<'_> {
     ) -> Result<LookupResult, Interrupted> {
         // After the deadline, the controls must not use up the time in which the row can be found.
         if !case.needs_controls() || case.is_overdue() {
-            match self.read_own(row, channel).await? {
+            match self.read_row(row, channel).await? {
                 LookupResult::Absent if case.needs_controls() => {}
                 result @ (LookupResult::Found(_)
+                | LookupResult::Refused(_)
                 | LookupResult::Absent
                 | LookupResult::Failed { .. }) => return Ok(result),
             }
         }
         self.look_up_with_controls(row, channel, case).await
-    }
-
-    /// [`LogSession::read_row`], without the messages that other notifications to its recipient explain.
-    pub(super) async fn read_own(
-        &self,
-        row: &StaleRow,
-        channel: &Channel,
-    ) -> Result<LookupResult, Interrupted> {
-        let is_by_recipient = self
-            .log
-            .provider
-            .adapter
-            .capability()
-            .look_up
-            .is_by_recipient();
-        match self.read_row(row, channel).await? {
-            LookupResult::Found(ids) if is_by_recipient => {
-                self.resolver.own_records(self, row, channel, ids).await
-            }
-            result @ (LookupResult::Found(_)
-            | LookupResult::Absent
-            | LookupResult::Failed { .. }) => Ok(result),
-        }
     }
 
     /// Searches for a row's requests.
@@ -326,7 +304,10 @@ impl LogSession<'_> {
             from: row.first_request_at,
             until: row.last_request_at,
         };
-        self.read(&query, Priority::Row).await
+        Ok(match self.read(&query, Priority::Row).await? {
+            Ok(records) => Box::pin(self.resolver.own_records(self, row, channel, records)).await?,
+            Err(failure) => failure.into(),
+        })
     }
 
     /// One lookup. A panic caused by one row fails it, and does not stop the resolver.
@@ -334,13 +315,16 @@ impl LogSession<'_> {
         &self,
         query: &LookupQuery<'_>,
         priority: Priority,
-    ) -> Result<LookupResult, Interrupted> {
+    ) -> Result<LookupRecords, Interrupted> {
         self.log.health().active += 1;
         let _active = ActiveLookup(self.log);
         let read = AssertUnwindSafe(self.read_pages(query, priority));
         let panicked =
             "nuncio panicked while reading the response; this is a bug, see nuncio's log";
-        let result = read.catch_unwind().await.unwrap_or(Some(failed(panicked)));
+        let result = read
+            .catch_unwind()
+            .await
+            .unwrap_or(Some(Err(LookupFailure::new(panicked))));
         result.ok_or(Interrupted::NoPermit)
     }
 
@@ -348,7 +332,7 @@ impl LogSession<'_> {
         &self,
         query: &LookupQuery<'_>,
         priority: Priority,
-    ) -> Option<LookupResult> {
+    ) -> Option<LookupRecords> {
         let (log, client) = (self.log, &self.resolver.client);
         let mut reader = LogReader::new(&log.provider, query);
         let (mut throttled, mut may_yield) = (0, priority == Priority::Row);
@@ -362,7 +346,7 @@ impl LogSession<'_> {
             let started = Instant::now();
             let response = match client.exchange(request, reader.time_left()).await {
                 Ok(response) => response,
-                Err(failure) => return Some(failed(failure.to_string())),
+                Err(failure) => return Some(Err(LookupFailure::new(failure.to_string()))),
             };
             let retry_after = response.retry_after();
             if response.status == 429 || (response.status == 503 && retry_after.is_some()) {

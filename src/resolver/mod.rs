@@ -18,7 +18,6 @@ use crate::domain::evidence::resolve::{Evidence, Verdict, hold_back, resolve};
 use crate::domain::ordering::stream::Ordering;
 use crate::ledger::doubt::backlog::{Backlog, ResolverStep};
 use crate::ledger::query::filter::Filter;
-use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::transition::takeover::{StaleRow, WatchedChannel};
 use crate::ledger::unsent::orphans::Orphans;
 use crate::ledger::{Ledger, LedgerError};
@@ -327,7 +326,13 @@ impl Resolver {
                 let done = done.contains(&row.notification.id);
                 if !done && let Some(proof) = changes[0].as_evidence(&row.provider.as_str().into())
                 {
-                    self.record_proof(proof).await?;
+                    // Proof of a send counts even if another decision was written meanwhile.
+                    self.recorder().record(&[proof]).await?;
+                }
+                if let (true, Verdict::Sent { .. }, Evidence::LookUp(result)) =
+                    (done, &decided, &case.evidence)
+                {
+                    Box::pin(self.record_logged_delivery(&row, result)).await?;
                 }
                 done
             }
@@ -367,14 +372,11 @@ impl Resolver {
         })
     }
 
-    /// Proof of a send counts even if another decision was written meanwhile.
-    async fn record_proof(&self, proof: IncomingReceipt) -> Result<(), LedgerError> {
-        let recorder = ReceiptRecorder {
+    fn recorder(&self) -> ReceiptRecorder {
+        ReceiptRecorder {
             ledger: self.ledger.clone(),
             metrics: self.metrics.clone(),
-        };
-        recorder.record(&[proof]).await?;
-        Ok(())
+        }
     }
 
     fn count(&self, channel: &Arc<str>, decided: &Verdict) {

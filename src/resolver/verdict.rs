@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::domain::change::Change;
 use crate::domain::evidence::controls::{AbsenceTrust, ControlResult};
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::resolve::{Case, Evidence, Verdict};
 use crate::domain::gate::{CANCELLED, OVERTAKEN};
 use crate::domain::phase::{IllegalTransition, Phase};
@@ -14,6 +15,7 @@ use crate::domain::send::outcome::{
 };
 use crate::domain::send::resends::ResendReason;
 use crate::domain::stored_text::{self, RESENT_ON_ABSENCE};
+use crate::ledger::reconcile::pages::StagedRecord;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::section::values::format_duration as exact_duration;
@@ -117,6 +119,10 @@ pub(super) fn as_move(
         | Verdict::Replay
         | Verdict::LookUp => change,
     };
+    if let Evidence::LookUp(LookupResult::Refused(record)) = &case.evidence {
+        let change = change.refused_in_log(&(**record).clone().into());
+        return Ok(change.note("resolver", "decision", description.to_owned()));
+    }
     // Findings count what the ledger closes as closed on purpose, as after a producer's cancellation.
     let is_closed = (case.cancelled || case.overtaken) && *verdict == Verdict::Unconfirmed;
     let actor = if is_closed { "ledger" } else { "resolver" };
@@ -178,18 +184,23 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
             "repeated the request to {provider} under the same key {key}: {}",
             describe_outcome(outcome).1
         ),
-        Evidence::LookUp(LookupResult::Found(ids)) => format!(
+        Evidence::LookUp(LookupResult::Found(records)) => format!(
             "asked {provider} for {key}: {} ({})",
-            if ids.len() == 1 {
+            if records.len() == 1 {
                 "1 message".to_owned()
             } else {
-                format!("{} messages, more than nuncio sent", ids.len())
+                format!("{} messages, more than nuncio sent", records.len())
             },
-            ids.join(", "),
+            Vec::from_iter(records.iter().map(LogRecord::id)).join(", "),
+        ),
+        Evidence::LookUp(LookupResult::Refused(record)) => format!(
+            "asked {provider} for {key}: {} ({})",
+            StagedRecord::from((**record).clone()).describe_refusal(),
+            record.id()
         ),
         Evidence::LookUp(LookupResult::Absent) if case.capability.look_up.is_by_recipient() => {
             format!(
-                "asked {provider} for {key}: no message that only this notification explains, {age} after {attempt_end}{settle}"
+                "asked {provider} for {key}: no accepted message that only this notification explains, {age} after {attempt_end}{settle}"
             )
         }
         Evidence::LookUp(LookupResult::Absent) => {
@@ -328,6 +339,9 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
             "cannot be settled, so {} parks it for an operator",
             case.policy
         ),
+        Verdict::Unconfirmed if matches!(case.evidence, Evidence::LookUp(LookupResult::Refused(_))) => {
+            "not sent again, through any provider".into()
+        }
         Verdict::Unconfirmed if case.cancelled => {
             format!("not sent again, since {CANCELLED}; the first request may have sent it")
         }

@@ -80,11 +80,16 @@ pub fn resolve(scenario: &Scenario, case: &Case) -> Verdict {
     } else if is_active(
         Mutation::AttemptsUsedUpInDoubtIsFailed,
         parked_without_sends,
-    ) {
+    ) || is_active(Mutation::LoggedRefusalIsFailed, shows_refusal(case))
+    {
         Verdict::Failed
     } else {
         verdict
     }
+}
+
+fn shows_refusal(case: &Case) -> bool {
+    matches!(case.evidence, Evidence::LookUp(LookupResult::Refused(_)))
 }
 
 /// Falsifies the input of the decision that `mutation` ignores.
@@ -98,6 +103,9 @@ fn mutate_case(mutation: Mutation, case: &Case) -> Case {
     if is_active(Mutation::FailedLookUpIsAbsent) && failed {
         case.evidence = Evidence::LookUp(LookupResult::Absent);
         case.controls = ControlResult::Found;
+    }
+    if is_active(Mutation::LoggedRefusalIsIgnored) && shows_refusal(&case) {
+        case.evidence = Evidence::LookUp(LookupResult::Absent);
     }
     if is_active(Mutation::AbsentByRecipientIsProof)
         && let Lookup::ByRecipient { settle, retention } = case.capability.look_up

@@ -192,6 +192,23 @@ fn delivery_is_exactly_once_when_evidence_is_available() {
 }
 
 #[test]
+fn every_property_holds_with_logged_refusals() {
+    for fails_over in [false, true] {
+        assert_all_hold(scenarios(|scenario| {
+            (scenario.dedupe == Deduplication::Nothing && scenario.log != Log::Nothing).then_some(
+                Scenario {
+                    logs_refusals: true,
+                    fails_over,
+                    deadline: Some(1).filter(|_| fails_over),
+                    redeliveries: 0,
+                    ..scenario
+                },
+            )
+        }));
+    }
+}
+
+#[test]
 fn every_property_holds_with_failover() {
     assert_all_hold(scenarios(|scenario| {
         (scenario.dedupe != Deduplication::Tombstone).then_some(Scenario {

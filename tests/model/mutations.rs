@@ -4,9 +4,9 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 
 use crate::check::find_counterexample;
 use crate::properties::{
-    AT_MOST_ONE, BOUNDED, BY_DEADLINE, CLAIMED, COUNTED, GATED, IN_TIME, LATEST_ONLY, LEGAL,
-    NO_EFFECT, NOT_EARLY, NOTHING_VANISHES, ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT,
-    TERMINATES, UNCLASSIFIED, UNSENT_HAS_REASON,
+    AN_EFFECT, AT_MOST_ONE, BOUNDED, BY_DEADLINE, CLAIMED, COUNTED, GATED, IN_TIME, LATEST_ONLY,
+    LEGAL, NO_EFFECT, NOT_EARLY, NOTHING_VANISHES, ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT,
+    REFUSAL_ENDS, TERMINATES, UNCLASSIFIED, UNSENT_HAS_REASON,
 };
 use crate::scenario::{Deduplication, Log, LogFault, Mutation, Scenario};
 
@@ -376,6 +376,26 @@ fn detects_a_lost_row_treated_as_new() {
         ..NO_EVIDENCE
     };
     assert_detected(Mutation::LostRowIsNew, scenario, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_each_misreading_of_logged_refusals() {
+    for (mutation, property) in [
+        (Mutation::FailedRecordIsSent, AN_EFFECT),
+        (Mutation::LoggedRefusalIsIgnored, REFUSAL_ENDS),
+        (Mutation::LoggedRefusalIsFailed, NO_EFFECT),
+        (Mutation::RetryableRecordIsFinal, UNSENT_HAS_REASON),
+    ] {
+        let scenario = Scenario {
+            logs_refusals: true,
+            log: Log::ByRecipient,
+            deadline: Some(1),
+            fails_over: true,
+            faults: 3,
+            ..AT_LEAST_ONCE
+        };
+        assert_detected(mutation, scenario, property);
+    }
 }
 
 #[test]

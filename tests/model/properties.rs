@@ -32,6 +32,7 @@ pub const LATEST_ONLY: &str =
     "no resend in doubt or replay, and with `latest_only` no request, follows a newer message";
 pub const NOT_IN_DOUBT: &str =
     "at-most-once: no worker sends in doubt, unless an operator requested it";
+pub const REFUSAL_ENDS: &str = "a logged refusal that forbids a resend ends the message";
 pub const ONE_BODY: &str = "a send key never carries two bodies";
 pub const ONE_PROVIDER: &str =
     "at most one of a channel's providers sends the message, unless the copy is counted";
@@ -93,6 +94,7 @@ pub fn all() -> Vec<Property<Protocol>> {
         always(IN_TIME, |_, s| !s.history.late_request),
         always(NOT_EARLY, |_, s| !s.history.early_resend),
         always(BY_DEADLINE, |_, s| !s.history.late_resend),
+        always(REFUSAL_ENDS, |_, s| !s.history.ignored_refusal),
         always(GATED, |_, s| !s.history.blocked_request),
         always(LATEST_ONLY, |_, s| !s.history.overtaken_request),
         always(NOT_IN_DOUBT, |_, s| !s.history.sent_in_doubt),
@@ -128,7 +130,11 @@ fn has_valid_reason(scenario: &Scenario, state: &State) -> bool {
         Phase::Expired => state.expired,
         Phase::Cancelled => state.history.closed,
         Phase::Unconfirmed => {
-            state.expired || state.opted_out || state.history.was_overtaken || state.history.closed
+            state.expired
+                || state.opted_out
+                || state.history.was_overtaken
+                || state.history.closed
+                || scenario.logs_refusals && state.provider.refuses()
         }
         Phase::Parked => {
             let had_quick_resend = row

@@ -1,6 +1,10 @@
 //! The provider, or both providers if the channel has two: stored idempotency keys, delivered messages and possible
 //! responses.
 
+use std::collections::BTreeSet;
+
+use nuncio::domain::evidence::log_record::LogRecord;
+use nuncio::domain::evidence::receipt::FailureCause;
 use nuncio::domain::send::choice::{Candidate, Candidates};
 use nuncio::domain::send::outcome::{Blame, Doubt, LookupResult, NotSent, Outcome};
 
@@ -47,6 +51,14 @@ struct Effect {
     age: u8,
 }
 
+/// The record of a request that sent nothing. It appears at once, so it may overtake an earlier message's record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+struct FailedRecord {
+    at: u8,
+    generation: u8,
+    cause: FailureCause,
+}
+
 /// The result of one attempt: an [`Outcome`] without its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Observed {
@@ -91,6 +103,7 @@ pub type Reaction = (Provider, Observed, u8);
 pub struct Provider {
     known: Vec<StoredKey>,
     effects: Vec<Effect>,
+    failures: BTreeSet<FailedRecord>,
     /// The recipient has opted out: from now on the message is refused.
     refusing: bool,
     /// Requests that their sender has abandoned.
@@ -161,6 +174,20 @@ impl Provider {
             all.extend(self.repeated(scenario, flight, known));
         } else {
             all.extend(self.fresh(scenario, flight));
+        }
+        for (after, observed, _) in &mut all {
+            let cause = match observed {
+                Observed::Refused => FailureCause::Refused,
+                Observed::NotSent(_) | Observed::Unknown(Doubt::ServerError) => FailureCause::Route,
+                Observed::Accepted | Observed::Unknown(_) => continue,
+            };
+            if scenario.logs_refusals && after.effects == self.effects {
+                after.failures.insert(FailedRecord {
+                    at: flight.at,
+                    generation: flight.generation,
+                    cause,
+                });
+            }
         }
         all
     }
@@ -311,20 +338,28 @@ impl Provider {
 
     /// The result of a lookup by this send key or by recipient.
     pub fn shown(&self, scenario: &Scenario, at: u8, generation: u8) -> LookupResult {
-        let ids: Vec<String> = self
+        let sent = self
             .effects
             .iter()
             .filter(|effect| effect.at == at)
             .filter(|effect| scenario.log == Log::ByRecipient || effect.generation == generation)
             .filter(|effect| scenario.shows(effect.age))
             .enumerate()
-            .map(|(number, _)| number.to_string())
-            .collect();
-        if ids.is_empty() {
-            LookupResult::Absent
-        } else {
-            LookupResult::Found(ids)
-        }
+            .map(|(number, _)| LogRecord::accepted(number.to_string()));
+        let failed = self
+            .failures
+            .iter()
+            .filter(|it| {
+                it.at == at && (scenario.log == Log::ByRecipient || it.generation == generation)
+            })
+            .map(|it| LogRecord {
+                rejected: !scenario.mutated(Mutation::FailedRecordIsSent),
+                error_code: Some("code".into()),
+                cause: Some(it.cause)
+                    .filter(|_| !scenario.mutated(Mutation::RetryableRecordIsFinal)),
+                ..LogRecord::default()
+            });
+        LookupResult::of(sent.chain(failed).collect())
     }
 
     /// The age of the message's first record, if it was sent.

@@ -2,6 +2,7 @@
 
 use nuncio::domain::change::Change;
 use nuncio::domain::evidence::controls::ControlResult;
+use nuncio::domain::evidence::log_record::LogRecord;
 use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::evidence::resolve::{Case, Evidence, Verdict};
 use nuncio::domain::gate::{Path, final_phase};
@@ -183,7 +184,7 @@ fn look_up(steps: &mut Steps<'_>, index: usize, takeover: &Takeover, case: &Case
         results.push((LookupResult::Absent, 1));
     }
     if !scenario.assumes(Assumption::RecordIsOurs) {
-        results.push((LookupResult::Found(vec!["foreign".into()]), 1));
+        results.push((LookupResult::Found(vec![LogRecord::accepted("foreign")]), 1));
     }
     let results = results.into_iter();
     let unchecked = results.map(|(result, faults)| (result, ControlResult::None, faults));
@@ -192,8 +193,10 @@ fn look_up(steps: &mut Steps<'_>, index: usize, takeover: &Takeover, case: &Case
         .chain(unchecked)
     {
         let several = matches!(&result, LookupResult::Found(ids) if ids.len() > 1);
+        let is_refused = matches!(result, LookupResult::Refused(_));
         let description = match result {
             LookupResult::Found(_) => "finds it in the log",
+            LookupResult::Refused(_) => "finds a refusal in the log",
             LookupResult::Absent => "does not find it in the log",
             LookupResult::Failed { .. } => "fails to query the log",
         };
@@ -219,6 +222,7 @@ fn look_up(steps: &mut Steps<'_>, index: usize, takeover: &Takeover, case: &Case
             );
         }
         let mut next = decided(steps, index, takeover, change);
+        next.history.ignored_refusal |= is_refused && !change.to.is_final();
         next.provider.several |= scenario.log == Log::ByRecipient && several;
         steps.add(WHO, Description::Decided(description, change), faults, next);
     }

@@ -140,6 +140,10 @@ pub enum Mutation {
     AccountLimitIsFinal,
     ListIsIgnored,
     HoldIsIgnored,
+    FailedRecordIsSent,
+    LoggedRefusalIsIgnored,
+    LoggedRefusalIsFailed,
+    RetryableRecordIsFinal,
     RecoveryIsIgnored,
     RecoveryEndsALease,
     OvertakenInDoubtIsSuperseded,
@@ -188,6 +192,8 @@ pub struct Scenario {
     pub held_until: Option<u8>,
     /// The spare may refuse the message for its account's limits.
     pub has_limited_spare: bool,
+    /// The log also has a record for each request that was refused or failed.
+    pub logs_refusals: bool,
     /// After a resend, the provider may accept other messages again.
     pub may_recover: bool,
     /// With `resend.latest_only`, a provider may accept a newer message to the recipient.
@@ -238,6 +244,7 @@ impl Scenario {
             again_at: None,
             held_until: None,
             has_limited_spare: false,
+            logs_refusals: false,
             may_recover: false,
             may_be_overtaken: false,
             latest_only: false,
@@ -449,6 +456,7 @@ impl fmt::Display for Scenario {
             (", limited spare", self.has_limited_spare),
             (", listed resend", self.again_at.is_some()),
             (", API down", self.held_until.is_some()),
+            (", logged refusals", self.logs_refusals),
             (", recovery", self.may_recover),
             (", newer message", self.may_be_overtaken),
             (", latest only", self.latest_only),

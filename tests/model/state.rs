@@ -25,6 +25,8 @@ pub struct History {
     pub late_resend: bool,
     /// A listed resend came before its time or during a hold, without a recovery.
     pub early_resend: bool,
+    /// A resolver found a refusal in the log, and left the row open.
+    pub ignored_refusal: bool,
     /// A request started after an opt-out, or during a pause.
     pub blocked_request: bool,
     /// A request started although a newer message forbade it.

@@ -13,14 +13,16 @@ use super::message::TestMessage;
 use super::verdict::{Copies, Judge, TOO_MANY_RECORDS};
 use super::watch::{MAX_INTERVAL, Observation, Polled, Watcher};
 use crate::domain::evidence::capability::ReceiptSupport;
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
 use crate::domain::evidence::receipt::Delivery;
-use crate::domain::send::outcome::{Doubt, LookupResult, NotSent, Outcome};
+use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 use crate::ledger::Ledger;
 use crate::ledger::reconcile::test_messages::TestMessageIds;
 use crate::output::terminal::print_stderr;
 use crate::provider::client::Client;
 use crate::provider::listing::PageQuery;
+use crate::provider::log::{LookupFailure, LookupRecords};
 use crate::provider::{LookupQuery, log};
 use crate::receipts::REJECTION_REASONS;
 use crate::resolver::reconcile::LogPager;
@@ -85,7 +87,7 @@ impl Probe<'_> {
         let requested_at = Utc::now();
         let before = match capability.look_up.proves_absence() {
             true => self.look_up(requested_at).await,
-            false => LookupResult::Absent,
+            false => Ok(Vec::new()),
         };
         let first = self.send(false).await;
         let Outcome::Accepted {
@@ -220,11 +222,17 @@ impl Probe<'_> {
     }
 
     /// The assessment, and the log's lag if it has the message. `before` is the lookup before it was sent.
-    async fn test_log(&self, sent: &Sent, before: &LookupResult) -> (Assessment, Option<Duration>) {
+    async fn test_log(
+        &self,
+        sent: &Sent,
+        before: &LookupRecords,
+    ) -> (Assessment, Option<Duration>) {
         let lookup = self.message.provider.adapter.capability().look_up;
         let assessment = match lookup.times() {
             None => Assumption::Log.not_applicable("the provider has no lookup"),
-            Some(_) if matches!(before, LookupResult::Found(_)) => self.judge().invented_record(),
+            Some(_) if before.as_ref().is_ok_and(|it| !it.is_empty()) => {
+                self.judge().invented_record()
+            }
             Some(_) if lookup.is_by_recipient() && sent.provider_id.is_none() => {
                 Assumption::Log.unidentifiable()
             }
@@ -232,7 +240,7 @@ impl Probe<'_> {
                 let seen = self.watch("log", sent.at, settle, async || self.poll_log(sent).await);
                 let seen = seen.await;
                 let mut assessment = self.judge().in_log(Assumption::Log, &seen);
-                if let LookupResult::Failed { text, .. } = before
+                if let Err(LookupFailure { text, .. }) = before
                     && assessment.result == Verdict::Confirmed
                 {
                     assessment = Judge::unproven_absence(assessment, text);
@@ -246,20 +254,21 @@ impl Probe<'_> {
     async fn poll_log(&self, sent: &Sent) -> Polled {
         let lookup = self.message.provider.adapter.capability().look_up;
         match self.look_up(sent.requested_at).await {
-            LookupResult::Found(mut ids) => {
-                // Another message to this recipient is no evidence.
-                ids.retain(|id| !lookup.is_by_recipient() || sent.provider_id.as_ref() == Some(id));
-                Ok(ids)
+            Ok(mut records) => {
+                // Neither another message to this recipient nor a refused repeat is evidence.
+                records.retain(|it| {
+                    it.provider_id == sent.provider_id || !(it.rejected || lookup.is_by_recipient())
+                });
+                Ok(records.iter().map(LogRecord::id).collect())
             }
-            LookupResult::Absent => Ok(Vec::new()),
-            LookupResult::Failed { retry_after, text } => {
+            Err(LookupFailure { retry_after, text }) => {
                 sleep(retry_after.unwrap_or_default().min(MAX_INTERVAL)).await;
                 Err(text)
             }
         }
     }
 
-    async fn look_up(&self, from: DateTime<Utc>) -> LookupResult {
+    async fn look_up(&self, from: DateTime<Utc>) -> LookupRecords {
         let provider = self.message.provider;
         let _permit = match self.limiters.log(&provider.name) {
             Some(limiter) => Some(limiter.acquire().await),

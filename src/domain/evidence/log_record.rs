@@ -1,5 +1,7 @@
 //! One record of a provider's log, and what it means.
 
+use std::cmp::Reverse;
+
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
@@ -39,6 +41,31 @@ pub struct LogRecord {
 }
 
 impl LogRecord {
+    /// The time of a record that has no readable one. A lookup by reference can use such a record, and a listing cannot.
+    pub const UNDATED: DateTime<Utc> = DateTime::UNIX_EPOCH;
+
+    /// An accepted message of which only the id is known.
+    #[must_use]
+    pub fn accepted(provider_id: impl Into<String>) -> Self {
+        Self {
+            provider_id: Some(provider_id.into()),
+            ..Self::default()
+        }
+    }
+
+    /// The provider's id, or the send key if the id is unusable.
+    #[must_use]
+    pub fn id(&self) -> String {
+        let key = || self.reference.map(|key| key.to_string());
+        self.provider_id.clone().or_else(key).unwrap_or_default()
+    }
+
+    /// Whether it reports a failed delivery, a complaint or an opt-out.
+    #[must_use]
+    pub fn reports_problem(&self) -> bool {
+        self.opted_out || self.delivery.is_some_and(Delivery::is_failure)
+    }
+
     #[must_use]
     pub fn meaning(&self) -> RecordMeaning {
         let code = self.error_code.as_deref();
@@ -89,6 +116,20 @@ impl RecordMeaning {
     }
 }
 
+/// Merges the events of each accepted message into one record with the highest status. The result is sorted by id.
+#[must_use]
+pub fn merge_events(mut records: Vec<LogRecord>) -> Vec<LogRecord> {
+    records.sort_by_key(|it| (it.id(), it.rejected, Reverse((it.delivery, it.at))));
+    records.dedup_by(|event, message| {
+        let is_same = event.id() == message.id() && !message.rejected;
+        if is_same && event.opted_out && !message.opted_out {
+            (message.opted_out, message.at) = (true, event.at);
+        }
+        is_same || event == message
+    });
+    records
+}
+
 /// An amount of money.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cost {
@@ -134,6 +175,26 @@ mod tests {
             assert_eq!(meaning(true), expected, "{code:?}");
             assert_eq!(meaning(false), Sent, "{code:?}");
         }
+    }
+
+    #[test]
+    fn events_merge_into_the_highest_status_and_keep_the_time_of_an_opt_out() {
+        let event = |delivery, second, opted_out| LogRecord {
+            delivery: Some(delivery),
+            at: DateTime::from_timestamp(second, 0).expect("valid"),
+            opted_out,
+            ..LogRecord::accepted("a")
+        };
+        let events = vec![
+            LogRecord {
+                rejected: true,
+                ..event(Delivery::Undelivered, 1, false)
+            },
+            event(Delivery::Accepted, 2, false),
+            event(Delivery::Forwarded, 3, false),
+            event(Delivery::Accepted, 4, true),
+        ];
+        assert_eq!(merge_events(events), [event(Delivery::Forwarded, 4, true)]);
     }
 
     #[test]

@@ -74,6 +74,8 @@ pub struct ReconciliationCounts {
     pub matched: u64,
     /// Notifications that the log proved sent.
     pub settled: u64,
+    /// Notifications in doubt that were closed as unconfirmed, because the log shows a refusal that forbids a resend.
+    pub refused: u64,
     /// Delivery states that no receipt had brought.
     pub deliveries: u64,
     /// Suppressions that those added. Always 0 in a dry run.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::capability::Lookup;
 pub use super::case::{Case, Evidence};
 use super::controls::ControlResult;
+use super::log_record::LogRecord;
 use super::matching::Pairing;
 use crate::domain::policy::Policy;
 use crate::domain::send::outcome::{Doubt, LookupResult, Outcome};
@@ -154,7 +155,8 @@ fn by_evidence(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
         },
         Evidence::LookUp(result) => {
             match result {
-                LookupResult::Found(ids) => found(case, ids),
+                LookupResult::Found(records) => found(case, records),
+                LookupResult::Refused(_) => Verdict::Unconfirmed, // logged refusal
                 LookupResult::Absent => absent(case, backoff(None)),
                 LookupResult::Failed { .. } if case.wait_left().is_zero() => without_evidence(case), // lookup failed, then policy
                 LookupResult::Failed { retry_after, .. } => wait(*retry_after), // lookup failed
@@ -223,14 +225,14 @@ fn wait_for(pause: Duration) -> Verdict {
 }
 
 /// *Accepted*, *inferred* or *ambiguous*.
-fn found(case: &Case, ids: &[String]) -> Verdict {
+fn found(case: &Case, records: &[LogRecord]) -> Verdict {
     let sent = |source| Verdict::Sent {
-        provider_ids: ids.to_vec(),
+        provider_ids: records.iter().map(LogRecord::id).collect(),
         source,
     };
     if case.capability.look_up.proves_absence() {
         sent(Source::LookUp)
-    } else if Pairing::of(1, ids.len(), 0) == Pairing::Unique {
+    } else if Pairing::of(1, records.len(), 0) == Pairing::Unique {
         sent(Source::Inferred)
     } else if case.is_over() {
         Verdict::Unconfirmed

@@ -99,7 +99,7 @@ fn row_1_any_receipt_settles_without_a_request_even_after_expiry() {
 
 fn found(ids: &[&str]) -> Evidence {
     Evidence::LookUp(LookupResult::Found(
-        ids.iter().map(ToString::to_string).collect(),
+        ids.iter().copied().map(LogRecord::accepted).collect(),
     ))
 }
 

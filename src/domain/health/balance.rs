@@ -129,10 +129,12 @@ pub struct FinalGroup {
 }
 
 impl FinalGroup {
-    /// Whether a provider refused them.
+    /// Whether a provider refused them, in its response or according to its log.
     #[must_use]
     pub fn is_refusal(&self) -> bool {
         self.phase == Phase::Failed && self.cause != ATTEMPTS_EXHAUSTED
+            || self.phase == Phase::Unconfirmed
+                && ![self.phase.as_str(), CLOSED_ON_PURPOSE].contains(&&*self.cause)
     }
 
     fn is_suppressed_by(&self, guard: NotSent) -> bool {

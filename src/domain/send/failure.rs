@@ -89,6 +89,8 @@ pub fn cause(
         (Phase::Failed, Some(ATTEMPTS_EXHAUSTED)) => Some(FailureCause::Route),
         // Earlier releases record no cause.
         (Phase::Failed, _) => recorded.or(Some(FailureCause::Unclear)),
+        // Only a refusal in the provider's log records one.
+        (Phase::Unconfirmed, _) => recorded,
         (_, _) => FailureCause::of(delivery?, recorded),
     }
 }

@@ -7,6 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::domain::evidence::capability::Dedupe;
+use crate::domain::evidence::log_record::{LogRecord, RecordMeaning};
 use crate::domain::message::notification::Notification;
 use crate::domain::sanitize::redact_message;
 use crate::domain::stored_text;
@@ -378,7 +379,7 @@ pub fn describe(outcome: &Outcome) -> (&str, String) {
         Outcome::Refused { text, .. } => (text, join(stored_text::REFUSED, text)),
         Outcome::NotSent { cause, text, .. } => (text, join(describe_not_sent(*cause), text)),
         Outcome::Unknown { cause, text, .. } => {
-            let description = format!("in doubt, {}", describe_doubt(*cause));
+            let description = format!("{}{}", stored_text::IN_DOUBT, describe_doubt(*cause));
             (text, join(&description, text))
         }
     }
@@ -441,10 +442,11 @@ pub fn describe_doubt(cause: Doubt) -> &'static str {
 /// The result of looking up one notification in the provider's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LookupResult {
-    /// Records that are ours: the provider's ids, at least one. For a lookup by recipient,
-    /// records that are already bound to another notification have been taken out.
-    Found(Vec<String>),
-    /// The lookup succeeded and found no record of ours.
+    /// The accepted messages that are ours, at least one.
+    Found(Vec<LogRecord>),
+    /// There is none, and this record [forbids a resend](RecordMeaning::forbids_resend).
+    Refused(Box<LogRecord>),
+    /// The lookup succeeded, and found no record of ours or only [retryable](RecordMeaning::Retryable) ones.
     Absent,
     /// The lookup failed. Never equivalent to [`Self::Absent`].
     Failed {
@@ -453,6 +455,24 @@ pub enum LookupResult {
         /// What went wrong, sanitized and truncated.
         text: String,
     },
+}
+
+impl LookupResult {
+    /// What the records of a notification's requests say. An accepted record outranks a failed one.
+    #[must_use]
+    pub fn of(records: Vec<LogRecord>) -> Self {
+        let (sent, failed): (Vec<_>, Vec<_>) = records
+            .into_iter()
+            .partition(|it| it.meaning() == RecordMeaning::Sent);
+        if !sent.is_empty() {
+            return Self::Found(sent);
+        }
+        failed
+            .into_iter()
+            .filter(|it| it.meaning().forbids_resend())
+            .max_by_key(|it| (it.opted_out, it.meaning(), it.at))
+            .map_or(Self::Absent, |record| Self::Refused(record.into()))
+    }
 }
 
 #[cfg(test)]

@@ -57,10 +57,11 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select id as "id!", phase as "phase!: Phase", accepted_at as "accepted_at!",
                 (phase = 'queued' and send_at > now()) is true as "is_scheduled!", delivery as "delivery?: Delivery",
-                case when phase in ('parked', 'unconfirmed') then doubt_cause else error.reason end as "reason?",
+                case when phase in ('parked', 'unconfirmed') then coalesce(error.reason, doubt_cause)
+                    else error.reason end as "reason?",
                 error.code as "code?",
-                case when phase = 'failed' then (select d.cause from error_detail d
-                        where d.notification_id = n.id and d.status = 'failed' and d.at = n.settled_at limit 1)
+                case when phase in ('failed', 'unconfirmed') then (select d.cause from error_detail d
+                        where d.notification_id = n.id and d.status = phase::text and d.at = n.settled_at limit 1)
                     when delivery = 'undelivered' then (select r.cause from provider_request r
                         where r.notification_id = n.id and r.delivery = 'undelivered'
                             and r.error_code is not distinct from error.code limit 1)

@@ -52,6 +52,7 @@ pub struct ControlRow {
     pub notification: Notification,
     /// The send key that was accepted.
     pub generation: u32,
+    pub provider_id: Option<String>,
     /// When its request can have been made.
     pub requested: Range<DateTime<Utc>>,
     /// The age of the start of that period.
@@ -200,7 +201,7 @@ impl Ledger {
     pub async fn control(&self, id: Uuid) -> Result<Option<ControlRow>, LedgerError> {
         let query = sqlx::query!(
             r#"select channel as "channel!", key as "key!", recipient as "recipient!", content as "content!",
-                expires_at, generation as "generation!", first_request_at as "first!", settled_at as "last!",
+                provider_id, expires_at, generation as "generation!", first_request_at as "first!", settled_at as "last!",
                 extract(epoch from now() - first_request_at)::float8 as "key_age!",
                 extract(epoch from now() - settled_at)::float8 as "age!"
                from notification
@@ -222,6 +223,7 @@ impl Ledger {
                 seq: None,
             },
             generation: count(row.generation),
+            provider_id: row.provider_id,
             requested: row.first..row.last,
             key_age: age(row.key_age),
             age: age(row.age),

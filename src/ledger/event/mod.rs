@@ -160,9 +160,10 @@ impl Ledger {
                 (select message_key from message_copy where notification_id = u.id limit 1) as message_key,
                 e.delivery as "delivery_now: Delivery", e.delivery_at as delivery_now_at,
                 n.phase as "phase_now: Phase", n.settled_by as settled_by_now, n.settled_at as settled_now_at,
-                case when h.phase in ('parked', 'unconfirmed') then e.doubt_cause else error.reason end as reason,
+                case when h.phase in ('parked', 'unconfirmed') then coalesce(error.reason, e.doubt_cause)
+                    else error.reason end as reason,
                 error.code, case when error.reason is not null and e.last_text is not null and (
-                    h.phase in ('failed', 'suppressed') and e.settled_at = h.at
+                    h.phase in ('failed', 'suppressed', 'unconfirmed') and e.settled_at = h.at
                         or error.is_recorded and e.delivery::text = h.delivery and e.delivery_at = h.delivery_at)
                     then array[e.last_text, e.recipient] end as text_and_recipient
             from head h cross join lateral unnest(h.ids) with ordinality u(id, ordinal)

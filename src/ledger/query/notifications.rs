@@ -51,7 +51,8 @@ impl Ledger {
                 first_request_at, last_request_at, doubt_since, doubt_cause, checks as "checks!",
                 possible_duplicates as "possible_duplicates!", provider_id, settled_by, settled_at,
                 last_text, waits_since, delivery as "delivery: Delivery", delivery_at,
-                case when phase in ('parked', 'unconfirmed') then doubt_cause else error.reason end as reason,
+                case when phase in ('parked', 'unconfirmed') then coalesce(error.reason, doubt_cause)
+                    else error.reason end as reason,
                 error.code, coalesce(error.is_recorded or error.reason in ('failed', 'suppressed'), false)
                     as "text_is_reason!",
                 is_content_erased(content) as "content_erased!",

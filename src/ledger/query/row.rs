@@ -113,6 +113,13 @@ pub struct ResendSummary {
 }
 
 impl Row {
+    /// Whether it ended in doubt because the provider's log shows a refusal.
+    #[must_use]
+    pub fn is_refused_in_log(&self) -> bool {
+        self.phase == Phase::Unconfirmed
+            && matches!(self.reason.as_deref(), Some("refused" | "opted_out"))
+    }
+
     /// Whether it is an email that the recipient's server has not accepted yet.
     #[must_use]
     pub fn is_deferred(&self) -> bool {

@@ -4,6 +4,7 @@
 //! them back in [`pages`] that keep each recipient's together. Its [result](results) replaces the previous one.
 
 pub mod pages;
+pub mod refusals;
 mod requests;
 pub mod results;
 pub mod runs;

@@ -5,12 +5,14 @@ use std::ops::Range;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use super::refusals::KnownRefusal;
 use super::runs::RunClaim;
-use crate::domain::evidence::log_record::RecordMeaning;
+use crate::domain::evidence::log_record::{LogRecord, RecordMeaning};
 use crate::domain::evidence::matching::{DueTimes, Period};
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::phase::Phase;
 use crate::domain::request::ProviderRequest;
+use crate::domain::send::error_code;
 use crate::domain::stored_text::RESENT_ON_ABSENCE;
 use crate::ledger::claim::content::{read_content, read_segments};
 use crate::ledger::{Ledger, LedgerError, count};
@@ -29,6 +31,8 @@ pub const END_POSITION: i64 = 1 << 52;
 pub struct StagedPage {
     pub rows: Vec<ComparedRow>,
     pub records: Vec<StagedRecord>,
+    /// Loaded only on demand.
+    pub known_refusals: Vec<KnownRefusal>,
     /// The page has only part of a recipient with very many messages, so nothing can be matched by recipient.
     pub is_partial: bool,
     /// Where the next page starts.
@@ -111,7 +115,7 @@ impl ComparedRow {
 #[derive(Clone, Debug, Default)]
 pub struct StagedRecord {
     pub provider_id: Option<String>,
-    /// See [`crate::domain::evidence::log_record::LogRecord::rejected`].
+    /// See [`LogRecord::rejected`].
     pub is_rejected: bool,
     /// The send key.
     pub reference: Option<Uuid>,
@@ -140,7 +144,40 @@ pub struct StagedRecord {
     pub currency: Option<String>,
 }
 
+impl From<LogRecord> for StagedRecord {
+    fn from(record: LogRecord) -> Self {
+        Self {
+            provider_id: record.provider_id,
+            is_rejected: record.rejected,
+            reference: record.reference,
+            owner: None,
+            recipient: record.to.map(|to| to.to_ascii_lowercase()),
+            content: record.text,
+            sender: record.from,
+            at: record.at,
+            delivery: record.delivery,
+            delivery_at: record.at,
+            error_code: record.error_code.as_deref().and_then(error_code::clean),
+            cause: record.cause,
+            opted_out_at: record.opted_out.then_some(record.at),
+            segments: record.segments.and_then(|count| count.try_into().ok()),
+            cost_micros: record.cost.as_ref().map(|cost| cost.micros),
+            currency: record.cost.map(|cost| cost.currency),
+        }
+    }
+}
+
 impl StagedRecord {
+    /// "a refusal with error 21211", for the history.
+    #[must_use]
+    pub fn describe_refusal(&self) -> String {
+        let kind = self.opted_out_at.map_or("a refusal", |_| "an opt-out");
+        self.error_code.as_ref().map_or_else(
+            || kind.to_owned(),
+            |code| format!("{kind} with error {code}"),
+        )
+    }
+
     #[must_use]
     pub fn meaning(&self) -> RecordMeaning {
         let (code, opted_out) = (self.error_code.as_deref(), self.opted_out_at.is_some());
@@ -171,6 +208,7 @@ impl Ledger {
             records: self.staged_records(claim, start..end).await?,
             rows: self.read_rows(Some(claim), start..end, &[]).await?,
             is_partial: is_split && self.has_staged_rows(claim, start).await?,
+            known_refusals: Vec::new(),
             next: end,
         })
     }

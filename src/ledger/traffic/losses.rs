@@ -69,12 +69,18 @@ impl Ledger {
         outcomes: &mut ChannelOutcomes,
         since: DateTime<Utc>,
     ) -> Result<bool, LedgerError> {
-        let mut groups = outcomes.groups.iter_mut();
+        let refused: u64 = outcomes
+            .groups
+            .iter()
+            .filter(|one| one.phase == Phase::Unconfirmed && one.is_refusal())
+            .map(|one| one.count)
+            .sum();
+        let mut groups = outcomes.groups.iter_mut().filter(|one| !one.is_refusal());
         let Some(unconfirmed) = groups.find(|one| one.phase == Phase::Unconfirmed) else {
             return Ok(false);
         };
         let all = unconfirmed.count;
-        if all <= MAX_UNCONFIRMED.into() {
+        if all + refused <= MAX_UNCONFIRMED.into() {
             let filter = Filter {
                 channel: Some(outcomes.channel.clone()),
                 phases: vec![Phase::Unconfirmed],
@@ -83,7 +89,7 @@ impl Ledger {
                 ..Filter::default()
             };
             let lost = self.count_rows(&filter, MAX_UNCONFIRMED).await?;
-            unconfirmed.count = all.min(lost as u64);
+            unconfirmed.count = all.min((lost as u64).saturating_sub(refused));
         }
         let closed = all - unconfirmed.count;
         outcomes.groups.push(FinalGroup {

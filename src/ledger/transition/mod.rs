@@ -22,10 +22,11 @@ use uuid::Uuid;
 
 use super::claim::batch::{ClaimBatch, OwnClaim};
 use super::receipt::IncomingReceipt;
+use super::reconcile::pages::StagedRecord;
 use super::seconds;
 use crate::domain::change::Change;
 pub use crate::domain::change::DoubtAfter;
-use crate::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::send::failure::Failure;
 use crate::domain::send::outcome::Outcome;
@@ -246,6 +247,23 @@ impl Move {
             Some(Outcome::Refused { text, .. }) if self.failure.is_some() => self.text(text),
             Some(_) | None => self,
         }
+    }
+
+    /// Records the logged refusal for which it ends, with the reason that the same refusal in a response has.
+    #[must_use]
+    pub fn refused_in_log(mut self, record: &StagedRecord) -> Self {
+        self.failure = Some(Failure {
+            reason: record.opted_out_at.map_or("refused", |_| "opted_out"),
+            code: record.error_code.clone(),
+            cause: record
+                .opted_out_at
+                .map(|_| FailureCause::Refused)
+                .or(record.cause),
+        });
+        self.text(&format!(
+            "the provider's log shows {}",
+            record.describe_refusal()
+        ))
     }
 
     /// Adds a history line, written only if the move applies. A repeat of the previous line only increments its

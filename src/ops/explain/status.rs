@@ -83,7 +83,11 @@ pub(crate) fn status_lines(row: &Row, requests: &RequestList) -> Vec<RichText> {
         Phase::Unconfirmed => vec![
             settled(
                 "Closed as unconfirmed",
-                ": it may have been sent, and will not be sent again.",
+                if row.is_refused_in_log() {
+                    ": the provider's log shows that it was refused, so it will not be sent again."
+                } else {
+                    ": it may have been sent, and will not be sent again."
+                },
             ),
             doubt("It had been in doubt", row).unwrap_or_default(),
         ],

@@ -45,6 +45,11 @@ impl OutcomeSummary {
             (Some(Delivery::Undelivered), _) => ("Not delivered", "bad", cause),
             _ if row.is_deferred() => ("Delayed", "watch", "the recipient's server deferred it"),
             (Some(_), _) | (_, Phase::Sent) => ("Sent", "info", "delivery is not confirmed"),
+            _ if row.is_refused_in_log() => (
+                "Probably not sent",
+                "bad",
+                describe_reason(code).unwrap_or_default(),
+            ),
             _ if absence.is_some() => (
                 "Probably not sent",
                 "bad",

@@ -108,8 +108,8 @@ pub(super) fn describe(group: &FinalGroup) -> String {
     let (count, cause) = (number(group.count), format::name(&group.cause));
     match (group.phase, group.cause.as_str()) {
         (Phase::Failed, ATTEMPTS_EXHAUSTED) => format!("{count} ran out of attempts"),
-        (Phase::Failed, "refused" | "failed") => format!("{count} refused"),
-        (Phase::Failed, _) => format!("{count} refused with {cause}"),
+        (_, "refused" | "failed") => format!("{count} refused"),
+        _ if group.is_refusal() => format!("{count} refused with {cause}"),
         (Phase::Suppressed, _) => format!("{count} suppressed as {cause}"),
         (Phase::Unconfirmed, _) => format!("{count} ended in doubt"),
         (phase, _) => format!("{count} {phase}"),

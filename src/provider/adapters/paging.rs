@@ -9,7 +9,7 @@ use url::Url;
 
 use super::prelude::*;
 pub(super) use super::status::{set_status, status_record};
-pub(super) use crate::domain::evidence::log_record::{Cost, LogRecord};
+pub(super) use crate::domain::evidence::log_record::Cost;
 use crate::domain::recipient::mailbox;
 pub(super) use crate::provider::listing::{
     ExportCells, ExportedStatus, ListingProperties, LogPage, PageQuery,
@@ -44,7 +44,7 @@ pub(super) fn parse_envelope<'a, T: Deserialize<'a>>(response: &'a Response) -> 
     }
 }
 
-/// Parses a page's items one by one, and counts the malformed ones. `convert` returns `None` to skip an item, such as
+/// Parses a page's items one by one, and counts the malformed or undated ones. `convert` returns `None` to skip an item, such as
 /// an inbound message.
 pub(super) fn parse_records<'a, T: Deserialize<'a>>(
     items: &[&'a RawValue],
@@ -52,8 +52,9 @@ pub(super) fn parse_records<'a, T: Deserialize<'a>>(
 ) -> LogPage {
     let mut page = LogPage::default();
     for item in items {
-        match serde_json::from_str(item.get()) {
-            Ok(item) => page.records.extend(convert(item)),
+        match serde_json::from_str(item.get()).map(&mut convert) {
+            Ok(Some(record)) if record.at == LogRecord::UNDATED => page.unreadable += 1,
+            Ok(record) => page.records.extend(record),
             Err(_) => page.unreadable += 1,
         }
     }
@@ -85,6 +86,12 @@ pub(super) fn e164(digits: &str) -> String {
 /// An email address without its display name.
 pub(super) fn bare_address(mailbox: &str) -> String {
     mailbox::split(mailbox.trim()).1.to_owned()
+}
+
+/// A record's time, or [`LogRecord::UNDATED`].
+pub(super) fn record_time(value: &Value) -> DateTime<Utc> {
+    let at = value.as_str().and_then(Timestamp::parse);
+    at.map_or(LogRecord::UNDATED, |at| at.0)
 }
 
 /// A time with an offset, in any vendor's format.

@@ -114,10 +114,13 @@ impl Adapter for Pigeon {
         let Some(log) = response.success_json::<PigeonLog>() else {
             return lookup.failed(response, "the lookup failed");
         };
-        // A log that ignores the filter returns unrelated messages.
-        let ours = log.messages.iter().filter(|m| m.reference == reference);
-        let ids = ours.filter_map(|m| clean_id(&m.id)).collect();
-        LookupStep::by_reference(ids, !log.messages.is_empty())
+        // If the log has refused requests too, set `rejected`, `error_code` and `cause`.
+        let records = log.messages.iter().map(|message| LogRecord {
+            provider_id: clean_id(&message.id),
+            reference: Some(message.reference),
+            ..LogRecord::default()
+        });
+        LookupStep::by_reference(reference, records)
     }
 
     fn credentials_test(&self) -> Option<Request> {

@@ -10,6 +10,7 @@ pub(super) use super::meaning::{Meaning, explained};
 pub(super) use super::smtp_reply::{self, enhanced_code};
 pub(super) use super::status::{email_receipt, hard_bounce, inbound, scalar, status_receipt};
 pub(super) use crate::domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
+pub(super) use crate::domain::evidence::log_record::LogRecord;
 pub(super) use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
 pub(super) use crate::domain::evidence::scope_header::ScopeHeader;
 pub(super) use crate::domain::gate::consent::InboundText;
@@ -25,7 +26,6 @@ pub(super) use crate::provider::facts::{
     InboundTexts, SuppressionScope, ValidityLimits, VendorFacts,
 };
 pub(super) use crate::provider::listing::LogListing;
-pub(super) use crate::provider::log::record_id;
 pub(super) use crate::provider::response::clean_id;
 pub(super) use crate::provider::service::Service;
 pub(super) use crate::provider::settings::{AdapterSetup, CommonSettings};

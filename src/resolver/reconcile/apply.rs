@@ -11,7 +11,7 @@ use super::relay::correct_records;
 use super::scope::Scope;
 use super::segments::merge_segments;
 use super::tally::Tally;
-use super::{Purpose, Run};
+use super::{Purpose, Run, refusals};
 use crate::domain::evidence::reconciliation::LimitationReason;
 use crate::domain::evidence::scope_header::ScopeHeader;
 use crate::domain::message::notification::Content;
@@ -20,7 +20,7 @@ use crate::domain::send::settle::Source;
 use crate::import::postfix::MESSAGE_ID_FIELD;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::reconcile::pages::{ComparedRow, StagedPage};
-use crate::ledger::transition::Move;
+use crate::ledger::transition::{DoubtAfter, Move};
 use crate::ledger::{Ledger, LedgerError};
 use crate::provider::Provider;
 use crate::provider::log::hiding_header;
@@ -61,6 +61,7 @@ impl Run<'_> {
             correct_records(&mut page, scope);
         }
         self.load_texts(&mut page, scope).await?;
+        refusals::load_known(&recorder.ledger, &mut page).await?;
         let assignment = assign(scope, &page);
         absences.add_page(scope, &assignment);
         let rows = assignment.rows.into_iter();
@@ -81,6 +82,9 @@ impl Run<'_> {
         if self.purpose == Purpose::Settle {
             // The listing replaces this provider's lookups. Others that share its account have their own rules.
             judgements.retain(|it| it.row.has_used(&scope.provider));
+        }
+        for judged in &mut judgements {
+            tally.counts.suppressions += self.apply_refusal(judged, scope, recorder).await?;
         }
         if self.purpose != Purpose::DryRun {
             for batch in judgements.chunks_mut(WRITE_BATCH) {
@@ -124,6 +128,38 @@ impl Run<'_> {
             row.text = subjects.remove(&row.id).or(row.text.take());
         }
         Ok(())
+    }
+
+    /// Records the opt-out of a logged refusal, and closes its row. Returns the number of new suppressions.
+    async fn apply_refusal(
+        &self,
+        judged: &mut Judgement<'_>,
+        scope: &Scope,
+        recorder: &ReceiptRecorder,
+    ) -> Result<u64, LedgerError> {
+        let (row, ledger, provider) = (judged.row, &recorder.ledger, &self.provider.name);
+        let Some(record) = judged.refusal else {
+            return Ok(0);
+        };
+        judged.is_closed &= !refusals::allows_failover(recorder, provider, row.id, record).await?;
+        if self.purpose == Purpose::DryRun {
+            return Ok(0);
+        }
+        let suppressed = refusals::record_opt_out(ledger, scope, row.id, record).await?;
+        if judged.is_closed
+            && let Ok(close) = Move::new(row.id, row.attempt, row.phase, Phase::Unconfirmed)
+        {
+            let detail = format!(
+                "listed the log of {provider} and found {}: not sent again",
+                record.describe_refusal()
+            );
+            let close = close
+                .doubt(DoubtAfter::Kept)
+                .refused_in_log(record)
+                .note("resolver", "look-up", detail);
+            judged.is_closed = ledger.apply(&[close]).await?.contains(&row.id);
+        }
+        Ok(suppressed)
     }
 
     /// Settles rows and records delivery states. Removes from the judgements what did not take effect. Returns the

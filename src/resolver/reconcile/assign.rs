@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::scope::Scope;
 use super::{relay, requests};
+use crate::domain::evidence::log_record::RecordMeaning;
 use crate::domain::evidence::matching::{
     Candidate, MatchGroup, Pairing, Period, RecipientMatches, Senders, UnnamedRecord, by_recipient,
     identify, is_same_text,
@@ -53,6 +54,8 @@ pub(super) struct Assigned<'p> {
     pub(super) links: Vec<Link<'p>>,
     /// The log may have a message of it that could not be assigned.
     pub(super) is_ambiguous: bool,
+    /// The record that forbids a resend of its request in doubt.
+    pub(super) refusal: Option<&'p StagedRecord>,
 }
 
 #[derive(Debug)]
@@ -60,6 +63,8 @@ pub(super) struct Assignment<'p> {
     pub(super) rows: Vec<Assigned<'p>>,
     /// Each with the reason why it may belong to a notification after all.
     pub(super) unassigned: Vec<(&'p StagedRecord, Option<LimitationReason>)>,
+    /// The records that forbid a resend, and that neither an accepted request nor a known refusal explains.
+    pub(super) refusals: Vec<&'p StagedRecord>,
 }
 
 /// Messages that a notification may still have in the log.
@@ -80,11 +85,13 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
             row,
             links: Vec::new(),
             is_ambiguous: needs_recipient && lacks_recipient,
+            refusal: None,
         }
     });
     let mut all = Assignment {
         rows: rows.collect(),
         unassigned: Vec::new(),
+        refusals: Vec::new(),
     };
     let relay = scope.is_relay_log.then(|| {
         let rows = page.rows.iter().filter(|_| !page.is_partial);
@@ -94,6 +101,7 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
         )
     });
     let mut left = all.link_named(scope, &page.records, relay.as_ref());
+    all.link_refusals(scope, &page.known_refusals);
     let tests = left.extract_if(.., |record| scope.is_test_message(record));
     all.unassigned.extend(tests.map(|it| (it, None)));
     if page.is_partial {
@@ -144,6 +152,7 @@ impl<'p> Assignment<'p> {
         }
         let mut left = Vec::new();
         for record in records {
+            let is_sent = record.meaning() == RecordMeaning::Sent;
             let exists = |id: &Uuid| indexes.contains_key(id);
             let by_provider_id = || {
                 // Two providers may use the same id for different messages.
@@ -161,14 +170,20 @@ impl<'p> Assignment<'p> {
                 None => record.owner.filter(exists).or_else(by_provider_id),
             };
             let Some(id) = identify(record.reference, exists, by_provider_id) else {
-                left.extend((!record.is_rejected).then_some(record));
+                if is_sent {
+                    left.push(record);
+                } else {
+                    self.refusals.push(record);
+                }
                 continue;
             };
             let Assigned { row, links, .. } = &mut self.rows[indexes[&id]];
             let has_same_id = record.provider_id.is_some() && record.provider_id == row.provider_id;
             let id = record.provider_id.as_deref();
-            let is_accepted = has_same_id || row.request_named(None, id).is_some();
-            if record.is_rejected && !(is_accepted && row.phase == Phase::Sent) {
+            let is_receipt = has_same_id && row.phase == Phase::Sent
+                || row.other_ids().any(|it| Some(&**it) == id);
+            if !is_sent && !is_receipt {
+                self.refusals.push(record);
                 continue;
             }
             let has_current_key = match row.request_named(record.reference, id) {
@@ -311,16 +326,23 @@ impl<'p> Assignment<'p> {
             (_, Pairing::Unique | Pairing::Surplus | Pairing::Unclear) => None,
         };
         // Doubt is settled only by the log of a provider that it has used, and only if no similar message can be unseen.
-        let is_whole = !scope.truncated && scope.failure.is_none() && scope.unreadable == 0;
+        let is_whole = scope.is_whole();
         let is_own = |sender: &str| own_senders.is_empty() || own_senders.contains(sender);
         let stays_in_doubt = |slot: &Slot| {
             let row = self.rows[slot.row].row;
             // A listing must prove as much as a lookup. An export may truncate, and an operator has chosen it.
             let is_exact = |record: &&'p StagedRecord| {
-                let texts = row.text.as_deref().zip(record.content.as_deref());
-
-                texts.is_none_or(|(ours, logged)| is_same_text(ours, logged))
-                    && record.sender.as_deref().is_none_or(is_own)
+                // The sender may have changed since the request.
+                !scope.has_other_sender(record)
+                    && match row.text.as_deref().zip(record.content.as_deref()) {
+                        Some((ours, logged)) if !logged.trim().is_empty() => {
+                            is_same_text(ours, logged)
+                        }
+                        Some(_) | None => {
+                            scope.has_own_sender(record)
+                                || record.sender.as_deref().is_none_or(is_own)
+                        }
+                    }
             };
             let is_proof = scope.from_file || records.iter().all(is_exact);
             let may_settle = is_whole && is_proof && row.has_used(&scope.provider);

@@ -135,6 +135,7 @@ impl Checkpoint {
             pruned_before: None,
             gaps: Vec::new(),
             uncovered: partial_export.map(|export| export.explain(&self.period)),
+            own_senders: Default::default(),
             other_senders: Vec::new(),
             test_messages: Vec::new(),
         }

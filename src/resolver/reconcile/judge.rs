@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::assign::{Assigned, Basis, Link};
+use super::refusals::closes;
 use super::requests::{RequestMatch, confirmed_elsewhere, match_requests};
 use super::scope::Scope;
 use crate::domain::evidence::receipt::{
@@ -21,6 +22,10 @@ pub(super) struct Judgement<'p> {
     pub(super) presence: Presence,
     /// The message that makes it `sent`.
     pub(super) proof: Option<Link<'p>>,
+    /// The logged refusal of a request in doubt.
+    pub(super) refusal: Option<&'p StagedRecord>,
+    /// That refusal makes it `unconfirmed`.
+    pub(super) is_closed: bool,
     /// What a receipt would have added.
     pub(super) receipt: Option<Receipt>,
     /// The messages that add something to the records of its requests.
@@ -56,6 +61,7 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         row,
         links,
         is_ambiguous,
+        refusal,
     } = assigned;
     let (is_own, is_sent) = (row.provider == scope.provider, row.phase == Phase::Sent);
     let may_be_refusal = |link: &&Link<'_>| scope.may_be_refusal(link.record.delivery);
@@ -141,6 +147,10 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         row,
         presence,
         proof,
+        refusal,
+        is_closed: proof.is_none()
+            && !is_ambiguous
+            && refusal.is_some_and(|it| closes(scope, row, it)),
         receipt,
         requests,
         extra_copies,

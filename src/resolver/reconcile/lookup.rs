@@ -1,96 +1,143 @@
-//! Decides which results of a lookup by recipient belong to its row, by [assigning](assign) them like a listed page.
+//! Decides which records of a lookup belong to its row, by [assigning](assign) them like a listed page.
 
 use std::collections::HashMap;
 
 use uuid::Uuid;
 
 use super::apply::CONTENT_BATCH;
-use super::assign::{Basis, assign};
+use super::assign::{Assignment, Basis, assign};
+use super::judge::as_receipt;
+use super::refusals;
 use super::scope::Scope;
 use crate::config::Channel;
+use crate::domain::evidence::log_record::{LogRecord, RecordMeaning};
 use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
 use crate::domain::send::outcome::LookupResult::{self, Absent, Found};
 use crate::ledger::LedgerError;
+use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
 use crate::ledger::transition::takeover::StaleRow;
+use crate::provider::Message;
+use crate::provider::log::retain_similar;
 use crate::resolver::Resolver;
-use crate::resolver::lookup::{Interrupted, LogSession};
+use crate::resolver::lookup::LogSession;
 
 impl Resolver {
-    /// Reduces the `ids` that a lookup found to those that nothing else explains.
-    ///
-    /// A lookup returns only ids, so a record's time and text are learned by searching again with others.
+    /// What a lookup's records say about its row, without those that something else explains. An opt-out is
+    /// recorded at once, so that a crash cannot end the row without it.
     pub(in crate::resolver) async fn own_records(
         &self,
-        log: &LogSession<'_>,
+        session: &LogSession<'_>,
         row: &StaleRow,
         channel: &Channel,
-        mut ids: Vec<String>,
-    ) -> Result<LookupResult, Interrupted> {
-        let mut page = self.similar_rows(row, &ids).await?;
-        let own = page.rows.iter().find(|it| it.id == row.notification.id);
-        let requests = (row.first_request_at, row.last_request_at);
-        let Some((first, _)) = own.and_then(|own| own.due.claimed(requests)) else {
+        mut records: Vec<LogRecord>,
+    ) -> Result<LookupResult, LedgerError> {
+        let provider = &session.log.provider;
+        let (id, is_by_recipient) = (
+            row.notification.id,
+            provider.adapter.capability().look_up.is_by_recipient(),
+        );
+        if is_by_recipient {
+            retain_similar(
+                provider,
+                &Message::new(channel, &row.notification, row.generation),
+                &mut records,
+            );
+        }
+        records.retain(|it| it.meaning() != RecordMeaning::Retryable);
+        for record in records.iter_mut().filter(|it| it.at == LogRecord::UNDATED) {
+            record.at = row.first_request_at;
+        }
+        // An accepted record under the send key needs no comparison.
+        if records.is_empty() || !is_by_recipient && records.iter().any(|it| !it.rejected) {
+            return Ok(LookupResult::of(records));
+        }
+        let page = self.page_of(row, &records).await?;
+        let scope = Scope {
+            provider: row.provider.clone(),
+            tolerance: (MAX_CLOCK_SKEW, MAX_CLOCK_SKEW),
+            ..Scope::default()
+        };
+        let assignment = assign(&scope, &page);
+        let found = unexplained(row, &assignment, &records);
+        if !found.is_empty() {
+            return Ok(Found(found));
+        }
+        let own = assignment.rows.iter().find(|it| it.row.id == id);
+        let Some(refusal) = own.and_then(|it| it.refusal) else {
             return Ok(Absent);
         };
-        let mut search = row.clone();
-        if first > row.first_request_at {
-            search.first_request_at = first;
-            ids = match log.read_row(&search, channel).await? {
-                Found(ids) => ids,
-                other @ (Absent | LookupResult::Failed { .. }) => return Ok(other),
-            };
-        }
-        let is_found = |it: &StagedRecord| ids.iter().any(|id| it.provider_id.as_ref() == Some(id));
-        page.records.retain(is_found);
-        page.records.iter_mut().for_each(|it| it.at = first);
-        let own = unexplained(row, &page);
-        if !own.is_empty() {
-            return Ok(Found(own));
-        }
-        // Notifications with other texts explain nothing, if the log has compared the text.
-        self.add_texts(row, &mut page).await?;
-        let own = unexplained(row, &page);
-        if own.is_empty() {
+        if refusals::allows_failover(&self.recorder(), &provider.name, id, refusal).await? {
             return Ok(Absent);
         }
-        search.notification.content.text = Some(String::new());
-        Ok(match log.read_row(&search, channel).await? {
-            Found(any) if own.iter().any(|id| any.contains(id)) => Absent,
-            Found(_) | Absent => Found(own),
-            failure @ LookupResult::Failed { .. } => failure,
-        })
+        if !session.lease.dry_run {
+            refusals::record_opt_out(&self.ledger, &scope, id, refusal).await?;
+        }
+        records.retain(|it| it.provider_id == refusal.provider_id && it.at == refusal.at);
+        Ok(LookupResult::of(records))
     }
 
-    /// The records with these ids, and the notifications that they could belong to.
-    async fn similar_rows(
+    /// Records the failed delivery of the message that has made this row `sent`.
+    pub(in crate::resolver) async fn record_logged_delivery(
         &self,
         row: &StaleRow,
-        ids: &[String],
-    ) -> Result<StagedPage, LedgerError> {
-        let (ledger, to) = (&self.ledger, &*row.notification.to);
-        let records: Vec<_> = ids.iter().map(|id| (&**id, Some(to))).collect();
-        let owners = ledger.record_owners(&row.provider, &records).await?;
-        let mut similar = ledger.requested_nearby(row.notification.id).await?;
-        similar.extend(owners.iter().map(|(_, owner)| owner));
-        let others = owners.iter().filter(|(_, id)| *id != row.notification.id);
-        // If several notifications have an id, the last entry wins, and that must not be this one.
-        let owners: HashMap<String, Uuid> = owners.iter().chain(others).cloned().collect();
-        let records = ids.iter().map(|id| StagedRecord {
-            provider_id: Some(id.clone()),
-            owner: owners.get(id).copied(),
-            recipient: Some(to.to_ascii_lowercase()),
-            ..StagedRecord::default()
-        });
-        Ok(StagedPage {
-            rows: ledger.compared_rows(&similar).await?,
-            records: records.collect(),
-            ..StagedPage::default()
-        })
+        result: &LookupResult,
+    ) -> Result<(), LedgerError> {
+        if let Found(records) = result
+            && let Some(record) = records.first().filter(|it| it.reports_problem())
+        {
+            let send_key = row.notification.send_key(row.generation);
+            let receipt = IncomingReceipt {
+                provider: row.provider.as_str().into(),
+                receipt: as_receipt(&record.clone().into(), Some(send_key)),
+            };
+            self.recorder().record(&[receipt]).await?;
+        }
+        Ok(())
     }
 
-    /// Gives the records the row's text, and emails their own.
-    async fn add_texts(&self, row: &StaleRow, page: &mut StagedPage) -> Result<(), LedgerError> {
+    /// The records, and the notifications that they could belong to.
+    async fn page_of(
+        &self,
+        row: &StaleRow,
+        records: &[LogRecord],
+    ) -> Result<StagedPage, LedgerError> {
+        let (ledger, notification) = (&self.ledger, &row.notification);
+        let ids: Vec<_> = records
+            .iter()
+            .filter_map(|it| Some((it.provider_id.as_deref()?, Some(&*notification.to))))
+            .collect();
+        let owners = ledger.record_owners(&row.provider, &ids).await?;
+        let mut similar = ledger.requested_nearby(notification.id).await?;
+        similar.extend(owners.iter().map(|(_, owner)| owner));
+        let others = owners.iter().filter(|(_, id)| *id != notification.id);
+        // If several notifications have an id, the last entry wins, and that must not be this one.
+        let owners: HashMap<String, Uuid> = owners.iter().chain(others).cloned().collect();
+        let rows = ledger.compared_rows(&similar).await?;
+        let claimed = rows
+            .iter()
+            .find(|it| it.id == notification.id)
+            .and_then(|own| own.due.claimed((row.first_request_at, row.last_request_at)));
+        let records = records
+            .iter()
+            .filter(|it| claimed.is_some_and(|(first, _)| first - MAX_CLOCK_SKEW <= it.at))
+            .map(|record| StagedRecord {
+                owner: owners.get(&record.id()).copied(),
+                // It was compared already, with allowance for what providers rewrite.
+                content: record.text.as_ref().and(notification.content.text.clone()),
+                ..record.clone().into()
+            });
+        let mut page = StagedPage {
+            rows,
+            records: records.collect(),
+            ..StagedPage::default()
+        };
+        self.load_email_texts(&mut page).await?;
+        refusals::load_known(ledger, &mut page).await?;
+        Ok(page)
+    }
+
+    async fn load_email_texts(&self, page: &mut StagedPage) -> Result<(), LedgerError> {
         let emails = page.rows.iter().filter(|it| it.recipient.contains('@'));
         let emails: Vec<Uuid> = emails.map(|it| it.id).collect();
         let mut texts = HashMap::new();
@@ -100,34 +147,40 @@ impl Resolver {
         for similar in &mut page.rows {
             similar.text = texts.remove(&similar.id).or(similar.text.take());
         }
-        for record in &mut page.records {
-            record.content.clone_from(&row.notification.content.text);
-        }
         Ok(())
     }
 }
 
-/// The ids of the records that prove the row sent. If more records than its requests name no other message, all of those.
-fn unexplained(row: &StaleRow, page: &StagedPage) -> Vec<String> {
-    let scope = Scope {
-        provider: row.provider.clone(),
-        tolerance: (MAX_CLOCK_SKEW, MAX_CLOCK_SKEW),
-        ..Scope::default()
-    };
-    let assignment = assign(&scope, page);
+/// The records that prove the row sent. If more records than its requests name no other message, all of those.
+fn unexplained(
+    row: &StaleRow,
+    assignment: &Assignment<'_>,
+    records: &[LogRecord],
+) -> Vec<LogRecord> {
     let mut left: Vec<_> = assignment.unassigned.iter().map(|it| it.0).collect();
-    let (mut own, mut requests) = (Vec::new(), 1);
+    let (mut own, mut requests, mut is_certain) = (Vec::new(), 1, true);
     for assigned in &assignment.rows {
         if assigned.row.id == row.notification.id {
             requests = assigned.row.requests_at(&row.provider).len().max(1);
         }
-        for link in &assigned.links {
+        for link in assigned.links.iter().filter(|it| !it.record.is_rejected) {
             let is_own = assigned.row.id == row.notification.id && link.is_current;
+            is_certain &= link.basis != Basis::Interchangeable;
             own.extend(is_own.then_some(link.record));
             left.extend((is_own || link.basis != Basis::Named).then_some(link.record));
         }
     }
     let found = if left.len() <= requests { own } else { left };
-    let ids = found.iter().filter_map(|it| it.provider_id.clone());
-    ids.collect()
+    records
+        .iter()
+        .filter(|record| found.iter().any(|it| it.provider_id == record.provider_id))
+        // The status of an interchangeable message may be another notification's.
+        .map(|record| {
+            if is_certain {
+                record.clone()
+            } else {
+                LogRecord::accepted(record.id())
+            }
+        })
+        .collect()
 }

@@ -24,6 +24,7 @@ mod keywords;
 mod lookup;
 mod pager;
 mod queued;
+mod refusals;
 mod relay;
 mod requests;
 mod scope;
@@ -280,14 +281,19 @@ impl Run<'_> {
         let mut gaps = ledger.gaps().await?;
         gaps.retain(|gap| !gap.nothing_lost);
         let mut other_senders = self.provider.other_senders.to_vec();
-        if !other_senders.is_empty() {
-            // Declaring one of our own senders would hide the traffic of a leaked key.
-            let own = self.matched_senders().await?;
-            other_senders.retain(|sender| !own.contains(&sender_key(sender)));
-        }
+        // Declaring one of our own senders would hide the traffic of a leaked key.
+        let mut own_senders = self.matched_senders().await?;
+        other_senders.retain(|sender| !own_senders.contains(&sender_key(sender)));
+        own_senders.extend(self.reconciler.channels.iter().filter_map(|channel| {
+            ledger
+                .consent()
+                .default_sender(&channel.name, &self.provider.name)
+                .map(sender_key)
+        }));
         let skipped = state.keyword_limitation(&other_senders);
         report.not_compared.extend(skipped);
         let scope = Scope {
+            own_senders,
             other_senders,
             test_messages: ledger.test_messages(&state.listed).await?,
             pruned_before: ledger.pruned_before().await?,

@@ -9,8 +9,6 @@ use super::assign::assign;
 use super::judge::{Presence, judge};
 use super::scope::{Scope, before};
 use super::{LogPager, Purpose, Run};
-use crate::domain::evidence::log_record::LogRecord;
-use crate::domain::send::error_code;
 use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
 
 /// The most messages that a run fetches. In another account's log, every notification is absent.
@@ -65,7 +63,10 @@ impl Run<'_> {
             for ((row, id), result) in batch.iter().zip(results) {
                 match result {
                     Ok(Some(record)) if record.provider_id.as_ref() == Some(id) => {
-                        page.records.push(staged(*row, record));
+                        page.records.push(StagedRecord {
+                            owner: Some(*row),
+                            ..record.into()
+                        });
                     }
                     Ok(None) => {
                         unconfirmed.remove(row);
@@ -76,23 +77,5 @@ impl Run<'_> {
             }
         }
         unconfirmed
-    }
-}
-
-fn staged(owner: Uuid, record: LogRecord) -> StagedRecord {
-    StagedRecord {
-        provider_id: record.provider_id,
-        is_rejected: record.rejected,
-        owner: Some(owner),
-        at: record.at,
-        delivery: record.delivery,
-        delivery_at: record.at,
-        error_code: record.error_code.as_deref().and_then(error_code::clean),
-        cause: record.cause,
-        opted_out_at: record.opted_out.then_some(record.at),
-        segments: record.segments.and_then(|count| count.try_into().ok()),
-        cost_micros: record.cost.as_ref().map(|cost| cost.micros),
-        currency: record.cost.map(|cost| cost.currency),
-        ..StagedRecord::default()
     }
 }

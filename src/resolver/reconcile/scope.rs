@@ -50,6 +50,8 @@ pub(super) struct Scope {
     pub(super) failure: Option<String>,
     /// Why an export covers less than the period.
     pub(super) uncovered: Option<String>,
+    /// The configured senders, and those of the records that name a notification, as [`mailbox::sender_key`] has them.
+    pub(super) own_senders: HashSet<String>,
     /// The senders of other applications on the account.
     pub(super) other_senders: Vec<String>,
     pub(super) test_messages: Vec<TestMessageIds>,
@@ -113,6 +115,17 @@ impl Scope {
         let sender = record.sender.as_deref();
         (self.is_relay_log && record.reference.is_none())
             || sender.is_some_and(|sender| mailbox::has_sender(&self.other_senders, sender))
+    }
+
+    /// Whether the record has a send key, one of our senders, or no sender.
+    pub(super) fn has_own_sender(&self, record: &StagedRecord) -> bool {
+        let is_own = |sender| self.own_senders.contains(&mailbox::sender_key(sender));
+        record.reference.is_some() || record.sender.as_deref().is_none_or(is_own)
+    }
+
+    /// Whether every record of the period was read.
+    pub(super) const fn is_whole(&self) -> bool {
+        !self.truncated && self.failure.is_none() && self.unreadable == 0
     }
 
     pub(super) fn is_test_message(&self, record: &StagedRecord) -> bool {

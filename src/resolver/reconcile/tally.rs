@@ -90,6 +90,7 @@ impl<'s> Tally<'s> {
             self.counts.settled += 1;
             self.add_finding(FindingKind::Settled, judged);
         }
+        self.counts.refused += u64::from(judged.is_closed);
         if !is_in_period {
             return;
         }
@@ -110,7 +111,7 @@ impl<'s> Tally<'s> {
                 self.add_finding(FindingKind::Missing, judged);
             }
             Presence::MayBeQueued => self.may_be_queued += 1,
-            Presence::InDoubt => self.counts.in_doubt += 1,
+            Presence::InDoubt => self.counts.in_doubt += u64::from(!judged.is_closed),
             Presence::OtherProvider => self.counts.other_provider += judged.links.len() as u64,
             Presence::NotCompared(reason) => *self.limitations.entry(reason).or_default() += 1,
             Presence::NotExpected => {}

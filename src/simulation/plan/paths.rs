@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::probability::Probability;
 use super::situation::Situation;
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::{
     capability::{Capability, Dedupe, ReceiptSupport},
     controls::ControlResult,
@@ -280,6 +281,6 @@ fn look_up(
     };
     match records {
         0 => LookupResult::Absent,
-        _ => LookupResult::Found((0..records).map(|_| String::new()).collect()),
+        _ => LookupResult::Found((0..records).map(|_| LogRecord::default()).collect()),
     }
 }

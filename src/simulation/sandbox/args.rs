@@ -165,6 +165,10 @@ pub struct SandboxArgs {
     #[arg(long, value_name = "RATE", default_value_t = 0.0, value_parser = rate)]
     pub drop_receipts: f64,
 
+    /// Also log refused requests, with the status `failed`, as Twilio does.
+    #[arg(long)]
+    pub log_refusals: bool,
+
     /// Start with this many messages in the log that another application sent in the last hour.
     /// They take no memory.
     #[arg(long, value_name = "N", default_value_t = 0)]
@@ -182,6 +186,7 @@ impl SandboxArgs {
                 rates,
                 undelivered: self.undelivered.clone(),
                 drop_receipts: self.drop_receipts,
+                log_refusals: self.log_refusals,
                 ..FaultPlan::default()
             },
             window: self.window,

@@ -82,9 +82,9 @@ fn page(sandbox: &Sandbox, query: &ListingQuery, cursor: Position) -> Page {
         }
     }
     sandbox.store.each(|name, entry| {
-        for sent in &entry.sends {
+        for (sent, code) in entry.logged() {
             offer((sent.at_us, sent.id), &|| {
-                LogRecord::new(sandbox, Some(name.to_string()), sent)
+                LogRecord::new(sandbox, Some(name.to_string()), sent).refused_with(code)
             });
         }
     });

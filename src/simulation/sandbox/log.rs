@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::plan::{Draw, draw};
 use super::response::{bad_request, failed, html, ok, refused, retry_after};
 use super::state::{Sandbox, micros, rfc3339};
-use super::store::{PhysicalSend, RecordKey};
+use super::store::{PhysicalSend, RecordKey, ReferenceRecord};
 use crate::domain::evidence::receipt::Delivery;
 use crate::lock::Mutex;
 use axum::extract::{Query, State};
@@ -112,6 +112,15 @@ impl LogRecord {
             currency: "USD",
         }
     }
+
+    /// Makes it the record of a refused request, if there is a `code`.
+    pub(super) fn refused_with(mut self, code: Option<&str>) -> Self {
+        if let Some(code) = code {
+            (self.status, self.error_code) = ("failed", Some(code.into()));
+            self.price = "0".into();
+        }
+        self
+    }
 }
 
 /// The times of acceptance that the log shows now: older than its lag, and younger than its retention.
@@ -129,17 +138,18 @@ fn find(sandbox: &Sandbox, query: &LogQuery) -> Vec<LogRecord> {
         visible.contains(&sent.at_us) && query.to.as_ref().is_none_or(|to| **to == *sent.to)
     };
     let mut found = Vec::new();
-    let mut take = |name: &RecordKey, sends: &[PhysicalSend]| {
-        let sends = sends.iter().filter(|sent| shown(sent));
-        found.extend(sends.map(|sent| LogRecord::new(sandbox, Some(name.to_string()), sent)));
+    let mut take = |name: &RecordKey, entry: &ReferenceRecord| {
+        for (sent, code) in entry.logged().filter(|(sent, _)| shown(sent)) {
+            found.push(LogRecord::new(sandbox, Some(name.to_string()), sent).refused_with(code));
+        }
     };
     match &query.reference {
         Some(reference) => {
             let name = RecordKey::new(reference);
-            sandbox.store.read(&name, |entry| take(&name, &entry.sends));
+            sandbox.store.read(&name, |entry| take(&name, entry));
         }
         // No index by recipient: some milliseconds for 100,000 records, and no memory.
-        None => sandbox.store.each(|name, entry| take(name, &entry.sends)),
+        None => sandbox.store.each(|name, entry| take(name, entry)),
     }
     found.sort_by_key(|record| record.at_us);
     found

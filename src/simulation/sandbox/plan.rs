@@ -28,6 +28,9 @@ pub struct FaultPlan {
     pub script: BTreeMap<String, Vec<Fault>>,
     /// How lookups in the log fail.
     pub log: LogFaults,
+    /// Whether the log also has a `failed` record for each request that the provider refuses.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub log_refusals: bool,
     /// Which accepted messages fail to arrive. The first rule that affects a message applies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub undelivered: Vec<DeliveryFault>,

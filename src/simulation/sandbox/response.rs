@@ -31,7 +31,7 @@ pub(super) enum SendRefusal {
 }
 
 impl SendRefusal {
-    fn code(self) -> &'static str {
+    pub(super) fn code(self) -> &'static str {
         match self {
             SendRefusal::BadNumber => "bad_number",
             SendRefusal::OptedOut => "opted_out",

@@ -15,12 +15,15 @@ use super::plan::ActivePlan;
 use super::response::{SendRefusal, SendResponse, accepted, bad_request, retry_after};
 use super::server::{cut, is_cut};
 use super::state::{GateEpoch, Sandbox, micros, wall_us};
-use super::store::{ReceivedRequest, RecordKey, RequestOutcome};
+use super::store::{PhysicalSend, ReceivedRequest, RecordKey, RequestOutcome};
 
 /// Refused as a bad number.
 const BAD_NUMBER: &str = "+15550000001";
 /// Refused as opted out.
 const OPTED_OUT: &str = "+15550000002";
+
+/// The code with which the provider's own failures are logged.
+const INTERNAL_ERROR: &str = "internal_error";
 
 pub(super) async fn send(
     State(sandbox): State<Arc<Sandbox>>,
@@ -119,6 +122,13 @@ impl Arrival {
     }
 
     async fn run(mut self) -> Response {
+        if self.fault == Fault::Fail500 {
+            self.log_refusal(INTERNAL_ERROR);
+        } else if self.fault == Fault::Refuse503 {
+            self.log_refusal("unavailable");
+        } else if matches!(self.fault, Fault::Throttle(_) | Fault::ThrottleDate(_)) {
+            self.log_refusal("throttled");
+        }
         let response = match NetworkFault::of(self.fault, &self.sandbox.clock) {
             NetworkFault::Stopped(response) => response,
             NetworkFault::Replaced(instead) => self.handle(Some(instead)).await,
@@ -163,16 +173,31 @@ impl Arrival {
     /// The provider's decision on a message that it sees for the first time.
     fn process(&self) -> SendResponse {
         if self.fault == Fault::Fail500Cached {
+            self.log_refusal(INTERNAL_ERROR);
             return SendResponse::Failed;
         } else if self.fault == Fault::ErrorIn200 {
+            self.log_refusal(INTERNAL_ERROR);
             return SendResponse::ErrorIn200;
         }
         match self.message.to.as_str() {
-            BAD_NUMBER => SendResponse::Refused(SendRefusal::BadNumber),
-            OPTED_OUT => SendResponse::Refused(SendRefusal::OptedOut),
-            _ if self.fault == Fault::BadNumber => SendResponse::Refused(SendRefusal::BadNumber),
+            BAD_NUMBER => self.refuse(SendRefusal::BadNumber),
+            OPTED_OUT => self.refuse(SendRefusal::OptedOut),
+            _ if self.fault == Fault::BadNumber => self.refuse(SendRefusal::BadNumber),
             _ if self.fault == Fault::Lying2xx => SendResponse::Accepted(self.sandbox.next()),
             _ => SendResponse::Accepted(self.accept()),
+        }
+    }
+
+    fn refuse(&self, refusal: SendRefusal) -> SendResponse {
+        self.log_refusal(refusal.code());
+        SendResponse::Refused(refusal)
+    }
+
+    fn log_refusal(&self, code: &'static str) {
+        if self.plan.settings.plan.log_refusals {
+            let sandbox = &self.sandbox;
+            let message = PhysicalSend::new(sandbox.next(), sandbox.clock.now_us(), &self.message);
+            sandbox.store.log_refusal(&self.name, message, code);
         }
     }
 

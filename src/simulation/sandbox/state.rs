@@ -123,17 +123,12 @@ impl Sandbox {
         }
         let reference = &message.reference;
         let sent = PhysicalSend {
-            id,
-            at_us: self.clock.now_us(),
-            to: message.to.as_str().into(),
-            from: message.sender().map(Arc::from),
-            text_hash: message.text_hash(),
-            segments: message.segments(),
             failure: if fault == Fault::Bounce {
                 Some(DeliveryFault::unknown_recipient(&message.to).into())
             } else {
                 plan.delivery_fault(reference, &message.to)
             },
+            ..PhysicalSend::new(id, self.clock.now_us(), message)
         };
         if let Some(SendObserver(observe)) = &self.observer {
             observe(SentCopy {

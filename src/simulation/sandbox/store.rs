@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::delivery::DeliveryFault;
 use super::fault::Fault;
-use super::message::Hash;
+use super::message::{Hash, SendBody};
 use super::plan::hash;
 use crate::lock::Mutex;
 
@@ -22,6 +22,19 @@ pub(super) struct ReferenceRecord {
     pub(super) requests: Vec<ReceivedRequest>,
     /// In order of acceptance.
     pub(super) sends: Vec<PhysicalSend>,
+    /// The refused requests that the log shows: what each would have sent, and its error code.
+    refusals: Vec<(PhysicalSend, &'static str)>,
+}
+
+impl ReferenceRecord {
+    /// Its entries in the log, each with an error code if it was refused.
+    pub(super) fn logged(&self) -> impl Iterator<Item = (&PhysicalSend, Option<&'static str>)> {
+        let refusals = self
+            .refusals
+            .iter()
+            .map(|(message, code)| (message, Some(*code)));
+        self.sends.iter().map(|sent| (sent, None)).chain(refusals)
+    }
 }
 
 /// A request that arrived, whatever became of it.
@@ -63,6 +76,20 @@ pub(super) struct PhysicalSend {
     pub(super) segments: u32,
     /// `None` if it was delivered.
     pub(super) failure: Option<Arc<DeliveryFault>>,
+}
+
+impl PhysicalSend {
+    pub(super) fn new(id: u64, at_us: u64, message: &SendBody) -> Self {
+        Self {
+            id,
+            at_us,
+            to: message.to.as_str().into(),
+            from: message.sender().map(Arc::from),
+            text_hash: message.text_hash(),
+            segments: message.segments(),
+            failure: None,
+        }
+    }
 }
 
 /// Enough to avoid contention, few enough that a scan by recipient stays cheap.
@@ -119,6 +146,12 @@ impl Store {
         };
         shard.changed.notify_waiters();
         count
+    }
+
+    pub(super) fn log_refusal(&self, name: &RecordKey, message: PhysicalSend, code: &'static str) {
+        if let Some(entry) = self.shard(name).entries.lock().get_mut(name) {
+            push(&mut entry.refusals, (message, code));
+        }
     }
 
     /// Records a request's outcome, unless a reset has removed the request.

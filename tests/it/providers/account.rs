@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{TimeDelta, Utc};
 use nuncio::config::{self, Config};
+use nuncio::domain::evidence::log_record::LogRecord;
 use nuncio::domain::evidence::receipt::{Delivery, Receipt};
 use nuncio::domain::message::identity;
 use nuncio::domain::message::notification::{Content, Notification};
@@ -200,14 +201,25 @@ impl Account {
         );
     }
 
-    /// Looks up the message as if it had been sent within the last minute.
+    /// Looks up the message as if it had been sent within the last minute. Found records keep only their ids.
     pub async fn look_up(&self) -> LookupResult {
         let query = LookupQuery {
             message: self.message(),
             from: Utc::now() - TimeDelta::minutes(1),
             until: Utc::now() + TimeDelta::minutes(1),
         };
-        log::look_up(&self.client, self.provider(), &query).await
+        let records = log::look_up(&self.client, self.provider(), &query).await;
+        match records.map_or_else(Into::into, LookupResult::of) {
+            LookupResult::Found(records) => LookupResult::Found(
+                records
+                    .iter()
+                    .map(|it| LogRecord::accepted(it.id()))
+                    .collect(),
+            ),
+            other @ (LookupResult::Refused(_)
+            | LookupResult::Absent
+            | LookupResult::Failed { .. }) => other,
+        }
     }
 
     /// Runs the provider's credentials check.
@@ -341,7 +353,7 @@ pub fn accepted(id: &str) -> Outcome {
 }
 
 pub fn found(ids: &[&str]) -> LookupResult {
-    LookupResult::Found(ids.iter().map(ToString::to_string).collect())
+    LookupResult::Found(ids.iter().copied().map(LogRecord::accepted).collect())
 }
 
 /// The Unix timestamp.

@@ -23,6 +23,7 @@ mod extended;
 pub mod fake;
 pub mod infobip;
 mod listing;
+mod logged_failures;
 mod mailgun;
 pub mod postmark;
 mod real_servers;

@@ -209,6 +209,18 @@ async fn postmark_receipts_require_basic_auth() {
     };
     let unsubscribed = stops("ManualSuppression", "Recipient");
     assert_eq!(unsubscribed, [(Delivery::Accepted, true)]);
+    let unnamed = json!({
+        "RecordType": "SubscriptionChange", "SuppressSending": true, "MessageID": null, "Metadata": {},
+        "Recipient": "ann@example.org", "SuppressionReason": "ManualSuppression", "Origin": "Recipient"
+    });
+    let receipt = account
+        .post("", &[BASIC_AUTH], &unnamed.to_string())
+        .expect("a valid webhook")
+        .remove(0);
+    assert_eq!(
+        (receipt.opted_out, receipt.beyond),
+        (true, ReceiptScope::Of("ann@example.org".into()))
+    );
     // Neither is an opt-out: a block by the account's owner, and a bounce, which has its own event.
     for (reason, origin) in [
         ("ManualSuppression", "Customer"),

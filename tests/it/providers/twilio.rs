@@ -115,6 +115,7 @@ async fn twilio_errors_are_classified_as_message_account_or_transient() {
         (error(401, 20003), "account_refused"),
         (error(404, 20404), "account_refused"),
         (error(429, 20429), "throttled"),
+        (error(429, 63038), "account_refused"),
         (error(400, 21611), "throttled"),
         (Fault::Refuse(Reply::text(429, "")), "throttled"),
         (error(500, 20500), "server_error"),
@@ -142,7 +143,6 @@ async fn twilio_lookup_matches_on_text_recipient_and_time() {
     let hours_ago = (Utc::now() - TimeDelta::hours(2)).to_rfc2822();
     for (field, value) in [
         ("Body", "Your code is 5678"),
-        ("From", "+442079460001"),
         ("direction", "inbound"),
         ("date_created", &hours_ago),
     ] {
@@ -155,7 +155,7 @@ async fn twilio_lookup_matches_on_text_recipient_and_time() {
     let mut redacted = ours.clone();
     redacted["Body"] = json!("");
     account.fake.state().accept("", "+442079460018", redacted);
-    assert_eq!(account.look_up().await, found(&["id-1", "id-6"]));
+    assert_eq!(account.look_up().await, found(&["id-1", "id-5"]));
     // Twilio may also replace characters to save segments.
     account.fake.state().accepted.truncate(1);
     account.notification().content.text = Some("Your code is 1234 – don’t share it…".into());
@@ -280,7 +280,17 @@ async fn twilio_receipts_require_a_signature_and_carry_our_reference() {
         [(Delivery::Undelivered, true)]
     );
     assert_eq!(statuses_of(post("receiving", "")), []);
-    // An account without credit accepts everything, and sends nothing.
+    for code in [
+        "12400", "20500", "20504", "30454", "63038", "90010", "99999",
+    ] {
+        let cause = post("failed", code).expect("a valid webhook")[0].cause;
+        assert_eq!(
+            cause.is_some_and(|it| it.allows_resend()),
+            code != "99999",
+            "{code}"
+        );
+    }
+    // The account was suspended after it had accepted the message.
     let suspended = post("failed", "30002").expect("a valid webhook");
     assert_eq!(suspended[0].beyond, ReceiptScope::Account);
 

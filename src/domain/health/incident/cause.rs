@@ -16,7 +16,7 @@ const ACCOUNT_WORDS: [(CauseKind, &[&str]); 3] = [
         CauseKind::Credit,
         &["http 402", "credit", "quota", "balance", "funds"],
     ),
-    (CauseKind::Suspended, &["suspend"]),
+    (CauseKind::Suspended, &["suspend", "not active"]),
     (
         CauseKind::Credentials,
         &[
@@ -32,6 +32,9 @@ const ACCOUNT_WORDS: [(CauseKind, &[&str]); 3] = [
         ],
     ),
 ];
+
+/// Twilio's codes for an account's limit of messages. Its receipts have no text.
+const QUOTA_CODES: [&str; 2] = ["30454", "63038"];
 
 codes! {
     /// `Template` and the four that follow are not a provider's.
@@ -230,6 +233,9 @@ fn plain_code(code: &str) -> String {
 }
 
 fn account_kind(text: &str) -> CauseKind {
+    if text.split(' ').any(|word| QUOTA_CODES.contains(&word)) {
+        return CauseKind::Credit;
+    }
     let text = text.to_lowercase();
     let found = ACCOUNT_WORDS
         .iter()
@@ -245,4 +251,21 @@ fn status(text: &str) -> &str {
 fn code(text: &str) -> Option<String> {
     response_status(text)?;
     response_code(text)?.rsplit('_').next().map(str::to_owned)
+}
+
+#[test]
+fn twilios_inactive_account_and_daily_cap_are_not_blamed_on_the_key() {
+    for (text, expected) in [
+        ("HTTP 401: 20003 Authenticate", CauseKind::Credentials),
+        (
+            "HTTP 401: 20003 authentication failed, account AC63038 with status 4 is not active",
+            CauseKind::Suspended,
+        ),
+        (
+            "HTTP 429: 63038 exceeded the daily messages limit",
+            CauseKind::Credit,
+        ),
+    ] {
+        assert_eq!(account_kind(text), expected, "{text}");
+    }
 }

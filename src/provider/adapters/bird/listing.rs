@@ -16,8 +16,9 @@ struct BirdListPage<'a> {
 }
 
 #[derive(Deserialize)]
-struct BirdListItem {
-    created_at: Timestamp,
+pub(super) struct BirdListItem {
+    #[serde(default)]
+    created_at: Value,
     direction: Option<String>,
     status: Option<String>,
     to: Option<String>,
@@ -60,7 +61,7 @@ impl LogListing for Bird {
 }
 
 impl BirdListItem {
-    fn record(self) -> Option<LogRecord> {
+    pub(super) fn record(self) -> Option<LogRecord> {
         if self.direction.as_deref() == Some("inbound") {
             return None;
         }
@@ -73,7 +74,7 @@ impl BirdListItem {
             from: self.from,
             segments: scalar(&self.segments["count"]).parse().ok(),
             cost: Cost::parse(&scalar(amount), &scalar(currency)),
-            ..status_record(self.created_at.0, receipt)
+            ..status_record(record_time(&self.created_at), receipt)
         })
     }
 }

@@ -8,6 +8,7 @@ mod listing;
 
 use chrono::{DateTime, Utc};
 
+use self::listing::BirdListItem;
 use super::prelude::*;
 use crate::provider::standard_webhooks::{STANDARD_NAMES, SigningSecret};
 
@@ -127,7 +128,7 @@ struct BirdMessage {
 /// `GET /v1/sms/messages`.
 #[derive(Deserialize)]
 struct BirdPage {
-    data: Vec<BirdMessage>,
+    data: Vec<BirdListItem>,
     next_cursor: Option<String>,
 }
 
@@ -215,11 +216,12 @@ impl Adapter for Bird {
             let Some(page) = response.success_json::<BirdPage>() else {
                 return lookup.failed(response, "the lookup failed");
             };
-            for record in page.data {
-                if Reference::parse(record.metadata) != Some(wanted) {
-                    return LookupStep::by_reference(Vec::new(), true);
+            for item in page.data {
+                let record = item.record().unwrap_or_default();
+                if record.reference != Some(wanted) {
+                    return LookupStep::by_reference(wanted, [record]);
                 }
-                ours.push(record_id(&record.id, wanted));
+                ours.push(record);
             }
             cursor = page.next_cursor;
         }

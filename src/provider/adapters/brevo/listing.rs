@@ -1,6 +1,6 @@
 //! Lists Brevo's events, newest first. Its date filter is not used, because the time zone of its days is undocumented.
 
-use super::{Brevo, BrevoLogEvent, receipts};
+use super::{Brevo, receipts};
 use crate::provider::adapters::paging::*;
 use crate::provider::adapters::prelude::*;
 
@@ -16,15 +16,20 @@ struct BrevoListPage<'a> {
 }
 
 #[derive(Deserialize)]
-struct BrevoListItem {
-    date: Timestamp,
+pub(super) struct BrevoListItem {
+    #[serde(default)]
+    date: Value,
+    #[serde(default)]
     event: String,
     email: Option<String>,
     from: Option<String>,
     subject: Option<String>,
     reason: Option<String>,
-    #[serde(flatten)]
-    ids: BrevoLogEvent,
+    #[serde(rename = "messageId")]
+    message_id: String,
+    /// One or several tags, as a string or a list.
+    #[serde(default)]
+    pub(super) tag: Value,
 }
 
 impl LogListing for Brevo {
@@ -45,7 +50,11 @@ impl LogListing for Brevo {
     /// New events move the others to higher offsets, so that some are repeated and none is skipped.
     fn page(&self, query: &PageQuery<'_>, response: &Response) -> Result<LogPage, String> {
         let BrevoListPage { events } = parse_envelope(response)?;
-        let mut page = parse_records(&events, BrevoListItem::record);
+        let mut page = parse_records(&events, |item: BrevoListItem| {
+            // Opens and clicks have no status.
+            let is_named = !item.event.is_empty();
+            Some(item.record()).filter(|it| it.delivery.is_some() || !is_named)
+        });
         if !events.is_empty() && !is_past(query, &page) {
             page.next = Some((offset(query)? + events.len()).to_string());
         }
@@ -59,7 +68,7 @@ fn offset(query: &PageQuery<'_>) -> Result<usize, String> {
 }
 
 impl BrevoListItem {
-    fn record(self) -> Option<LogRecord> {
+    pub(super) fn record(self) -> LogRecord {
         // The log has other names than webhooks. `bounces` does not say which kind, so it must not suppress.
         let event = match &*self.event {
             "requests" => "request",
@@ -68,14 +77,14 @@ impl BrevoListItem {
             "invalid" => "invalid_email",
             event => event,
         };
-        let receipt = receipts::parse_status(event, &self.reason.unwrap_or_default())?;
-        Some(LogRecord {
-            provider_id: clean_id(&self.ids.message_id),
-            reference: receipts::find_reference(&self.ids.tag),
+        let receipt = receipts::parse_status(event, &self.reason.unwrap_or_default());
+        LogRecord {
+            provider_id: clean_id(&self.message_id),
+            reference: receipts::find_reference(&self.tag),
             to: self.email,
             from: self.from,
             text: self.subject,
-            ..status_record(self.date.0, Some(receipt))
-        })
+            ..status_record(record_time(&self.date), receipt)
+        }
     }
 }

@@ -178,16 +178,7 @@ struct BrevoError {
 #[serde(deny_unknown_fields)]
 struct BrevoLog {
     #[serde(default)]
-    events: Vec<BrevoLogEvent>,
-}
-
-#[derive(Deserialize)]
-struct BrevoLogEvent {
-    #[serde(rename = "messageId")]
-    message_id: String,
-    /// One or several tags, as a string or a list.
-    #[serde(default)]
-    tag: Value,
+    events: Vec<listing::BrevoListItem>,
 }
 
 impl Adapter for Brevo {
@@ -260,6 +251,7 @@ impl Adapter for Brevo {
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
         let reference = lookup.message.send_key.to_string();
         let Some(response) = responses.last() else {
+            // Its "serialized array" is a list separated by commas, so a single tag is sent as it is.
             let query = [("tags", &*reference), ("limit", "100")];
             let url = self.base.query("v3/smtp/statistics/events", query);
             return LookupStep::get(url, &self.key);
@@ -267,10 +259,13 @@ impl Adapter for Brevo {
         let Some(found) = response.success_json::<BrevoLog>() else {
             return lookup.failed(response, "the lookup failed");
         };
-        let is_ours = |event: &&BrevoLogEvent| event.tag.to_string().contains(&reference);
-        let ours = found.events.iter().filter(is_ours);
-        let ids = ours.map(|event| record_id(&event.message_id, lookup.message.send_key));
-        LookupStep::by_reference(ids.collect(), !found.events.is_empty())
+        let key = lookup.message.send_key;
+        let records = found.events.into_iter().map(|event| LogRecord {
+            // Another tag may be a UUID too.
+            reference: event.tag.to_string().contains(&reference).then_some(key),
+            ..event.record()
+        });
+        LookupStep::by_reference(key, records)
     }
 
     /// The general limit for endpoints under `/v3/smtp`: <https://developers.brevo.com/docs/api-limits>.

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::conditions::JsonConditions;
 use super::extract::first;
 use super::records::path;
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::send::error_code;
 use crate::domain::send::failure::DEFERRED;
@@ -141,6 +142,21 @@ pub(super) struct RecordValues {
 impl RecordFields {
     /// Reads `id`, `reference`, `status`, `error_code` and `where`.
     pub(super) fn read(section: &mut Section<'_, '_>, statuses: Option<&Arc<StatusMap>>) -> Self {
+        let status = Self::read_status(section, statuses);
+        let only = section.section("where").map(JsonConditions::read);
+        Self {
+            id: section.optional("id", path),
+            reference: section.optional("reference", path),
+            only: only.unwrap_or_default(),
+            ..status
+        }
+    }
+
+    /// Reads only `status` and `error_code`.
+    pub(super) fn read_status(
+        section: &mut Section<'_, '_>,
+        statuses: Option<&Arc<StatusMap>>,
+    ) -> Self {
         let status = section.optional("status", path);
         if status.is_some() && statuses.is_none() {
             section.error(
@@ -148,13 +164,30 @@ impl RecordFields {
                 "needs the provider's `statuses`, such as { delivered = \"DELIVRD\", undelivered = [\"UNDELIV\", \"EXPIRED\"] }",
             );
         }
-        let only = section.section("where").map(JsonConditions::read);
         Self {
-            id: section.optional("id", path),
-            reference: section.optional("reference", path),
+            id: None,
+            reference: None,
             status: status.zip(statuses.cloned()),
             error_code: section.optional("error_code", path),
-            only: only.unwrap_or_default(),
+            only: JsonConditions::default(),
+        }
+    }
+
+    /// These fields of a record in a lookup or a listing.
+    pub(super) fn log_record(&self, record: &Value) -> LogRecord {
+        let values = self.values(record);
+        let rejected = values.status == Some(Status::Rejected);
+        let by_code = || self.status.as_ref()?.1.get(values.error_code.as_ref()?);
+        LogRecord {
+            opted_out: values.status == Some(Status::OptedOut)
+                || rejected && by_code() == Some(Status::OptedOut),
+            rejected,
+            provider_id: values.provider_id,
+            reference: values.reference,
+            delivery: values.status.and_then(Status::delivery),
+            error_code: values.error_code,
+            cause: values.cause,
+            ..LogRecord::default()
         }
     }
 

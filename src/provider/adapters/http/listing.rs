@@ -12,7 +12,7 @@ use toml_span::value::ValueInner;
 use super::call::ConfiguredRequest;
 use super::conditions::{Conditions, JsonConditions, ParsedResponse, json_path};
 use super::extract::first;
-use super::fields::{RecordFields, Status, StatusMap};
+use super::fields::{RecordFields, StatusMap};
 use super::lookup::{read_absent, records, records_path};
 use super::paging::{NextPage, PageSummary, Paging};
 use super::records::{path, time};
@@ -118,7 +118,8 @@ impl ConfiguredListing {
     /// `None` if the record lacks its id or its time.
     fn record(&self, record: &Value) -> Option<LogRecord> {
         let field = |path: &Option<JsonPath>| first(path.as_ref()?, record);
-        let values = self.fields.values(record);
+        let identified =
+            Some(self.fields.log_record(record)).filter(|it| it.provider_id.is_some())?;
         let cost = self.cost.as_ref().and_then(|(amount, currency)| {
             let amount = first(amount, record)?;
             match currency {
@@ -127,20 +128,13 @@ impl ConfiguredListing {
             }
         });
         Some(LogRecord {
-            provider_id: Some(values.provider_id?),
-            reference: values.reference,
-            segment_id: None,
             to: field(&self.to).and_then(|to| recipient(&to)),
             from: field(&self.from),
             text: field(&self.text),
             at: time(self.at.query(record).first()?)?,
-            delivery: values.status.and_then(Status::delivery),
-            error_code: values.error_code,
-            cause: values.cause,
-            opted_out: values.status == Some(Status::OptedOut),
-            rejected: values.status == Some(Status::Rejected),
             segments: field(&self.segments).and_then(|count| count.parse().ok()),
             cost,
+            ..identified
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Configured lookups. A message counts as absent only if the response proves it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::Method;
@@ -9,12 +10,12 @@ use serde_json_path::JsonPath;
 use super::auth;
 use super::call::ConfiguredRequest;
 use super::conditions::{Conditions, JsonConditions, ParsedResponse, json_path};
+use super::fields::{RecordFields, StatusMap};
 use super::records::{RecordMatch, RecordMatcher};
 use super::template::{MESSAGE, TIMES};
 use super::variables;
 use crate::domain::evidence::capability::Lookup;
-use crate::domain::send::outcome::LookupResult;
-use crate::provider::response::clean_id;
+use crate::domain::evidence::log_record::LogRecord;
 use crate::provider::settings::CommonSettings;
 use crate::provider::{Credentials, LookupQuery, LookupStep, Response};
 use crate::section::{Section, values};
@@ -48,6 +49,8 @@ pub(in crate::provider::adapters) struct ConfiguredLookup {
     /// The array of records, or the one record.
     records: JsonPath,
     matching: RecordMatcher,
+    /// Without `status`, every record is an accepted message.
+    fields: RecordFields,
     /// `where`: further conditions on a record, such as its direction.
     only: JsonConditions,
     /// The conditions under which a response is known to be complete.
@@ -63,6 +66,7 @@ impl ConfiguredLookup {
         common: &CommonSettings,
         auth: Option<Option<Credentials>>,
         capability: Option<Lookup>,
+        statuses: Option<&Arc<StatusMap>>,
     ) -> Option<Self> {
         let own = if section.has("auth") {
             auth::read(&mut section, common)
@@ -87,6 +91,7 @@ impl ConfiguredLookup {
             Some(false) => RecordMatcher::read_recipient(&mut section),
             None => None,
         };
+        let fields = RecordFields::read_status(&mut section, statuses);
         let only = section.section("where").map(JsonConditions::read);
         let complete = section.section("complete").map(JsonConditions::read);
         let absent = section.section("absent").map(read_absent);
@@ -103,6 +108,7 @@ impl ConfiguredLookup {
             call: call?,
             records: records?,
             matching: matching?,
+            fields,
             only: only.unwrap_or_default(),
             complete,
             absent,
@@ -120,7 +126,7 @@ impl ConfiguredLookup {
             section.error("by", "a relay is searched by Message-ID: use \"reference\"");
             return None;
         }
-        let mut log = Self::read(section, common, Some(None), capability)?;
+        let mut log = Self::read(section, common, Some(None), capability, None)?;
         if let RecordMatcher::Reference { in_message_id, .. } = &mut log.matching {
             *in_message_id = true;
         }
@@ -150,7 +156,7 @@ impl ConfiguredLookup {
             .as_ref()
             .is_some_and(|absent| absent.hold(&seen))
         {
-            return LookupStep::Done(LookupResult::Absent);
+            return LookupStep::found(Vec::new());
         }
         if !response.is_success() {
             return lookup.failed(response, "the lookup failed");
@@ -160,11 +166,8 @@ impl ConfiguredLookup {
         };
         match self.search(lookup, &records) {
             Err(why) => LookupStep::failed(why),
-            Ok(RecordMatches { ids, .. }) if !ids.is_empty() => {
-                LookupStep::Done(LookupResult::Found(ids))
-            }
-            Ok(RecordMatches { unasked, .. }) if self.is_complete(&seen, unasked) => {
-                LookupStep::Done(LookupResult::Absent)
+            Ok(found) if found.has_accepted() || self.is_complete(&seen, found.unasked) => {
+                LookupStep::found(found.records)
             }
             Ok(RecordMatches { unasked: true, .. }) => LookupStep::failed(
                 "no matching record, but unrelated ones: the log ignored the filter",
@@ -183,25 +186,21 @@ impl ConfiguredLookup {
         let mut unreadable = None;
         for record in records {
             let counts = self.only.hold(record);
-            match self.matching.record(lookup, record, by_time) {
+            match self.matching.record(lookup, record, &self.fields, by_time) {
                 Ok(RecordMatch::Unrelated) => search.unasked = true,
                 Ok(RecordMatch::Other) => {}
                 // `where` identifies it as another kind of record.
                 Ok(RecordMatch::Ours(_)) | Err(_) if !counts && self.only.are_present(record) => {}
-                Ok(RecordMatch::Ours(id)) if counts => {
-                    search.ids.push(clean_id(&id).unwrap_or_default())
-                }
+                Ok(RecordMatch::Ours(record)) if counts => search.records.push(*record),
                 Ok(RecordMatch::Ours(_)) => {
                     unreadable = Some("a matching record without a field that `where` names");
                 }
                 Err(why) => unreadable = Some(why),
             }
         }
-        search.ids.sort();
-        search.ids.dedup();
         // A match by reference is certain even if other records are unreadable.
         let is_certain =
-            matches!(self.matching, RecordMatcher::Reference { .. }) && !search.ids.is_empty();
+            matches!(self.matching, RecordMatcher::Reference { .. }) && search.has_accepted();
         match unreadable.filter(|_| !is_certain) {
             Some(why) => Err(why),
             None => Ok(search),
@@ -220,9 +219,15 @@ impl ConfiguredLookup {
 
 #[derive(Default)]
 struct RecordMatches {
-    ids: Vec<String>,
+    records: Vec<LogRecord>,
     /// Whether any record contradicts the filter.
     unasked: bool,
+}
+
+impl RecordMatches {
+    fn has_accepted(&self) -> bool {
+        self.records.iter().any(|record| !record.rejected)
+    }
 }
 
 /// `None` if the path is absent: an error in a 200 response must not look like an empty log.

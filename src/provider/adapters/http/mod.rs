@@ -185,8 +185,10 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
         Some(lookup) => lookup::read_capability(lookup),
         None => Some(Lookup::None),
     };
-    let log = lookup.map(|lookup| ConfiguredLookup::read(lookup, common, auth.clone(), look_up));
     let statuses = section.section("statuses").map(StatusMap::read);
+    let log = lookup.map(|lookup| {
+        ConfiguredLookup::read(lookup, common, auth.clone(), look_up, statuses.as_ref())
+    });
     let listing = section.section("listing").and_then(|listing| {
         let (auth, times) = (
             auth.clone().flatten(),

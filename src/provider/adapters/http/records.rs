@@ -6,10 +6,13 @@ use serde_json_path::JsonPath;
 
 use super::conditions::json_path;
 use super::extract::first;
+use super::fields::RecordFields;
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::smart_encoding;
 use crate::domain::message::notification::Kind;
 use crate::domain::recipient;
 use crate::provider::LookupQuery;
+use crate::provider::response::clean_id;
 use crate::section::{Section, values};
 
 /// Unix time in milliseconds passed this in 1973; in seconds it will in 5138.
@@ -35,8 +38,8 @@ pub(super) enum RecordMatcher {
 
 /// The result of matching one record.
 pub(super) enum RecordMatch {
-    /// A match, with the provider's id.
-    Ours(String),
+    /// A match, with the fields that were compared.
+    Ours(Box<LogRecord>),
     /// Another message that satisfies the filter.
     Other,
     /// A record that contradicts the filter, which the log must have ignored.
@@ -77,6 +80,7 @@ impl RecordMatcher {
         &self,
         lookup: &LookupQuery<'_>,
         record: &Value,
+        fields: &RecordFields,
         by_time: bool,
     ) -> Result<RecordMatch, &'static str> {
         let message = &lookup.message;
@@ -98,9 +102,11 @@ impl RecordMatcher {
                 if !found.eq_ignore_ascii_case(&key) {
                     return Ok(RecordMatch::Unrelated);
                 }
-                Ok(RecordMatch::Ours(
-                    id.as_ref().and_then(|id| first(id, record)).unwrap_or(key),
-                ))
+                Ok(RecordMatch::Ours(Box::new(LogRecord {
+                    provider_id: id.as_ref().and_then(|id| clean_id(&first(id, record)?)),
+                    reference: Some(message.send_key),
+                    ..fields.log_record(record)
+                })))
             }
             Self::Recipient { to, at, text, id } => {
                 let to = first(to, record).ok_or("a record without a recipient")?;
@@ -133,9 +139,14 @@ impl RecordMatcher {
                         return Ok(RecordMatch::Other);
                     }
                 }
-                first(id, record)
-                    .map(RecordMatch::Ours)
-                    .ok_or("a matching record without an id")
+                let id = first(id, record).ok_or("a matching record without an id")?;
+                Ok(RecordMatch::Ours(Box::new(LogRecord {
+                    provider_id: Some(clean_id(&id).unwrap_or_default()),
+                    to: Some(message.to.to_owned()),
+                    text: text.as_ref().and(message.content.text.clone()),
+                    at,
+                    ..fields.log_record(record)
+                })))
             }
         }
     }

@@ -8,6 +8,9 @@ use crate::provider::adapters::span::Span;
 /// The maximum.
 const PAGE_SIZE: u32 = 1000;
 
+/// The status for too many messages to one number. A request that gets it is retried, so its record must allow that.
+const HOURLY_LIMIT: u32 = 20;
+
 #[derive(Deserialize)]
 struct InfobipListPage<'a> {
     #[serde(borrow)]
@@ -17,8 +20,9 @@ struct InfobipListPage<'a> {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct InfobipListItem<'a> {
-    sent_at: Timestamp,
+pub(super) struct InfobipListItem<'a> {
+    #[serde(default)]
+    sent_at: Value,
     sender: Option<String>,
     destination: Option<String>,
     message_count: Option<u32>,
@@ -69,22 +73,25 @@ impl LogListing for Infobip {
 }
 
 impl InfobipListItem<'_> {
-    fn record(self) -> Option<LogRecord> {
+    pub(super) fn record(self) -> Option<LogRecord> {
         let rejected = self.message.status.group_id == REJECTED;
-        let receipt = receipts::parse_status(&self.message);
+        let mut receipt = receipts::parse_status(&self.message);
         if rejected && receipt.is_none() {
             return None;
+        }
+        if self.message.status.id == HOURLY_LIMIT {
+            receipt = receipt.map(|it| it.caused_by(Some(FailureCause::Route)));
         }
         let (amount, currency) = (&self.price["pricePerMessage"], &self.price["currency"]);
         Some(LogRecord {
             provider_id: clean_id(&self.message.message_id),
-            reference: self.message.message_id.parse().ok().filter(|_| !rejected),
+            reference: self.message.message_id.parse().ok(),
             to: self.destination.as_deref().map(e164),
             from: self.sender,
             rejected,
             segments: self.message_count,
             cost: Cost::parse(&scalar(amount), &scalar(currency)),
-            ..status_record(self.sent_at.0, receipt)
+            ..status_record(record_time(&self.sent_at), receipt)
         })
     }
 }

@@ -15,6 +15,7 @@ use secrecy::ExposeSecret;
 use serde_json::value::RawValue;
 use url::Url;
 
+use self::listing::InfobipListItem;
 use super::prelude::*;
 use crate::domain::limit::rate::Rate;
 use crate::provider::webhook::{BasicAuth, parse_events};
@@ -175,7 +176,7 @@ struct InfobipError {
 #[derive(Deserialize)]
 struct InfobipLog<'a> {
     #[serde(borrow)]
-    results: Vec<InfobipMessage<'a>>,
+    results: Vec<InfobipListItem<'a>>,
 }
 
 /// A delivery report for several messages.
@@ -284,12 +285,11 @@ impl Adapter for Infobip {
         let Some(found) = response.success_json::<InfobipLog<'_>>() else {
             return lookup.failed(response, "the lookup failed");
         };
-        let others = found.results.iter().any(|message| message.message_id != id);
-        let was_taken = |message: &InfobipMessage<'_>| {
-            message.message_id == id && message.status.group_id != REJECTED
-        };
-        let ids = found.results.iter().any(was_taken).then_some(id.clone());
-        LookupStep::by_reference(Vec::from_iter(ids), others)
+        let records = found
+            .results
+            .into_iter()
+            .filter_map(InfobipListItem::record);
+        LookupStep::by_reference(lookup.message.send_key, records)
     }
 
     /// The published limit of `GET /sms/3/logs`.

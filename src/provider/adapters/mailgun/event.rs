@@ -3,13 +3,14 @@
 use chrono::{DateTime, Utc};
 use serde_json::{Map, Value};
 
+use crate::provider::adapters::paging::{bare_address, status_record};
 use crate::provider::adapters::prelude::*;
 
 /// One event. Several fields have no fixed type.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct MailgunEvent {
-    pub(super) recipient: Option<String>,
+    recipient: Option<String>,
     pub(super) event: String,
     /// For a failure: `permanent` or `temporary`.
     severity: Option<String>,
@@ -53,19 +54,36 @@ impl MailgunEvent {
         self.at().is_none_or(|at| from <= at && at <= until)
     }
 
-    pub(super) fn at(&self) -> Option<DateTime<Utc>> {
+    fn at(&self) -> Option<DateTime<Utc>> {
         #[expect(clippy::cast_possible_truncation, reason = "whole seconds are wanted")]
         let seconds = self.timestamp? as i64;
         DateTime::from_timestamp(seconds, 0)
     }
 
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
+    fn header(&self, name: &str) -> Option<&str> {
         self.message["headers"][name].as_str()
     }
 
     /// The id of the send response, without its angle brackets.
-    pub(super) fn message_id(&self) -> Option<String> {
+    fn message_id(&self) -> Option<String> {
         clean_id(self.header("message-id")?.trim_matches(['<', '>']))
+    }
+
+    pub(super) fn record(&self) -> LogRecord {
+        let (reference, rejected) = (self.reference().parse().ok(), self.event == "rejected");
+        // The To header of a copy may name other people, but a rejection has nothing else.
+        let shown = self
+            .header("to")
+            .filter(|_| rejected || reference.is_none());
+        LogRecord {
+            provider_id: self.message_id(),
+            reference,
+            to: self.recipient.as_deref().or(shown).map(bare_address),
+            from: self.header("from").map(bare_address),
+            text: self.header("subject").map(str::to_owned),
+            rejected,
+            ..status_record(self.at().unwrap_or(LogRecord::UNDATED), self.receipt())
+        }
     }
 
     pub(super) fn receipt(&self) -> Option<Receipt> {

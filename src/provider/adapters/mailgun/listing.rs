@@ -54,13 +54,7 @@ impl LogListing for Mailgun {
     /// The listing ends with an empty page, which has a link too.
     fn page(&self, _: &PageQuery<'_>, response: &Response) -> Result<LogPage, String> {
         let list: MailgunListPage<'_> = parse_envelope(response)?;
-        let mut undated = 0;
-        let mut page = parse_records(&list.items, |item: MailgunListItem| {
-            let at = item.event.at();
-            undated += u32::from(at.is_none());
-            item.record(at?)
-        });
-        page.unreadable += undated;
+        let mut page = parse_records(&list.items, MailgunListItem::outbound_record);
         match list.paging {
             _ if list.items.is_empty() => {}
             Some(paging) => page.next = Some(next_url(&self.base, &paging.next)?.into()),
@@ -77,29 +71,16 @@ impl LogListing for Mailgun {
 }
 
 impl MailgunListItem {
-    fn record(self, at: DateTime<Utc>) -> Option<LogRecord> {
+    fn outbound_record(self) -> Option<LogRecord> {
         let event = self.event;
-        let receipt = event.receipt()?;
+        let record = Some(event.record()).filter(|it| it.delivery.is_some())?;
         let flag = |name: &str| self.flags[name].as_bool();
         let is_inbound = flag("is-routed") == Some(true)
             || event.event == "accepted" && flag("is-authenticated") == Some(false);
         // A callback is Mailgun's own attempt to post a webhook.
-        if flag("is-callback") == Some(true) || is_inbound && receipt.reference.is_none() {
+        if flag("is-callback") == Some(true) || is_inbound && record.reference.is_none() {
             return None;
         }
-        let rejected = event.event == "rejected";
-        // The To header of a copy may name other people, but a rejection has nothing else.
-        let shown = event.header("to");
-        let shown = shown.filter(|_| rejected || receipt.reference.is_none());
-        let to = event.recipient.as_deref().or(shown);
-        Some(LogRecord {
-            provider_id: receipt.provider_id.clone(),
-            reference: receipt.reference.filter(|_| !rejected),
-            to: to.map(bare_address),
-            from: event.header("from").map(bare_address),
-            text: event.header("subject").map(str::to_owned),
-            rejected,
-            ..status_record(at, Some(receipt))
-        })
+        Some(record)
     }
 }

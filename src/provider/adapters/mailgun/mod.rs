@@ -277,7 +277,7 @@ impl Adapter for Mailgun {
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
         let reference = lookup.message.send_key;
         let spellings = spellings(lookup.message.to);
-        let mut ids = Vec::new();
+        let mut ours = Vec::new();
         let mut has_unreadable = false;
         let mut read = 0;
         let mut next = None;
@@ -287,10 +287,7 @@ impl Adapter for Mailgun {
             };
             for event in &page.items {
                 match event.is_ours(&reference.to_string()) {
-                    Some(true) => {
-                        let id = event.message_id().unwrap_or_default();
-                        ids.push(record_id(&id, reference));
-                    }
+                    Some(true) => ours.push(event.record()),
                     Some(false) => {}
                     None => has_unreadable |= event.is_within(lookup),
                 }
@@ -298,8 +295,8 @@ impl Adapter for Mailgun {
             read += usize::from(page.items.is_empty());
             next = (!page.items.is_empty()).then_some(page.paging.next);
         }
-        if !ids.is_empty() {
-            return LookupStep::found(ids);
+        if ours.iter().any(|record| !record.rejected) {
+            return LookupStep::found(ours);
         }
         let url = match (next, spellings.get(read)) {
             (Some(next), _) => match self.base.same_origin(&next) {
@@ -317,7 +314,7 @@ impl Adapter for Mailgun {
                 self.base
                     .query(&format!("v3/{}/events", self.domain), query)
             }
-            (None, None) => return LookupStep::among(ids, has_unreadable),
+            (None, None) => return LookupStep::among(ours, has_unreadable),
         };
         LookupStep::get(url, &self.reading)
     }

@@ -2,7 +2,7 @@
 
 use chrono::LocalResult;
 
-use super::{Postmark, PostmarkRecord};
+use super::Postmark;
 use crate::domain::gate::wall_clock;
 use crate::provider::adapters::paging::*;
 use crate::provider::adapters::prelude::*;
@@ -25,14 +25,17 @@ struct PostmarkListPage<'a> {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct PostmarkListItem {
-    received_at: Timestamp,
+pub(super) struct PostmarkListItem {
+    #[serde(default)]
+    received_at: Value,
     #[serde(default)]
     recipients: Value,
     from: Option<String>,
     subject: Option<String>,
-    #[serde(flatten)]
-    email: PostmarkRecord,
+    #[serde(rename = "MessageID")]
+    message_id: String,
+    #[serde(default)]
+    metadata: Value,
 }
 
 impl LogListing for Postmark {
@@ -118,15 +121,15 @@ fn eastern_time() -> Result<TimeZone, &'static str> {
 }
 
 impl PostmarkListItem {
-    fn record(self) -> LogRecord {
-        let reference = self.email.metadata.get(REFERENCE);
+    pub(super) fn record(self) -> LogRecord {
+        let reference = self.metadata.get(REFERENCE);
         LogRecord {
-            provider_id: clean_id(&self.email.message_id),
+            provider_id: clean_id(&self.message_id),
             reference: reference.and_then(|text| text.as_str()?.parse().ok()),
             to: self.recipients[0].as_str().map(bare_address),
             from: self.from.as_deref().map(bare_address),
             text: self.subject,
-            ..status_record(self.received_at.0, None)
+            ..status_record(record_time(&self.received_at), None)
         }
     }
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use reqwest::header::{ACCEPT, HeaderName, HeaderValue};
 
+use self::listing::PostmarkListItem;
 use super::prelude::*;
 use crate::domain::message::email_headers::find;
 use crate::provider::email_headers::HeaderLine;
@@ -160,16 +161,7 @@ struct PostmarkResponse<'a> {
 #[serde(rename_all = "PascalCase")]
 struct PostmarkLog {
     total_count: u64,
-    messages: Vec<PostmarkRecord>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct PostmarkRecord {
-    #[serde(rename = "MessageID")]
-    message_id: String,
-    #[serde(default)]
-    metadata: BTreeMap<String, serde_json::Value>,
+    messages: Vec<PostmarkListItem>,
 }
 
 impl Adapter for Postmark {
@@ -262,16 +254,11 @@ impl Adapter for Postmark {
         let Some(found) = response.success_json::<PostmarkLog>() else {
             return lookup.failed(response, "the lookup failed");
         };
-        let is_ours = |record: &&PostmarkRecord| {
-            record
-                .metadata
-                .get(REFERENCE)
-                .and_then(|value| value.as_str())
-                == Some(&reference)
-        };
-        let ours = found.messages.iter().filter(is_ours);
-        let ids = ours.map(|record| record_id(&record.message_id, lookup.message.send_key));
-        LookupStep::by_reference(ids.collect(), found.total_count > 0)
+        if found.messages.is_empty() && found.total_count > 0 {
+            return LookupStep::failed("the log counts messages that it does not return");
+        }
+        let records = found.messages.into_iter().map(PostmarkListItem::record);
+        LookupStep::by_reference(lookup.message.send_key, records)
     }
 
     fn is_hidden_by(&self, header: ScopeHeader, value: &str) -> bool {

@@ -70,16 +70,27 @@ impl PostmarkEvent {
         let cause = failure_cause(bounce, details);
         let reply = self.details.filter(|_| delivery == Delivery::Forwarded);
         let reason = reply.as_deref().unwrap_or(bounce);
-        let receipt = Receipt {
+        let mut receipt = Receipt {
             reference: Reference::parse(self.metadata),
-            provider_id: self.message_id.as_deref().and_then(clean_id),
+            provider_id: self
+                .message_id
+                .as_deref()
+                .filter(|id| id.parse() != Ok(Uuid::nil()))
+                .and_then(clean_id),
             opted_out: bounce == "Unsubscribe"
                 || unsubscribed && self.record_type == "SubscriptionChange",
             at: self.delivered_at.or(self.bounced_at).or(self.changed_at),
             text: sanitize(reason, 100),
             ..email_receipt(delivery, reason).caused_by(cause)
         };
-        Some(receipt.sent_to(self.email.or(self.recipient).as_deref()))
+        let address = self.email.or(self.recipient);
+        // An unsubscription from a broadcast stream may name no message.
+        if receipt.opted_out && receipt.reference.is_none() && receipt.provider_id.is_none() {
+            receipt.beyond = address
+                .clone()
+                .map_or(ReceiptScope::Nothing, ReceiptScope::Of);
+        }
+        Some(receipt.sent_to(address.as_deref()))
     }
 }
 

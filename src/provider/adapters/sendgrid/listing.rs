@@ -1,6 +1,6 @@
 //! Lists SendGrid's Email Logs, which have no paging. The list has no custom arguments.
 
-use super::{SendGrid, SendGridLogQuery, SendGridSummary, base_id, receipts};
+use super::{SendGrid, SendGridLogQuery, base_id, receipts};
 use crate::provider::adapters::paging::*;
 use crate::provider::adapters::prelude::*;
 use crate::provider::adapters::span::Span;
@@ -15,14 +15,15 @@ struct SendGridListPage<'a> {
 }
 
 #[derive(Deserialize)]
-struct SendGridListItem {
-    sg_message_id_created_at: Timestamp,
+pub(super) struct SendGridListItem {
+    #[serde(default)]
+    sg_message_id_created_at: Value,
     from_email: Option<String>,
     subject: Option<String>,
     status: Option<String>,
     reason: Option<String>,
-    #[serde(flatten)]
-    email: SendGridSummary,
+    pub(super) sg_message_id: String,
+    pub(super) to_email: String,
 }
 
 impl LogListing for SendGrid {
@@ -90,15 +91,15 @@ fn event_of(status: &str) -> (&str, &str) {
 }
 
 impl SendGridListItem {
-    fn record(self) -> LogRecord {
+    pub(super) fn record(self) -> LogRecord {
         let (event, kind) = event_of(self.status.as_deref().unwrap_or_default());
         let receipt = receipts::parse_status(event, kind, "", &self.reason.unwrap_or_default());
         LogRecord {
-            provider_id: clean_id(base_id(&self.email.sg_message_id)),
-            to: Some(self.email.to_email),
+            provider_id: clean_id(base_id(&self.sg_message_id)),
+            to: Some(self.to_email),
             from: self.from_email,
             text: self.subject,
-            ..status_record(self.sg_message_id_created_at.0, receipt)
+            ..status_record(record_time(&self.sg_message_id_created_at), receipt)
         }
     }
 }

@@ -170,19 +170,12 @@ struct SendGridContent<'a> {
 /// `POST /v3/logs`.
 #[derive(Deserialize)]
 struct SendGridLog {
-    messages: Vec<SendGridSummary>,
-}
-
-#[derive(Deserialize)]
-struct SendGridSummary {
-    sg_message_id: String,
-    to_email: String,
+    messages: Vec<listing::SendGridListItem>,
 }
 
 /// `GET /v3/logs/{sg_message_id}`. The custom arguments are on the email, or only on its events.
 #[derive(Deserialize)]
 struct SendGridDetails {
-    sg_message_id: String,
     #[serde(default)]
     custom_args: Option<BTreeMap<String, Value>>,
     events: Vec<SendGridLogEvent>,
@@ -302,7 +295,7 @@ impl Adapter for SendGrid {
             return LookupStep::request(request.with_credentials(&self.key));
         }
         let (lists, details) = responses.split_at(spellings.len());
-        let mut ids = Vec::new();
+        let mut emails = BTreeMap::new();
         for list in lists {
             let Some(SendGridLog { messages }) = list.success_json() else {
                 return lookup.failed(list, "the lookup failed");
@@ -313,12 +306,10 @@ impl Adapter for SendGrid {
                         "the log returned emails to other recipients: it ignored the recipient filter",
                     );
                 }
-                ids.push(email.sg_message_id);
+                emails.insert(email.sg_message_id.clone(), email.record());
             }
         }
-        ids.sort();
-        ids.dedup();
-        if let Some(next) = ids.get(details.len()) {
+        if let Some(next) = emails.keys().nth(details.len()) {
             let Some(url) = self.base.segment("v3/logs", next) else {
                 return LookupStep::failed("the log returned an invalid message id");
             };
@@ -327,12 +318,15 @@ impl Adapter for SendGrid {
         let reference = lookup.message.send_key;
         let mut ours = Vec::new();
         let mut has_unreadable = false;
-        for response in details {
+        for (response, record) in details.iter().zip(emails.into_values()) {
             let Some(email) = response.success_json::<SendGridDetails>() else {
                 return lookup.failed(response, "the lookup failed");
             };
             match email.is_ours(&reference.to_string()) {
-                Some(true) => ours.push(record_id(base_id(&email.sg_message_id), reference)),
+                Some(true) => ours.push(LogRecord {
+                    reference: Some(reference),
+                    ..record
+                }),
                 Some(false) => {}
                 None => has_unreadable = true,
             }

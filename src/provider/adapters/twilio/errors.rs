@@ -8,6 +8,13 @@ pub(super) fn meaning(code: &str) -> Option<Meaning> {
     Some(match code.parse::<u32>().ok()? {
         // The webhook URL is invalid; suspended or out of credit; barred from sending.
         21609 | 30002 | 30037 => Meaning::ACCOUNT,
+        // The account is not active, or has reached its limit of messages. 63038 is the daily one.
+        10001 | 20003 | 20005 | 30454 | 63038 | 90010 => Meaning::ACCOUNT,
+        // Twilio's own errors. In a response, they do not say whether the message was sent.
+        12400 | 20500 | 20503 | 20504 => Meaning {
+            outcome: |response, detail| response.unknown(Doubt::ServerError, detail),
+            ..Meaning::NETWORK
+        },
         // The Messaging Service has no numbers, so it reaches no country.
         21704 => Meaning {
             scope: ReceiptScope::Sender,
@@ -19,8 +26,8 @@ pub(super) fn meaning(code: &str) -> Option<Meaning> {
         30018 | 30024 | 30032 | 30034 | 30035 | 30040..=30042 => Meaning::SENDER,
         // 30043 is an international message on a domestic gateway.
         21612 | 21657 | 30043 => Meaning::NO_ROUTE,
-        // The sender's queue is full; its campaign exceeds a carrier's rate.
-        21611 | 30001 | 30022 => Meaning {
+        // Too many requests; the sender's queue is full; its campaign exceeds a carrier's rate.
+        20429 | 21611 | 30001 | 30022 => Meaning {
             outcome: |response, detail| response.not_sent(NotSent::Throttled, detail),
             ..Meaning::NETWORK
         },

@@ -2,7 +2,7 @@
 
 use chrono::{NaiveTime, TimeDelta};
 
-use super::{TRIAL, Twilio, TwilioMessage, receipts};
+use super::{TRIAL, Twilio, receipts};
 use crate::domain::recipient::without_rcs_prefix;
 use crate::provider::adapters::paging::*;
 use crate::provider::adapters::prelude::*;
@@ -20,6 +20,9 @@ const END_MARGIN: TimeDelta = TimeDelta::hours(QUEUE_HOURS as i64 + 24);
 /// The error code for a resource that does not exist.
 const NOT_FOUND: &str = "20404";
 
+/// The status of a message that never left Twilio, which includes the requests that it refused.
+const FAILED: &str = "failed";
+
 #[derive(Deserialize)]
 struct TwilioListPage<'a> {
     #[serde(borrow)]
@@ -28,16 +31,23 @@ struct TwilioListPage<'a> {
 }
 
 #[derive(Deserialize)]
-struct TwilioListItem {
+pub(super) struct TwilioListItem {
+    sid: String,
     date_created: Timestamp,
-    direction: String,
+    pub(super) direction: String,
+    to: Option<String>,
+    from: Option<String>,
+    pub(super) messaging_service_sid: Option<String>,
+    body: Option<String>,
+    #[serde(default)]
+    status: Value,
+    #[serde(default)]
+    error_code: Value,
     #[serde(default)]
     num_segments: Value,
     #[serde(default)]
     price: Value,
     price_unit: Option<String>,
-    #[serde(flatten)]
-    message: TwilioMessage,
 }
 
 impl LogListing for Twilio {
@@ -99,7 +109,7 @@ impl LogListing for Twilio {
         }
         let code = cells.error_code.filter(|code| *code != "0");
         let code = code.unwrap_or_default();
-        record.rejected = is_refusal(cells.status, code);
+        record.rejected = cells.status == FAILED;
         set_status(record, receipts::parse_status(cells.status, code))
     }
 
@@ -137,46 +147,34 @@ impl SendQueue for Twilio {
     }
 }
 
-/// Whether it may be the record of a refused request, whose codes are 21xxx.
-fn is_refusal(status: &str, code: &str) -> bool {
-    status == "failed" && code.starts_with("21")
-}
-
 /// The text that was requested. `None` if the account redacts bodies.
 fn own_text(body: &str) -> Option<String> {
     let body = body.trim().strip_prefix(TRIAL).unwrap_or(body);
     (!body.is_empty()).then(|| body.to_owned())
 }
 
-impl TwilioMessage {
-    pub(super) fn is_rejected(&self) -> bool {
-        is_refusal(&scalar(&self.status), &scalar(&self.error_code))
-    }
-}
-
 impl TwilioListItem {
     fn inbound_text(&self) -> Option<InboundText> {
-        let message = &self.message;
-        let (from, to) = (message.from.as_deref()?, message.to.as_deref());
+        let (from, to) = (self.from.as_deref()?, self.to.as_deref());
         Some(InboundText {
             listed_at: Some(self.date_created.0),
-            service: message.messaging_service_sid.clone(),
-            ..InboundText::new(Some(&message.sid), from, to, message.body.as_deref()?)
+            service: self.messaging_service_sid.clone(),
+            ..InboundText::new(Some(&self.sid), from, to, self.body.as_deref()?)
         })
     }
 
-    fn record(self) -> LogRecord {
-        let (status, code) = (
-            scalar(&self.message.status),
-            scalar(&self.message.error_code),
-        );
+    pub(super) fn record(self) -> LogRecord {
+        let (status, code) = (scalar(&self.status), scalar(&self.error_code));
         let segments = scalar(&self.num_segments).parse().ok();
         LogRecord {
-            provider_id: clean_id(&self.message.sid),
-            to: (self.message.to.as_deref()).map(|to| without_rcs_prefix(to).to_owned()),
-            from: self.message.from.or(self.message.messaging_service_sid),
-            text: self.message.body.as_deref().and_then(own_text),
-            rejected: is_refusal(&status, &code),
+            provider_id: clean_id(&self.sid),
+            to: self
+                .to
+                .as_deref()
+                .map(|to| without_rcs_prefix(to).to_owned()),
+            from: self.from.or(self.messaging_service_sid),
+            text: self.body.as_deref().and_then(own_text),
+            rejected: status == FAILED,
             segments: segments.filter(|count| *count > 0),
             cost: Cost::parse(&scalar(&self.price), &self.price_unit.unwrap_or_default()),
             ..status_record(self.date_created.0, receipts::parse_status(&status, &code))

@@ -11,14 +11,12 @@ mod errors;
 mod listing;
 mod receipts;
 
-use chrono::{DateTime, FixedOffset, TimeDelta};
+use chrono::TimeDelta;
 use secrecy::SecretString;
 use serde_json::Value;
 use url::{Url, form_urlencoded};
 
 use super::prelude::*;
-use crate::domain::evidence::matching::is_same_text;
-use crate::domain::recipient::{phone, without_rcs_prefix};
 use crate::provider::base_url::label;
 use crate::provider::webhook;
 
@@ -140,21 +138,9 @@ fn address(section: &mut Section<'_, '_>) -> String {
     format!("https://api.{edge}.{region}.twilio.com")
 }
 
-/// A message, in the send response and in the log.
 #[derive(Deserialize)]
-struct TwilioMessage {
+struct TwilioAccepted {
     sid: String,
-    direction: Option<String>,
-    to: Option<String>,
-    from: Option<String>,
-    messaging_service_sid: Option<String>,
-    body: Option<String>,
-    /// RFC 2822, to the second.
-    date_created: Option<String>,
-    #[serde(default)]
-    status: Value,
-    #[serde(default)]
-    error_code: Value,
 }
 
 #[derive(Deserialize)]
@@ -167,7 +153,7 @@ struct TwilioError {
 /// `GET …/Messages.json`.
 #[derive(Deserialize)]
 struct TwilioPage {
-    messages: Vec<TwilioMessage>,
+    messages: Vec<listing::TwilioListItem>,
     next_page_uri: Option<String>,
 }
 
@@ -205,7 +191,7 @@ impl Adapter for Twilio {
 
     fn outcome(&self, response: &Response) -> Outcome {
         if response.is_success() {
-            let sid = response.json::<TwilioMessage>().map(|record| record.sid);
+            let sid = response.json::<TwilioAccepted>().map(|record| record.sid);
             return response.accepted(sid.as_deref());
         }
         let Some(error) = response.json::<TwilioError>() else {
@@ -214,6 +200,10 @@ impl Adapter for Twilio {
         let detail = format!("{} {}", error.code, error.message);
         let code = error.code.to_string();
         let outcome = match (response.status, errors::meaning(&code)) {
+            // The daily cap lasts for hours, and slowing down does not help.
+            (429, Some(meaning)) if meaning.scope == ReceiptScope::Account => {
+                (meaning.outcome)(response, &detail)
+            }
             (429, _) => response.not_sent(NotSent::Throttled, &detail),
             (400 | 422, Some(meaning)) => (meaning.outcome)(response, &detail),
             (400 | 422, None) => response.refused(&detail),
@@ -228,36 +218,44 @@ impl Adapter for Twilio {
             let query = [("To", lookup.message.to), ("PageSize", PAGE)];
             return ask(self.base.query(&self.messages, query));
         }
-        let mut ours = Vec::new();
+        let (from, until) = lookup.time_range();
+        let mut records = Vec::new();
         let mut next = None;
         for response in responses {
             let Some(page) = response.success_json::<TwilioPage>() else {
                 return lookup.failed(response, "the lookup failed");
             };
-            let Some(ages) = page
-                .messages
-                .iter()
-                .map(TwilioMessage::created)
-                .collect::<Option<Vec<_>>>()
-            else {
-                return LookupStep::failed("the log has a message without a timestamp");
-            };
-            let is_past = !ages.is_empty() && ages.iter().all(|at| *at < lookup.from - SPARE);
-            next = page.next_page_uri.filter(|_| !is_past);
-            for record in &page.messages {
-                match record.matches(lookup) {
-                    Ok(true) => ours.push(record_id(&record.sid, lookup.message.send_key)),
-                    Ok(false) => {}
-                    Err(why) => return LookupStep::failed(why),
+            let mut is_past = !page.messages.is_empty();
+            for item in page.messages {
+                let is_request = item.direction == "outbound-api";
+                let service = item.messaging_service_sid.clone();
+                let mut record = item.record();
+                if record.to.as_deref() != Some(lookup.message.to) {
+                    return LookupStep::failed(
+                        "the log returned SMS to other recipients: it ignored the recipient filter",
+                    );
                 }
+                is_past &= record.at < lookup.from - SPARE;
+                if !is_request || !(from..=until).contains(&record.at) {
+                    continue;
+                }
+                // A Messaging Service picks the number, so only its SID identifies our sender.
+                record.from = service
+                    .filter(|sid| lookup.message.sender() == Ok(sid.as_str()))
+                    .or(record.from);
+                if record.from.is_none() && !record.rejected {
+                    return LookupStep::failed("the log has a message without its sender");
+                }
+                records.push(record);
             }
+            next = page.next_page_uri.filter(|_| !is_past);
         }
         match next {
             Some(next) => match self.base.same_origin(&next) {
                 Some(next) => ask(next),
                 None => LookupStep::failed("the log's next page is on another origin"),
             },
-            None => LookupStep::found(ours),
+            None => LookupStep::found(records),
         }
     }
 
@@ -274,10 +272,15 @@ impl Adapter for Twilio {
         Some(Request::get(url).with_credentials(&self.credentials))
     }
 
-    /// A restricted key without the permission gets a 401 too.
+    /// A restricted key without the permission gets a 401 too, and so does an account without funds.
     fn credentials_fault(&self, response: &Response) -> CredentialsFault {
         match response.json::<TwilioError>() {
             Some(TwilioError { code: 70051, .. }) => CredentialsFault::MissingPermission,
+            Some(error) if error.message.contains("not active") => {
+                CredentialsFault::InactiveAccount(
+                    "the account is not active, usually for lack of funds: see its billing in Twilio's console",
+                )
+            }
             _ => CredentialsFault::of_status(response.status),
         }
     }
@@ -307,41 +310,4 @@ impl Adapter for Twilio {
 /// Whether the sender is the SID of a Messaging Service, which picks the number.
 fn is_service(sender: &str) -> bool {
     sender.len() == 34 && sender.starts_with("MG")
-}
-
-impl TwilioMessage {
-    fn created(&self) -> Option<DateTime<FixedOffset>> {
-        DateTime::parse_from_rfc2822(self.date_created.as_deref()?).ok()
-    }
-
-    /// Whether the record matches in direction, time, sender and body. An account may redact or rewrite bodies.
-    ///
-    /// Fails if the record is for another recipient, or incomplete.
-    fn matches(&self, lookup: &LookupQuery<'_>) -> Result<bool, &'static str> {
-        let message = &lookup.message;
-        if self.to.as_deref().map(without_rcs_prefix) != Some(message.to) {
-            return Err(
-                "the log returned SMS to other recipients: it ignored the recipient filter",
-            );
-        }
-        let (from, until) = lookup.time_range();
-        if !self.created().is_some_and(|at| from <= at && at <= until) {
-            return Ok(false);
-        }
-        let direction = self.direction.as_deref();
-        let senders = [self.from.as_deref(), self.messaging_service_sid.as_deref()];
-        let (Some(direction), [Some(_), _] | [_, Some(_)]) = (direction, senders) else {
-            return Err("the log has a message without its direction or sender");
-        };
-        // The log normalizes numbers to E.164.
-        let sender = message.sender().unwrap_or_default();
-        let sender = phone(sender, None).unwrap_or_else(|_| sender.to_owned());
-        let text = message.content.text.as_deref().unwrap_or_default();
-        let body = self.body.as_deref().unwrap_or_default().trim();
-        let body = body.strip_prefix(TRIAL).unwrap_or(body);
-        Ok(direction == "outbound-api"
-            && !self.is_rejected()
-            && senders.contains(&Some(&sender))
-            && is_same_text(text, body))
-    }
 }

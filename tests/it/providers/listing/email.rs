@@ -100,7 +100,7 @@ async fn mailgun_lists_outbound_events_until_an_empty_page() {
     insta::assert_snapshot!(summary(&log), @r"
     1 ours accepted
     2 ours bounced bounce
-    4 undelivered bounce rejected
+    4 ours undelivered bounce rejected
     5 delivered
     ");
     assert_eq!(

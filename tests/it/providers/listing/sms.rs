@@ -64,7 +64,7 @@ async fn twilio_lists_pages_of_a_thousand_outbound_messages() {
     insta::assert_snapshot!(summary(&log), @r"
     SM3 undelivered 30005
     SM4 undelivered 21610 opted_out rejected
-    SM5 undelivered 30001
+    SM5 undelivered 30001 rejected
     SM6
     ");
 }
@@ -140,7 +140,7 @@ async fn infobip_lists_by_cursor_and_a_rejection_proves_nothing() {
     let (log, _) = list(&account, &hour()).await.unwrap();
     insta::assert_snapshot!(summary(&log).replace(REFERENCE, "ID"), @r"
     ID ours undelivered EC_ABSENT_SUBSCRIBER
-    ID undelivered REJECTED_NETWORK rejected
+    ID ours undelivered REJECTED_NETWORK rejected
     ");
     let record = &log.records[0];
     assert_eq!(record.to.as_deref(), Some("+442079460018"));

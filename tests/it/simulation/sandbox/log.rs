@@ -106,3 +106,24 @@ async fn lookup_failures_follow_their_rate_and_seed() {
     assert_eq!(runs[0], runs[1]);
     assert_ne!(runs[0], runs[2]);
 }
+
+#[tokio::test]
+async fn a_refused_request_is_logged_only_on_request_and_is_no_send() {
+    let provider = Provider::start().await;
+    for log_refusals in [false, true] {
+        let script = json!({"r": ["fail_500", "drop", "bad_number"]});
+        provider
+            .put_plan(json!({"log_refusals": log_refusals, "script": script}))
+            .await;
+        for _ in 0..3 {
+            let _ = provider.send("r", None).await;
+        }
+    }
+    let records = provider.records("reference=r").await;
+    let found = Vec::from_iter(records.iter().map(|it| [&it["status"], &it["error_code"]]));
+    assert_eq!(
+        found,
+        [["failed", "internal_error"], ["failed", "bad_number"]]
+    );
+    assert_eq!(provider.sent("r").await, 0);
+}

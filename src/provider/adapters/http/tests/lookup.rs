@@ -48,7 +48,7 @@ fn lookup_result(adapter: &dyn Adapter, status: u16, body: &str) -> LookupResult
 }
 
 fn found(ids: &[&str]) -> LookupResult {
-    LookupResult::Found(ids.iter().map(|id| (*id).to_owned()).collect())
+    LookupResult::Found(ids.iter().copied().map(LogRecord::accepted).collect())
 }
 
 fn failed(response: &LookupResult) -> bool {
@@ -356,5 +356,28 @@ fn an_invalid_lookup_is_a_configuration_error() {
     for (by, more, expected) in table {
         let shown = errors(&format!("{SEND}\n[providers.p.lookup]\n{by}\n{more}\n"));
         assert!(shown.contains(expected), "{by} {more}\n{shown}");
+    }
+}
+
+#[test]
+fn a_lookup_reads_statuses_only_if_it_names_their_field() {
+    let statuses = "[providers.p.statuses]\nrejected = 'failed'\nopted_out = 'stop'\ncauses = { route = 'busy' }";
+    let result = |keys: &str, code: &str| {
+        let record = serde_json::json!({ "id": "m", "meta": { "ref": KEY }, "status": "failed", "code": code });
+        lookup_result(
+            &*by_reference(&format!("{keys}\n{statuses}")),
+            200,
+            &format!(r#"{{"records": [{record}]}}"#),
+        )
+    };
+    let keys = "status = '$.status'\nerror_code = '$.code'";
+    assert_eq!(result("", "stop"), found(&["m"]));
+    assert_eq!(result(keys, "busy"), LookupResult::Absent);
+    for code in ["stop", "unknown"] {
+        let result = result(keys, code);
+        assert!(
+            matches!(&result, LookupResult::Refused(it) if it.opted_out == (code == "stop")),
+            "{result:?}"
+        );
     }
 }

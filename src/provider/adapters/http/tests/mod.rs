@@ -19,6 +19,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::message::identity::send_key;
 use crate::domain::message::notification::{Content, Kind};
 use crate::domain::send::outcome::LookupResult;
@@ -73,11 +74,24 @@ fn message<'a>(to: &'a str, content: &'a Content) -> Message<'a> {
     }
 }
 
-/// The result of a lookup with one response.
+/// The result of a lookup with one response. Found records keep only their ids.
 fn look_up(adapter: &dyn Adapter, response: &Response) -> LookupResult {
     let responses = std::slice::from_ref(response);
     let search = adapter.look_up(&question(&content("hello")), responses);
-    search.into_result().expect("one answer is enough")
+    let crate::provider::LookupStep::Done(records) = search else {
+        panic!("one response is enough")
+    };
+    match records.map_or_else(Into::into, LookupResult::of) {
+        LookupResult::Found(records) => LookupResult::Found(
+            records
+                .iter()
+                .map(|it| LogRecord::accepted(it.id()))
+                .collect(),
+        ),
+        other @ (LookupResult::Refused(_) | LookupResult::Absent | LookupResult::Failed { .. }) => {
+            other
+        }
+    }
 }
 
 fn request(adapter: &dyn Adapter, content: &Content) -> Result<Request, RenderError> {
