@@ -4,17 +4,20 @@ mod export;
 mod export_summary;
 mod text;
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use crate::cli::exit::{COULD_NOT_RUN, DONE, USAGE};
 use crate::cli::resolve::ExportFormatArgs;
 use crate::config::Config;
 use crate::domain::evidence::reconciliation::{Finding, Reconciliation, ReconciliationStatus};
-use crate::ledger::query::filter::Moment;
+use crate::ledger::Ledger;
+use crate::ledger::query::filter::{Filter, Moment};
 use crate::ops::time;
 use crate::output::progress::Progress;
 use crate::output::terminal::{print_result, print_stderr};
@@ -29,6 +32,9 @@ use crate::signals::stop_on_signal;
 
 /// The default of `--since`.
 const DEFAULT_PERIOD: Duration = Duration::from_secs(86_400);
+
+/// The notifications by which an export's recipients and dates are recognized.
+const SAMPLE_ROWS: u32 = 5000;
 
 /// The exit code for discrepancies.
 const DISCREPANCIES: u8 = 1;
@@ -159,8 +165,8 @@ async fn compare(
                 provider.name
             ));
         }
+        let source = open(config, ledger, provider, &period, args).await?;
         let request = ReconcileRequest::manual(period, dry_run).named(name.clone());
-        let source = open(config, provider, args).await?;
         match reconciler.run(provider, request, source, &show).await {
             Ok(result) => {
                 reports.extend(result.map(|(report, findings)| ProviderReport { report, findings }))
@@ -203,7 +209,9 @@ fn select<'c>(config: &'c Config, args: &FullArgs) -> Result<Vec<&'c Provider>, 
 
 async fn open(
     config: &Config,
+    ledger: &Ledger,
     provider: &Provider,
+    period: &Range<DateTime<Utc>>,
     args: &FullArgs,
 ) -> Result<RecordSource, Failure> {
     let Some(paths) = &args.proof_file else {
@@ -219,7 +227,15 @@ async fn open(
         .pop()
         .filter(|_| regions.is_empty())
         .and_then(|it| it.national()));
-    let file = ExportPages::open(paths.clone(), options, provider.adapter.clone()).await;
+    let filter = Filter {
+        provider: Some(provider.name.to_string()),
+        since: Some(Moment::At(period.start)),
+        until: Some(Moment::At(period.end)),
+        ..Filter::default()
+    };
+    // A sample only helps to detect the format. The run itself reports an unreachable database.
+    let requested = ledger.rows(&filter, SAMPLE_ROWS).await.unwrap_or_default();
+    let file = ExportPages::open(paths.clone(), options, provider, requested).await;
     let file = file.map_err(|why| file_failure(args, &why))?;
     print_stderr(&format_args!("Reading {}.", file.format.columns.join(", ")));
     Ok(RecordSource::Export(file))

@@ -1,6 +1,7 @@
 //! Bulk decisions: the plan page, its confirmation, and the progress page.
 
 use std::collections::BTreeMap;
+use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use crate::import::proof::{DateOrder, ProofOptions, parse_status_definition, rol
 use crate::import::region::region;
 use crate::import::sheet::lines::encoding;
 use crate::ledger::operator::decisions::{Action, BulkDecision, ItemResult};
+use crate::lock::Mutex;
 use crate::ops::bulk::{
     self, BulkAction, BulkRequest, PlanGroup, ProofReport, ProofRequest, ProofSource, RestAction,
 };
@@ -36,6 +38,9 @@ use crate::output::rich_text::RichText;
 
 const SAMPLES: usize = 3;
 const MAX_GROUPS: usize = 20;
+
+/// The memory for a decision about an upload, in bytes: about 270,000 lines. A worker may have only 256 MiB.
+const MAX_PROOF_MEMORY: usize = 128 << 20;
 
 /// How long a confirmation waits for the decision to finish before it shows the progress.
 const CONFIRM_WAIT: Duration = Duration::from_secs(2);
@@ -101,16 +106,19 @@ struct SkippedRow {
 /// Shows the plan, and stores it for confirmation.
 pub(super) async fn prepare(
     State(console): State<Arc<Console>>,
-    AuthorizedForm(form): AuthorizedForm,
+    AuthorizedForm(mut form): AuthorizedForm,
 ) -> Result<ConsolePage, ConsoleError> {
     let retry = retry::bulk_form(&form);
-    match plan_page(&console, &form).await {
+    match plan_page(&console, &mut form).await {
         Ok(page) => Ok(page.with_context(context! { retry })),
         Err(error) => Err(error.with_form("bulk", retry)),
     }
 }
 
-async fn plan_page(console: &Console, form: &SubmittedForm) -> Result<ConsolePage, ConsoleError> {
+async fn plan_page(
+    console: &Console,
+    form: &mut SubmittedForm,
+) -> Result<ConsolePage, ConsoleError> {
     let query = ListQuery::parse(form.fields())?;
     let cancels = form.get("decision") == Some(Action::Cancel.as_str());
     let filter = if cancels {
@@ -196,8 +204,8 @@ async fn plan_page(console: &Console, form: &SubmittedForm) -> Result<ConsolePag
 }
 
 /// The uploaded export and its options. The fields are named after the flags of `nuncio resolve`.
-fn proof_file(form: &SubmittedForm) -> Result<ProofRequest, ConsoleError> {
-    let file = form.file.as_ref();
+fn proof_file(form: &mut SubmittedForm) -> Result<ProofRequest, ConsoleError> {
+    let file = form.file.take();
     let file = file.ok_or_else(|| ConsoleError::bad_request("Choose the provider's file."))?;
     let order = |text: &str| match text {
         "day-first" => Ok(DateOrder::DayFirst),
@@ -206,7 +214,7 @@ fn proof_file(form: &SubmittedForm) -> Result<ProofRequest, ConsoleError> {
     };
     Ok(ProofRequest {
         name: format::name(&file.name),
-        source: ProofSource::Files(vec![bulk::ProofContent::Bytes(file.content.to_vec())]),
+        source: ProofSource::Files(Mutex::new(vec![Box::new(Cursor::new(file.content))])),
         hints: ProofOptions {
             columns: lines(form, "proof_column", role)?,
             statuses: lines(form, "proof_status", parse_status_definition)?
@@ -217,6 +225,8 @@ fn proof_file(form: &SubmittedForm) -> Result<ProofRequest, ConsoleError> {
             region: optional(form, "region", region)?,
             encoding: optional(form, "encoding", encoding)?,
             made_at: None,
+            vendor: None,
+            max_memory: Some(MAX_PROOF_MEMORY),
             lines: optional(form, "proof_lines", str::parse)?,
             tolerance: optional(form, "proof_tolerance", bulk::tolerance)?,
             is_complete: form.get("proof_complete") == Some("yes"),

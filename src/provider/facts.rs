@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::extra::ExtraField;
+use super::listing::{ExportCells, ExportedStatus};
+use crate::domain::evidence::log_record::LogRecord;
 
 /// The facts about one vendor, which its adapter states.
 pub struct VendorFacts {
@@ -11,6 +13,8 @@ pub struct VendorFacts {
     pub example: &'static str,
     /// Whether its adapter has a [`super::listing::LogListing`]. A command that lacks the secrets has no adapter to ask.
     pub is_listable: bool,
+    /// Corrects a record from its export to what its listing would return for that message.
+    pub read_export: fn(&mut LogRecord, &ExportCells<'_>) -> ExportedStatus,
     /// Whether the key `settle` sets the delay of its log.
     pub has_settle_key: bool,
     /// The key that turns on deduplication, if that is optional.
@@ -38,6 +42,7 @@ impl VendorFacts {
     pub const NONE: Self = Self {
         example: "",
         is_listable: false,
+        read_export: |_, _| ExportedStatus::Unknown,
         has_settle_key: true,
         dedupe_key: None,
         sends_mime: false,

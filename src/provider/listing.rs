@@ -31,11 +31,6 @@ pub trait LogListing: Send + Sync {
         false
     }
 
-    /// Corrects a record from the vendor's export to what [`LogListing::page`] would return for that message.
-    fn read_export(&self, _record: &mut LogRecord, _cells: &ExportCells<'_>) -> ExportedStatus {
-        ExportedStatus::Unknown
-    }
-
     /// The provider's queue, if accepted messages are not listed while they wait in it.
     fn send_queue(&self) -> Option<&dyn SendQueue> {
         None

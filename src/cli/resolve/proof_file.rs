@@ -17,6 +17,7 @@ use crate::import::proof::{
 use crate::import::region::region;
 use crate::import::sheet::lines::encoding;
 use crate::ledger::query::filter::Moment;
+use crate::lock::Mutex;
 use crate::ops::bulk::{
     ProofContent, ProofRequest, ProofSource, ProviderLogs, RestAction, tolerance,
 };
@@ -116,7 +117,7 @@ impl ProofFileArgs {
             content.map_err(|error| OpsError::Usage(format!("{}: {error}", name(path))))
         });
         Ok(ProofRequest {
-            source: ProofSource::Files(files.collect::<Result<_, _>>()?),
+            source: ProofSource::Files(Mutex::new(files.collect::<Result<_, _>>()?)),
             name: format::name(&paths.iter().map(name).collect::<Vec<_>>().join(" + ")),
             hints: ProofOptions {
                 lines: self.proof_lines,
@@ -131,7 +132,7 @@ impl ProofFileArgs {
 
 fn content(path: &Path, terminal: &mut Terminal<'_>) -> io::Result<ProofContent> {
     if path.as_os_str() != "-" {
-        return File::open(path).map(ProofContent::File);
+        return Ok(Box::new(io::BufReader::new(File::open(path)?)));
     }
     let mut content = Vec::new();
     terminal
@@ -142,6 +143,6 @@ fn content(path: &Path, terminal: &mut Terminal<'_>) -> io::Result<ProofContent>
         true => Err(io::Error::other(
             "has more than 256 MB: name the file instead",
         )),
-        false => Ok(ProofContent::Bytes(content)),
+        false => Ok(Box::new(io::Cursor::new(content))),
     }
 }

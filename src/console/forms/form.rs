@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::RequestExt as _;
 use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
@@ -104,19 +105,20 @@ impl FromRequest<Arc<Console>> for SubmittedForm {
         let kind = request.headers().get(CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
         let kind = kind.to_owned();
-        let body = Bytes::from_request(request, console).await;
-        let body = body.map_err(|error| ConsoleError::new(error.status(), error.body_text()))?;
-        let (mut fields, mut file) = (Vec::new(), None);
-        if kind.starts_with("application/json") {
-            fields = json_fields(&body)?;
-        } else if kind.starts_with("multipart/form-data") {
-            let form = upload::read(&kind, &body).await;
-            let form = form
-                .ok_or_else(|| ConsoleError::bad_request("The form did not arrive as a whole."))?;
-            (fields, file) = (form.fields, form.file);
+        let (fields, file) = if kind.starts_with("multipart/form-data") {
+            let form = upload::read(&kind, request.into_limited_body()).await;
+            let form = form.map_err(upload::rejection)?;
+            (form.fields, form.file)
         } else {
-            fields.extend(form_urlencoded::parse(&body).into_owned());
-        }
+            let body = Bytes::from_request(request, console).await;
+            let body =
+                body.map_err(|error| ConsoleError::new(error.status(), error.body_text()))?;
+            if kind.starts_with("application/json") {
+                (json_fields(&body)?, None)
+            } else {
+                (form_urlencoded::parse(&body).into_owned().collect(), None)
+            }
+        };
         let user =
             user.ok_or_else(|| ConsoleError::new(StatusCode::UNAUTHORIZED, "Log in first."))?;
         let submitted = Self { user, fields, file };

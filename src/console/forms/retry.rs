@@ -56,6 +56,8 @@ mod tests {
                 let path = entry.expect("an entry").path();
                 let code = std::fs::read_to_string(&path).unwrap_or_default();
                 let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
+                // A whole command line is not an option of the form.
+                let lines = lines.filter_map(|line| line.split("`nuncio ").next());
                 for word in lines.flat_map(|line| line.split([' ', '"', '('])) {
                     let Some(flag) = word.strip_prefix("--") else {
                         continue;

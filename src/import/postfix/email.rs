@@ -140,7 +140,7 @@ impl Email {
     fn was_filtered_into(&self, later: &Self) -> bool {
         self.targets.iter().any(|target| {
             let has_recipient = match &later.targets[..] {
-                [] => later.key().is_some(),
+                [] => later.message_id.as_deref().and_then(send_key).is_some(),
                 targets => targets.iter().any(|it| target.continues_as(it)),
             };
             let sizes = target.to_filter.zip(later.size);
@@ -175,14 +175,9 @@ impl Email {
         self.later_id = Some(later.id);
     }
 
-    fn key(&self) -> Option<uuid::Uuid> {
-        let (key, _) = self.message_id.as_ref()?.split_once('@')?;
-        send_key(key.strip_prefix('<')?).filter(|key| key.get_variant() == uuid::Variant::RFC4122)
-    }
-
     fn add_records(mut self, records: &mut Vec<RelayRecord>) {
         let record = LogRecord {
-            reference: self.key(),
+            reference: self.message_id.as_deref().and_then(send_key),
             provider_id: Some(self.id),
             from: self.from.filter(|from| !from.is_empty()),
             text: self.message_id,

@@ -10,12 +10,13 @@ use super::times::{TimeParts, parse_time_parts};
 use crate::import::sheet::headings::squash;
 use crate::import::sheet::rows::is_rounded;
 
-pub(super) const SENDERS: [&str; 9] = [
+pub(super) const SENDERS: [&str; 10] = [
     "from",
     "sender",
     "fromemail",
     "fromnumber",
     "fromaddress",
+    "senderaddress",
     "senderid",
     "originator",
     "absender",
@@ -125,9 +126,7 @@ impl ExportColumns {
         direction: Option<usize>,
     ) -> Result<Self, String> {
         let all = || 0..table.columns.len();
-        let key = hints.column_or(table, ColumnRole::Key, || {
-            all().find(|index| table.mostly(*index, |cell| send_key(cell).is_some()))
-        })?;
+        let key = hints.column_or(table, ColumnRole::Key, || send_keys(table))?;
         let from = hints.column_or(table, ColumnRole::From, || table.find(&SENDERS))?;
         let to = hints.column_or(table, ColumnRole::To, || {
             recipients(table, known_recipients, from)
@@ -137,7 +136,9 @@ impl ExportColumns {
         let time = hints
             .columns_for(table, ColumnRole::Time)?
             .map_or_else(|| times(table, &[key, to]), Ok)?;
-        let taken = [key, from, to, subject, text, direction];
+        // A Message-ID may be the provider's id too. Another id is better, because copies share a Message-ID.
+        let bare_key = key.filter(|index| !table.mostly(*index, |cell| cell.contains('@')));
+        let taken = [bare_key, from, to, subject, text, direction];
         let mut free: Vec<usize> = all()
             .filter(|index| !taken.contains(&Some(*index)) && !time.contains(index))
             .collect();
@@ -146,7 +147,7 @@ impl ExportColumns {
             .columns_for(table, ColumnRole::Id)?
             .unwrap_or_else(|| {
                 free.retain(|index| !statuses.indexes.contains(index) && has_ids(table, *index));
-                free.sort_by_key(|index| id_rank(&table.name(*index)));
+                free.sort_by_key(|index| (id_rank(&table.name(*index)), Some(*index) == key));
                 // SendGrid appends a suffix to the id of its response, which is in another column.
                 if let [first, second, ..] = free[..]
                     && table.rows.iter().all(|row| {
@@ -171,6 +172,27 @@ impl ExportColumns {
         };
         found.check_rounding(table, hints)?;
         Ok(found)
+    }
+
+    /// Adds the roles that a later page shows for `filled` columns, which were empty before.
+    pub(super) fn extend(&mut self, later: Self, filled: &[usize]) {
+        let is_new = |index: &usize| filled.contains(index);
+        for (role, found) in [
+            (&mut self.to, later.to),
+            (&mut self.from, later.from),
+            (
+                &mut self.subject,
+                later.subject.filter(|_| self.text.is_none()),
+            ),
+            (&mut self.text, later.text),
+            (&mut self.statuses.severity, later.statuses.severity),
+        ] {
+            *role = role.or(found.filter(is_new));
+        }
+        self.ids.extend(later.ids.into_iter().filter(is_new));
+        self.statuses
+            .indexes
+            .extend(later.statuses.indexes.into_iter().filter(is_new));
     }
 
     /// Refuses a file whose ids a spreadsheet has rounded.
@@ -199,7 +221,23 @@ impl ExportColumns {
     }
 }
 
-/// The column with the most recipients of notifications in doubt, or else one with a typical heading.
+/// The column of send keys. Among Message-IDs, nuncio's own may be few.
+pub(super) fn send_keys(table: &ExportTable) -> Option<usize> {
+    (0..table.columns.len()).find(|index| {
+        if squash(&table.name(*index)).ends_with("messageid") {
+            table
+                .cells(*index)
+                .any(|(_, cell)| send_key(cell).is_some())
+        } else {
+            // A Message-ID under another heading, such as In-Reply-To, may be that of another email.
+            table.mostly(*index, |cell| {
+                !cell.contains('@') && send_key(cell).is_some()
+            })
+        }
+    })
+}
+
+/// The column with the most known recipients, or else one with a typical heading.
 fn recipients(
     table: &ExportTable,
     known_recipients: &KnownRecipients,
@@ -228,21 +266,32 @@ fn recipients(
             .count()
     };
     let is_free = |index: &usize| Some(*index) != from;
-    let best = table
-        .columns
-        .best_by(|index| if is_free(&index) { known(index) } else { 0 });
-    best.or_else(|| {
-        (0..table.columns.len()).filter(is_free).find(|index| {
-            let name = table.name(*index);
-            let is_named = name
-                .split(|c: char| !c.is_alphanumeric())
-                .any(|part| NAMES.contains(&part));
-            is_named
-                && table.mostly(*index, |cell| {
-                    known_recipients.resolve(cell).is_some() || is_national(cell)
-                })
+    let has_recipients = |index: &usize| {
+        table.mostly(*index, |cell| {
+            known_recipients.resolve(cell).is_some() || is_national(cell)
         })
-    })
+    };
+    let best = || {
+        table
+            .columns
+            .best_by(|index| if is_free(&index) { known(index) } else { 0 })
+    };
+    // If the first page is to other people, a known address in a column such as Reply-To must not decide.
+    let named = table.find(&["recipient", "recipientaddress", "to", "toemail"]);
+    named
+        .filter(is_free)
+        .filter(has_recipients)
+        .filter(|index| known(*index) == 0)
+        .or_else(best)
+        .or_else(|| {
+            (0..table.columns.len()).filter(is_free).find(|index| {
+                let name = table.name(*index);
+                let is_named = name
+                    .split(|c: char| !c.is_alphanumeric())
+                    .any(|part| NAMES.contains(&part));
+                is_named && has_recipients(index)
+            })
+        })
 }
 
 /// Substrings of the headings of time columns, best first: a send time is closer to the request than a delivery time.

@@ -73,7 +73,7 @@ impl Coverage {
         if let Some(line) = file.broken.first() {
             let defect = match file.relay {
                 Some(_) => "is damaged, has another form or reports a loss",
-                None => "has more cells than the header, or a quote that is not closed",
+                None => "is damaged, has more cells than the header, or a quote that is not closed",
             };
             return Err(format!("line {line} {defect}, so lines may be missing"));
         }

@@ -4,10 +4,9 @@ use std::collections::HashSet;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::{ExportLine, ExportStatus, Period, ProofFile, normalize_recipient};
+use super::{ExportLine, Period, ProofFile};
 use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
-use crate::domain::evidence::receipt::Delivery;
 
 /// What a listing knows about itself, and a file does not.
 pub(crate) struct ListedLog {
@@ -40,39 +39,19 @@ impl ProofFile {
         let lines = records
             .into_iter()
             .zip(1..)
-            .map(|(record, number)| ExportLine {
-                number,
-                key: record.reference,
-                status: match record.delivery {
-                    _ if record.rejected => ExportStatus::Failed,
-                    Some(Delivery::Undelivered | Delivery::Bounced) => ExportStatus::Failed,
-                    Some(Delivery::Delivered | Delivery::Complained) => ExportStatus::Arrived,
-                    Some(Delivery::Accepted | Delivery::Forwarded) | None => ExportStatus::Accepted,
-                },
-                ids: Vec::from_iter(record.provider_id),
-                to: record.to.as_deref().map(normalize_recipient),
-                unresolved_to: None,
-                from: record.from,
-                text: record.text,
-                at: Some(record.at),
-            });
+            .map(|(record, number)| ExportLine::new(number, record));
         let lines: Vec<ExportLine> = lines.collect();
         Self {
-            read: Vec::new(),
             made_at: Some(made_at),
-            without_times: None,
-            broken: Vec::new(),
-            times_are_late: false,
             has_ids: lines.iter().any(|line| !line.ids.is_empty()),
             has_subjects: lines
                 .iter()
                 .flat_map(|line| &line.to)
                 .any(|to| to.contains('@')),
-            inbound: 0,
             tolerance: MAX_CLOCK_SKEW,
-            relay: None,
             listing: Some(listing),
             lines,
+            ..Self::default()
         }
     }
 }

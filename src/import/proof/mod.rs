@@ -1,8 +1,9 @@
 //! Reads a provider's message export (a proof file) as evidence for notifications in doubt.
 //!
-//! [`table`] reads the file, [`columns`] assigns roles, [`mod@verdicts`] matches lines to notifications, and [`coverage`]
-//! determines what the file covers. A missing message counts as not sent only if [`controls`] or the operator show that
-//! the file is complete. [`stream`] reads the same files page by page, for the reconciliation of a whole log.
+//! [`reader`] turns an export into log records, one page of its [`table`] at a time, with the roles of [`columns`].
+//! [`stream`] passes them on to the reconciliation of a whole log, and a [`ProofFile`] keeps what a bulk decision needs.
+//! [`mod@verdicts`] matches its lines to notifications, and [`coverage`] determines what it covers. A missing message
+//! counts as not sent only if [`controls`] or the operator show that the file is complete.
 //! [`relay`] reads a Postfix log instead of an export, and [`listing`] the log that a provider's API returns.
 
 mod amounts;
@@ -10,6 +11,7 @@ mod columns;
 mod controls;
 mod coverage;
 mod listing;
+mod reader;
 mod recipients;
 mod relay;
 mod status_columns;
@@ -18,11 +20,11 @@ mod stream;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
+mod time_reader;
 mod times;
 mod unnamed;
 mod verdicts;
 
-use std::collections::BTreeMap;
 use std::io::BufRead;
 
 use chrono::{DateTime, TimeDelta, Utc};
@@ -30,25 +32,25 @@ use encoding_rs::Encoding;
 use rlibphonenumber::Region;
 use uuid::Uuid;
 
-use self::columns::ExportColumns;
 pub(crate) use self::columns::{ColumnRole, role};
 pub(crate) use self::controls::Controls;
 pub(crate) use self::listing::ListedLog;
+use self::reader::ExportReader;
 pub(crate) use self::relay::RelayLog;
 pub(crate) use self::statuses::{ExportStatus, StatusDefinitions, parse_status_definition};
 pub(crate) use self::stream::{ExportFormat, RecordStream};
 pub(crate) use self::table::send_key;
-use self::table::{ExportTable, UNKNOWN_FORMAT};
 pub(crate) use self::times::{DateOrder, Zone, parse_time, zone};
-use self::times::{TimeParts, order_of, parse_time_parts};
 pub(crate) use self::verdicts::{
     ExportVerdict, ExportVerdicts, LedgerContext, RequestedNotification, request_period, verdicts,
 };
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
 pub(crate) use crate::domain::evidence::matching::Period;
+use crate::domain::evidence::receipt::Delivery;
 use crate::import::postfix::{self, Detected};
-use crate::import::sheet::lines::Lines;
 use crate::ledger::query::row::Row;
+use crate::provider::facts::VendorFacts;
 pub(crate) use coverage::{Coverage, Covers};
 use recipients::KnownRecipients;
 pub(crate) use recipients::normalize_recipient;
@@ -56,8 +58,14 @@ pub(crate) use recipients::normalize_recipient;
 /// Why a Postfix log is refused for a provider.
 pub(crate) const NOT_A_RELAY: &str = "is a Postfix log, which is evidence only for a provider of kind smtp: select one with --provider";
 
-/// The operator's options for reading a file.
-#[derive(Clone, Debug, Default)]
+/// The memory for a decision about an export, in bytes: about two million lines.
+const MAX_MEMORY: usize = 1 << 30;
+
+/// The bytes that a line takes besides its cells, including those for matching it.
+const LINE_OVERHEAD: usize = 400;
+
+/// How to read a file.
+#[derive(Clone, Default)]
 pub(crate) struct ProofOptions {
     pub(crate) columns: Vec<(ColumnRole, String)>,
     pub(crate) statuses: StatusDefinitions,
@@ -73,6 +81,10 @@ pub(crate) struct ProofOptions {
     pub(crate) tolerance: Option<TimeDelta>,
     /// The operator confirms that it is unfiltered.
     pub(crate) is_complete: bool,
+    /// Knows the ids and statuses of the file's provider.
+    pub(crate) vendor: Option<&'static VendorFacts>,
+    /// Replaces [`MAX_MEMORY`].
+    pub(crate) max_memory: Option<usize>,
 }
 
 /// A line about a message.
@@ -86,15 +98,46 @@ pub(crate) struct ExportLine {
     /// The recipient, [normalized](normalize_recipient).
     pub(crate) to: Option<String>,
     /// The cell, if it could not be read as a recipient.
-    unresolved_to: Option<String>,
-    from: Option<String>,
+    unresolved_to: Option<Box<str>>,
+    from: Option<Box<str>>,
     /// The text, the subject, or in a relay's log the Message-ID.
-    text: Option<String>,
+    text: Option<Box<str>>,
     pub(crate) at: Option<DateTime<Utc>>,
     pub(crate) status: ExportStatus,
 }
 
-/// A parsed export.
+impl ExportLine {
+    fn new(number: u64, record: LogRecord) -> Self {
+        Self {
+            number,
+            key: record.reference,
+            status: match record.delivery {
+                _ if record.rejected => ExportStatus::Failed,
+                Some(Delivery::Undelivered | Delivery::Bounced) => ExportStatus::Failed,
+                Some(Delivery::Delivered | Delivery::Complained) => ExportStatus::Arrived,
+                Some(Delivery::Accepted | Delivery::Forwarded) | None => ExportStatus::Accepted,
+            },
+            ids: Vec::from_iter(record.provider_id),
+            to: record.to.as_deref().map(normalize_recipient),
+            unresolved_to: None,
+            from: record.from.map(Into::into),
+            text: record.text.map(Into::into),
+            at: Some(record.at),
+        }
+    }
+
+    /// An estimate, in bytes.
+    fn memory(&self) -> usize {
+        let ids = self.ids.iter().chain(&self.to).map(String::len);
+        let cells = [&self.unresolved_to, &self.from, &self.text]
+            .into_iter()
+            .flatten();
+        LINE_OVERHEAD + ids.chain(cells.map(|cell| cell.len())).sum::<usize>()
+    }
+}
+
+/// What a decision needs of an export or a log.
+#[derive(Default)]
 pub(crate) struct ProofFile {
     pub(crate) lines: Vec<ExportLine>,
     /// Descriptions of the columns that were read.
@@ -142,64 +185,65 @@ impl ProofFile {
     ) -> Result<Self, String> {
         match detect(files, hints)? {
             Detected::Postfix(log) => Self::read_relay_log(*log, hints, rows),
-            Detected::Other(lines) => Self::read_export(lines, hints, rows),
+            Detected::Other(lines) => Self::read_export(ExportReader::open(lines, hints, rows)?),
         }
     }
 
-    fn read_export(lines: Lines<'_>, hints: &ProofOptions, rows: &[Row]) -> Result<Self, String> {
-        let mut table = ExportTable::read(lines).map_err(|error| error.to_string())?;
-        let total = table.rows.len();
-        let direction = status_columns::remove_inbound(&mut table, hints)?;
-        if table.rows.is_empty() {
+    fn read_export(mut reader: ExportReader<'_>) -> Result<Self, String> {
+        let (mut file, mut stamps, mut memory) = (Self::default(), Vec::new(), 0);
+        while reader.next_page()? {
+            file.inbound += reader.table.inbound.len();
+            for (row, parsed) in reader.parse_page()? {
+                if parsed.is_none() || reader.table.is_broken(row) {
+                    file.broken.push(row.line);
+                }
+                let Some((record, _)) = parsed else { continue };
+                let cell = |index: &usize| Some(row.cell(*index)).filter(|cell| !cell.is_empty());
+                let has_other_ids = record.segment_id.is_none();
+                let mut line = ExportLine::new(row.line, record);
+                let ids = reader
+                    .columns
+                    .ids
+                    .iter()
+                    .filter(|index| has_other_ids && Some(**index) != reader.id);
+                line.ids.extend(ids.filter_map(cell).map(str::to_owned));
+                line.ids.shrink_to_fit();
+                if line.to.is_none() {
+                    line.unresolved_to = reader.columns.to.as_ref().and_then(cell).map(Into::into);
+                }
+                memory += line.memory();
+                file.lines.push(line);
+                stamps.push(reader.stamp(row));
+            }
+            if memory > reader.hints.max_memory.unwrap_or(MAX_MEMORY) {
+                return Err(format!(
+                    "is too large for one decision after {} lines. Export a shorter period, or compare it with \
+                     `nuncio reconcile --full --file`, which takes any length",
+                    file.lines.len()
+                ));
+            }
+        }
+        if file.lines.is_empty() {
             return Err("has no lines about outbound messages".to_owned());
         }
-        let recipients = rows.iter().map(|row| &*row.recipient);
-        let known_recipients = KnownRecipients::of(recipients, hints.region);
-        let columns = ExportColumns::of(&table, hints, &known_recipients, direction)?;
-        let times = TimeReader::of(&table, &columns, hints, rows);
-        columns.require_identity(&table)?;
-        let statuses = columns.statuses.read(&table, hints)?;
-        let lines = table.rows.iter().zip(statuses).map(|(row, status)| {
-            let text = |index: usize| row.cell(index).to_owned();
-            let ids = columns.ids.iter().map(|index| text(*index));
-            let optional = |index: Option<usize>| index.map(text).filter(|text| !text.is_empty());
-            let to = columns
-                .to
-                .and_then(|index| known_recipients.resolve(row.cell(index)));
-            ExportLine {
-                number: row.line,
-                key: columns.key.and_then(|index| send_key(row.cell(index))),
-                ids: ids.filter(|id| !id.is_empty()).collect(),
-                unresolved_to: optional(columns.to.filter(|_| to.is_none())),
-                to,
-                from: optional(columns.from),
-                text: optional(columns.subject.or(columns.text)),
-                at: times.of_row(|index| parse_time_parts(row.cell(index))),
-                status,
-            }
-        });
-        let lines: Vec<ExportLine> = lines.collect();
-        let unparsed = lines.iter().find(|line| line.at.is_none());
-        let without_times = match (times.problem.clone(), unparsed) {
-            (Some(problem), _) => Some(problem),
-            (None, Some(line)) => Some(format!("line {} has no readable time", line.number)),
-            (None, None) => None,
-        };
+        // Any line may show the order of day and month.
+        let times = reader.time_reader(&stamps);
+        for (line, stamp) in file.lines.iter_mut().zip(stamps) {
+            line.at = stamp.and_then(|stamp| times.read(stamp));
+        }
+        let unparsed = file.lines.iter().find(|line| line.at.is_none());
+        let now = reader.requested.iter().map(|row| row.now).max();
         Ok(Self {
-            read: describe_columns(&table, &columns),
-            made_at: table.made_at(rows.iter().map(|row| row.now).max(), |stamp| {
-                times.read(stamp)
-            }),
-            without_times,
-            broken: table.broken.clone(),
-            times_are_late: columns.times_are_late(&table),
-            has_ids: columns.has_ids(&table, hints),
-            has_subjects: columns.subject.is_some(),
-            inbound: total - lines.len(),
-            tolerance: hints.tolerance.unwrap_or(MAX_CLOCK_SKEW),
-            relay: None,
-            listing: None,
-            lines,
+            read: reader.describe_columns(),
+            made_at: reader.table.made_at(now, |stamp| times.read(stamp)),
+            without_times: times
+                .problem
+                .or(unparsed.map(|line| format!("line {} has no readable time", line.number))),
+            times_are_late: reader.times_are_late(),
+            has_ids: reader.id.is_some(),
+            has_subjects: reader.columns.subject.is_some(),
+            tolerance: reader.hints.tolerance.unwrap_or(MAX_CLOCK_SKEW),
+            ..file
         })
     }
 
@@ -274,160 +318,4 @@ impl ProofFile {
         };
         (self.lines.iter().any(|line| line.text.is_some())).then_some(field)
     }
-}
-
-impl ExportColumns {
-    /// Fails if no column could tie a line to a notification.
-    fn require_identity(&self, table: &ExportTable) -> Result<(), String> {
-        match self.key.is_none() && self.ids.is_empty() && self.to.is_none() {
-            true if table.columns.len() == 1 => Err(UNKNOWN_FORMAT.to_owned()),
-            true => Err(format!(
-                "has neither ids nor recipients that can be recognized: select a column, such as --proof-column id=1. There are {}",
-                table.columns
-            )),
-            false => Ok(()),
-        }
-    }
-
-    /// See [`ProofFile::times_are_late`].
-    fn times_are_late(&self, table: &ExportTable) -> bool {
-        let mut names = self.time.iter().map(|index| table.name(*index));
-        names.any(|name| columns::time_rank(&name) == 3)
-    }
-
-    /// See [`ProofFile::has_ids`].
-    fn has_ids(&self, table: &ExportTable, hints: &ProofOptions) -> bool {
-        let is_specified = hints
-            .columns
-            .iter()
-            .any(|(role, _)| *role == ColumnRole::Id);
-        let first = self.ids.first();
-        first.is_some_and(|index| is_specified || columns::id_rank(&table.name(*index)) < 3)
-    }
-}
-
-/// How the times of a file are read.
-struct TimeReader {
-    columns: Vec<usize>,
-    order: Option<DateOrder>,
-    zone: Option<Zone>,
-    problem: Option<String>,
-}
-
-impl TimeReader {
-    fn of(
-        table: &ExportTable,
-        columns: &ExportColumns,
-        hints: &ProofOptions,
-        rows: &[Row],
-    ) -> Self {
-        let mut times = Self {
-            columns: columns.time.clone(),
-            order: hints.order,
-            zone: None,
-            problem: None,
-        };
-        let Some(first) = times.columns.first().copied() else {
-            times.problem = Some("no column has both a date and a time of day".to_owned());
-            return times;
-        };
-        let stamps = || {
-            table.rows.iter().filter_map(|row| {
-                times_of(&columns.time, |index| parse_time_parts(row.cell(index)))
-            })
-        };
-        let name = &table.columns[first];
-        let has_zones = stamps().all(|stamp| stamp.offset.is_some());
-        let zone = hints
-            .zone
-            .or_else(|| {
-                table
-                    .zone(first)
-                    .filter(|_| !stamps().any(|stamp| stamp.has_unknown_zone))
-            })
-            .or(has_zones.then_some(Zone::UTC));
-        // Used only to compare days, never to read a time.
-        let compared = zone.unwrap_or(Zone::UTC);
-        if times.order.is_none() {
-            match order_of(stamps()) {
-                Ok(order) => times.order = order,
-                Err(()) => match order_near_requests(stamps, compared, rows) {
-                    Some(order) => times.order = Some(order),
-                    None => {
-                        times.problem = Some(format!(
-                            "{name} has dates that may begin with the day or the month: give --proof-dates day-first or month-first"
-                        ));
-                        return times;
-                    }
-                },
-            }
-        }
-        times.zone = zone;
-        if zone.is_none() {
-            times.problem = Some(format!(
-                "{name} has times with a missing or ambiguous zone: give --proof-zone, such as UTC, +01:00 or Europe/Berlin"
-            ));
-        }
-        times
-    }
-
-    fn read(&self, stamp: TimeParts) -> Option<DateTime<Utc>> {
-        stamp.at(self.order, self.zone)
-    }
-
-    fn of_row(&self, cell: impl Fn(usize) -> Option<TimeParts>) -> Option<DateTime<Utc>> {
-        self.read(times_of(&self.columns, cell)?)
-    }
-}
-
-fn times_of(columns: &[usize], cell: impl Fn(usize) -> Option<TimeParts>) -> Option<TimeParts> {
-    let stamps = columns.iter().filter_map(|index| cell(*index));
-    stamps.reduce(TimeParts::and)
-}
-
-/// The date order that puts the file near the requests, if only one does.
-fn order_near_requests<I: Iterator<Item = TimeParts>>(
-    stamps: impl Fn() -> I,
-    zone: Zone,
-    rows: &[Row],
-) -> Option<DateOrder> {
-    let day = chrono::TimeDelta::days(1);
-    let requests = rows
-        .iter()
-        .map(|row| row.last_request_at.unwrap_or(row.accepted_at));
-    let (first, last) = (requests.clone().min()? - day, requests.max()? + day);
-    let is_near = |order: &DateOrder| {
-        let near = |at: DateTime<Utc>| (first..=last).contains(&at);
-        stamps().all(|stamp| stamp.at(Some(*order), Some(zone)).is_some_and(near))
-    };
-    let mut orders = [DateOrder::DayFirst, DateOrder::MonthFirst]
-        .into_iter()
-        .filter(is_near);
-    match (orders.next(), orders.next()) {
-        (Some(only), None) => Some(only),
-        _ => None,
-    }
-}
-
-/// Describes each column that is read, with its role.
-fn describe_columns(table: &ExportTable, columns: &ExportColumns) -> Vec<String> {
-    let text = columns.subject.or(columns.text);
-    let text_role = columns.subject.map_or("text", |_| "subject");
-    let roles: [(&[usize], &str); 8] = [
-        (columns.ids.get(..1).unwrap_or_default(), "provider's id"),
-        (columns.to.as_slice(), "recipient"),
-        (&columns.time, "time"),
-        (&columns.statuses.indexes, "status"),
-        (columns.statuses.severity.as_slice(), "severity"),
-        (columns.from.as_slice(), "sender"),
-        (text.as_slice(), text_role),
-        (columns.key.as_slice(), "send key"),
-    ];
-    let mut read = BTreeMap::new();
-    for (indexes, role) in roles {
-        for &index in indexes {
-            read.insert(index, format!("{} as the {role}", table.columns[index]));
-        }
-    }
-    read.into_values().collect()
 }

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::verdicts::{ExportVerdict, ExportVerdicts, LedgerContext};
 use super::{ExportLine, ExportStatus, Period, ProofFile, ProofOptions, normalize_recipient};
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
 use crate::domain::message::identity::notification_of;
 use crate::import::postfix::{Owner, PostfixLog, RelayMatcher, RelayRecord, RelayedEmail};
@@ -80,7 +81,7 @@ impl ProofFile {
                 lines.push(ExportLine {
                     ids: vec![id],
                     to,
-                    text: record.text,
+                    text: record.text.map(Into::into),
                     at: Some(record.at),
                     status: match record.rejected {
                         true => ExportStatus::Failed,
@@ -105,16 +106,11 @@ impl ProofFile {
         Ok(Self {
             lines,
             read: vec![log.describe()],
-            made_at: None,
-            without_times: None,
             broken: log.summary.unreadable_lines,
-            times_are_late: false,
             has_ids: true,
-            has_subjects: false,
-            inbound: 0,
             tolerance: hints.tolerance.unwrap_or(MAX_CLOCK_SKEW),
             relay: Some(relay),
-            listing: None,
+            ..Self::default()
         })
     }
 
@@ -130,17 +126,11 @@ impl ProofFile {
 }
 
 impl ExportLine {
-    const fn accepted(number: u64, key: Option<Uuid>) -> Self {
+    fn accepted(number: u64, key: Option<Uuid>) -> Self {
         Self {
-            number,
             key,
-            ids: Vec::new(),
-            to: None,
-            unresolved_to: None,
-            from: None,
-            text: None,
             at: None,
-            status: ExportStatus::Accepted,
+            ..Self::new(number, LogRecord::default())
         }
     }
 }

@@ -61,23 +61,6 @@ impl StatusColumns {
         Ok(Self { indexes, severity })
     }
 
-    /// The status of each row.
-    pub(super) fn read(
-        &self,
-        table: &ExportTable,
-        hints: &ProofOptions,
-    ) -> Result<Vec<ExportStatus>, String> {
-        let mut statuses = Vec::new();
-        let mut unknown: BTreeMap<&str, usize> = BTreeMap::new();
-        for row in &table.rows {
-            match self.of_row(row, hints) {
-                Ok(status) => statuses.push(status),
-                Err(word) => *unknown.entry(word).or_default() += 1,
-            }
-        }
-        self.reject_unknown(table, &unknown).map(|()| statuses)
-    }
-
     /// Fails if there are unknown status words, which are given with their number of lines.
     pub(super) fn reject_unknown(
         &self,

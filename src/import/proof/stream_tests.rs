@@ -3,7 +3,10 @@
 use std::fmt::Write as _;
 
 use super::*;
+use crate::domain::evidence::export_summary::CellCounts;
 use crate::domain::evidence::log_record::Cost;
+use crate::import::proof::table::PAGE_ROWS;
+use crate::import::sheet::lines::Lines;
 
 const HEADER: &str = "Sid;To;Status;Sent;NumSegments;Price;PriceUnit\n";
 const TIME: &str = "2026-12-24T04:10:00Z";
@@ -11,7 +14,9 @@ const TIME: &str = "2026-12-24T04:10:00Z";
 fn read(text: &str) -> (LogPage, ExportSummary) {
     let hints = ProofOptions::default();
     let lines = Lines::new(Box::new(text.as_bytes()), None).expect("a text");
-    let mut stream = ExportStream::open(lines, &hints, None).expect("valid");
+    let mut stream = ExportReader::open(lines, &hints, &[])
+        .and_then(ExportStream::new)
+        .expect("valid");
     let mut all = LogPage::default();
     while let Some(page) = stream.next_page().expect("valid") {
         all.records.extend(page.records);
@@ -23,7 +28,7 @@ fn read(text: &str) -> (LogPage, ExportSummary) {
 #[test]
 fn every_line_is_read_or_counted_whatever_the_page_boundaries() {
     let mut random = fastrand::Rng::with_seed(44);
-    for lines in [1, PAGE_LINES - 2, PAGE_LINES - 1, PAGE_LINES, 4100] {
+    for lines in [1, PAGE_ROWS - 2, PAGE_ROWS - 1, PAGE_ROWS, 4100] {
         let (mut text, mut unreadable) = (HEADER.to_owned(), 0);
         for n in 0..lines {
             let time = match n > 0 && random.u8(..50) == 0 {
@@ -54,7 +59,7 @@ fn every_line_is_read_or_counted_whatever_the_page_boundaries() {
 fn prices_and_segments_are_counted_also_if_the_first_page_has_none() {
     let mut text = HEADER.to_owned();
     let late = ["2;0.05", "two;0.05", "1;n/a"];
-    for (n, cells) in std::iter::repeat_n(";", PAGE_LINES).chain(late).enumerate() {
+    for (n, cells) in std::iter::repeat_n(";", PAGE_ROWS).chain(late).enumerate() {
         let _ = writeln!(text, "SM{n:08};+447700900123;delivered;{TIME};{cells};EUR");
     }
     let (all, summary) = read(&text);
@@ -65,7 +70,7 @@ fn prices_and_segments_are_counted_also_if_the_first_page_has_none() {
     });
     assert_eq!((summary.prices, summary.segments), (counts, counts));
     assert_eq!(summary.unreadable_lines, [2003, 2004]);
-    assert_eq!(all.records[PAGE_LINES].cost, Cost::parse("0.05", "EUR"));
+    assert_eq!(all.records[PAGE_ROWS].cost, Cost::parse("0.05", "EUR"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Splits an export into titles, header and message rows.
+//! Splits an export into titles, header and pages of message rows.
 
 use std::io;
 
@@ -13,11 +13,14 @@ use crate::import::sheet::headings::squash;
 use crate::import::sheet::lines::Lines;
 use crate::import::sheet::rows::{RowReader, SheetRow, is_rounded};
 
-/// Ten times the rows of the largest bulk decision.
-const MAX_LINES: usize = 1_000_000;
+/// Rows per page.
+pub(super) const PAGE_ROWS: usize = 2000;
 
-/// The most text that is read into memory at once.
-const MAX_BYTES: usize = 256 << 20;
+/// A page of very long rows ends after this many bytes.
+const PAGE_BYTES: usize = 8 << 20;
+
+/// Unlike a stray NUL in a text, this many show that a part of the file was overwritten.
+const ZEROED: &str = "\0\0\0\0\0\0\0\0";
 
 /// Rows used to detect the header and the columns.
 const SAMPLE: usize = 1000;
@@ -39,8 +42,6 @@ pub(super) struct ExportTable {
     titles: Vec<String>,
     pub(super) columns: ColumnSet,
     pub(super) rows: Vec<SheetRow>,
-    /// Lines with extra cells or an unclosed quote, which may contain another line's data.
-    pub(super) broken: Vec<u64>,
     /// The rows of inbound messages, once they are removed from `rows`.
     pub(super) inbound: Vec<SheetRow>,
     /// How many titles, headers and footers were removed.
@@ -59,22 +60,15 @@ pub(super) struct RemainingRows<'a> {
 }
 
 impl ExportTable {
+    /// Reads the first page.
+    ///
     /// # Errors
-    /// If the file is unreadable, too long, or only a header.
-    pub(super) fn read(lines: Lines<'_>) -> io::Result<Self> {
-        let (table, rest) = Self::open(lines, MAX_LINES)?;
-        match rest.is_finished {
-            true => Ok(table),
-            false => Err(io::Error::other(format!("has more than {MAX_LINES} lines"))),
-        }
-    }
-
-    /// Reads the first `limit` rows.
-    pub(super) fn open(lines: Lines<'_>, limit: usize) -> io::Result<(Self, RemainingRows<'_>)> {
+    /// If the file is unreadable, or only a header.
+    pub(super) fn open(lines: Lines<'_>) -> io::Result<(Self, RemainingRows<'_>)> {
         let mut reader = RowReader::new(lines, &|cell| is_datum(cell), |cell| {
             send_key(cell).is_some()
         })?;
-        let (mut rows, is_finished) = take_rows(&mut reader, limit)?;
+        let (mut rows, is_finished) = take_rows(&mut reader)?;
         let sample = &rows[..rows.len().min(SAMPLE)];
         let fullest = sample
             .iter()
@@ -111,7 +105,6 @@ impl ExportTable {
             titles,
             columns,
             rows,
-            broken: Vec::new(),
             inbound: Vec::new(),
             headings: first as u64,
             width,
@@ -120,14 +113,14 @@ impl ExportTable {
         Ok((table, rest))
     }
 
-    /// Replaces the rows with the next `limit`.
-    pub(super) fn refill(&mut self, rest: &mut RemainingRows<'_>, limit: usize) -> io::Result<()> {
-        (self.rows, rest.is_finished) = take_rows(&mut rest.reader, limit)?;
+    /// Replaces the rows with the next page.
+    pub(super) fn refill(&mut self, rest: &mut RemainingRows<'_>) -> io::Result<()> {
+        (self.rows, rest.is_finished) = take_rows(&mut rest.reader)?;
         self.clean(rest);
         Ok(())
     }
 
-    /// Removes headers and footers, and finds the broken lines.
+    /// Removes headers and footers.
     fn clean(&mut self, rest: &RemainingRows<'_>) {
         let (header, rows) = (rest.header.as_ref(), self.rows.len());
         // Concatenated files repeat the header.
@@ -140,11 +133,9 @@ impl ExportTable {
             self.rows.pop();
         }
         self.headings += (rows - self.rows.len()) as u64;
-        let broken = self.rows.iter().filter(|row| self.is_broken(row));
-        self.broken = broken.map(|row| row.line).collect();
     }
 
-    /// See [`Self::broken`].
+    /// Whether a row has extra cells or an unclosed quote, and so may contain another line's data.
     pub(super) fn is_broken(&self, row: &SheetRow) -> bool {
         let mut beyond = row.cells.iter().skip(self.width);
         row.has_open_quote || beyond.any(|cell| !cell.trim().is_empty())
@@ -242,31 +233,35 @@ fn reject_without_data(last: &SheetRow, is_finished: bool) -> io::Result<()> {
     }
 }
 
-/// Up to `limit` non-blank rows, and whether they are the last.
-fn take_rows(reader: &mut RowReader<'_>, limit: usize) -> io::Result<(Vec<SheetRow>, bool)> {
+/// A page of non-blank rows, and whether they are the last.
+fn take_rows(reader: &mut RowReader<'_>) -> io::Result<(Vec<SheetRow>, bool)> {
     let (mut rows, mut bytes) = (Vec::new(), 0);
-    while let Some(row) = reader.next()? {
-        bytes += row.cells.iter().map(|cell| cell.len() + 1).sum::<usize>();
-        if bytes > MAX_BYTES {
-            return Err(io::Error::other(
-                "is too large for a list of messages in doubt",
-            ));
-        }
-        if rows.len() == limit {
+    while let Some(mut row) = reader.next()? {
+        if rows.len() == PAGE_ROWS || bytes > PAGE_BYTES {
             reader.push_back(vec![row]);
             return Ok((rows, false));
         }
-        if row.filled() > 0 {
+        for (index, cell) in row.cells.iter_mut().enumerate() {
+            bytes += size_of::<String>() + cell.len();
+            if cell.contains('\0') {
+                row.has_open_quote |= cell.contains(ZEROED) || index == 0 && cell.starts_with('\0');
+                cell.retain(|c| c != '\0');
+            }
+        }
+        if row.filled() > 0 || row.has_open_quote {
             rows.push(row);
         }
     }
     Ok((rows, true))
 }
 
-/// Parses one of nuncio's send keys.
+/// Parses one of nuncio's send keys, alone or in a Message-ID such as `<KEY@example.com>`.
 pub(crate) fn send_key(cell: &str) -> Option<Uuid> {
-    let key = Uuid::try_parse(cell.trim().trim_matches(['\'', '"'])).ok()?;
-    let is_ours = key.get_version_num() == 8 && (1..=GENERATIONS).contains(&generation_of(key));
+    let cell = cell.trim().trim_matches(['\'', '"', '<']);
+    let key = Uuid::try_parse(cell.split('@').next()?).ok()?;
+    let is_ours = key.get_version_num() == 8
+        && key.get_variant() == uuid::Variant::RFC4122
+        && (1..=GENERATIONS).contains(&generation_of(key));
     is_ours.then_some(key)
 }
 
@@ -312,7 +307,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> io::Result<ExportTable> {
-        ExportTable::read(Lines::new(Box::new(text.as_bytes()), None)?)
+        Ok(ExportTable::open(Lines::new(Box::new(text.as_bytes()), None)?)?.0)
     }
 
     fn table(text: &str) -> ExportTable {
@@ -333,7 +328,7 @@ mod tests {
             let table = table(&format!("{above}{lines}Total;2;;;0,10\n"));
             assert_eq!((table.rows.len(), &*table.name(0)), (2, name), "{above}");
             assert_eq!(table.rows[1].cell(4), "0,05");
-            assert!(table.broken.is_empty());
+            assert!(!table.is_broken(&table.rows[1]));
             let made = table.made_at(None, |stamp| stamp.at(None, Some(Zone::UTC)));
             assert_eq!(made.is_some(), above.starts_with("Report"), "{above}");
         }
@@ -362,11 +357,14 @@ mod tests {
     fn a_line_that_may_have_swallowed_another_is_reported() {
         let table =
             table("Id,Text,Status\nSM01234567,\"open,delivered\nSM01234568,\"fine\",delivered\n");
-        assert!(!table.broken.is_empty());
+        assert!(table.is_broken(&table.rows[0]));
         let table = self::table(
             "Id,Text,Status\nSM01234567,\"two\nlines\",delivered\nSM01234568,fine,delivered\n",
         );
-        assert_eq!((table.rows.len(), table.broken.len()), (2, 0));
+        assert_eq!(
+            (table.rows.len(), table.is_broken(&table.rows[0])),
+            (2, false)
+        );
     }
 
     #[test]
@@ -377,6 +375,7 @@ mod tests {
             ("1445da013fe186b48a97707d52970002", true),
             ("1445da01-3fe1-46b4-8a97-707d52970001", false),
             ("1445da01-3fe1-86b4-8a97-707d52970000", false),
+            ("<1445da01-3fe1-86b4-8a97-707d52970001@a.org>", true),
             ("SM01234567", false),
         ] {
             assert_eq!(send_key(text).is_some(), is_match, "{text}");

@@ -396,3 +396,47 @@ fn a_failure_in_a_listing_is_never_conclusive() {
     };
     assert!(!ProofFile::of_listing(Vec::new(), log, row.now).is_failure_conclusive(&row));
 }
+
+#[test]
+fn later_pages_may_fill_a_column_or_show_the_date_order() {
+    let mut text = "Reference,To,Sent,Status,Severity\n".to_owned();
+    text += &",+15005550006,12/11/2026 04:10:00Z,delivered,\n".repeat(table::PAGE_ROWS);
+    text += &format!(
+        "{},+447700900000,12/24/2026 04:10:00Z,failed,temporary\n",
+        key(0)
+    );
+    let file = read(&text, &ProofOptions::default()).expect("understood");
+    let last = &file.lines[table::PAGE_ROWS];
+    assert_eq!(
+        (last.key, last.status),
+        (Some(key(0)), ExportStatus::Accepted)
+    );
+    assert_eq!(file.lines[0].at, Some(utc("2026-12-11T04:10:00Z")));
+
+    let error = read(&text.replace("delivered", ""), &ProofOptions::default()).err();
+    assert!(error.expect("refused").contains("status=4"));
+    let hints = ProofOptions {
+        max_memory: Some(text.len()),
+        ..ProofOptions::default()
+    };
+    assert!(
+        read(&text, &hints)
+            .err()
+            .expect("refused")
+            .contains("too large")
+    );
+}
+
+#[test]
+fn a_stray_nul_changes_nothing_and_a_zeroed_block_is_damage() {
+    let text = "Sid,To,Body,Status\nSM00000001,+447700900000,Hello there,sent\n";
+    let with_nuls = |at, count| {
+        let text = [&text[..at], &"\0".repeat(count), &text[at..]].concat();
+        let file = read(&text, &ProofOptions::default()).expect("understood");
+        (file.lines, file.broken)
+    };
+    for at in 20..text.len() {
+        assert_eq!(with_nuls(at, 1), with_nuls(0, 0), "{at}");
+        assert_eq!(with_nuls(at, 512).1, [2], "{at}");
+    }
+}

@@ -26,6 +26,22 @@ pub(super) fn add_verdicts(
     found: &mut ExportVerdicts,
 ) {
     let (ids, candidates) = candidates(file, rows, others, named);
+    // Most lines of a shared account are to people that the ledger does not know, and grouping those takes memory.
+    let recipients = candidates
+        .iter()
+        .map(|it| it.to)
+        .chain(rows.iter().map(|row| &*row.recipient));
+    let recipients: HashSet<String> = recipients
+        .map(|to| normalize_recipient(fuzzy(to)))
+        .collect();
+    let (lines, unrelated): (Vec<&ExportLine>, Vec<&ExportLine>) = lines.iter().partition(|line| {
+        line.to
+            .as_ref()
+            .is_some_and(|to| recipients.contains(fuzzy(to)))
+    });
+    found
+        .unmatched
+        .extend(unrelated.iter().map(|line| line.number));
     let records = lines.iter().map(|line| UnnamedRecord {
         to: line.to.as_deref().unwrap_or_default(),
         from: line.from.as_deref(),
@@ -34,7 +50,7 @@ pub(super) fn add_verdicts(
         has_reference: line.key.is_some(),
     });
     let records: Vec<UnnamedRecord<'_>> = records.collect();
-    let own = named.values().map(|message| message.outcome().0);
+    let own = named.values().map(|message| message.outcome());
     let all = file.lines.iter();
     let senders = Senders {
         own: own.filter_map(|line| line.from.as_deref()).collect(),
@@ -158,10 +174,10 @@ fn settle(
     }
     let mut messages: Vec<&ExportedMessage<'_>> = messages.values().collect();
     messages.sort_by_key(|message| {
-        let (line, status) = message.outcome();
-        (status == ExportStatus::Failed, line.at)
+        let line = message.outcome();
+        (line.status == ExportStatus::Failed, line.at)
     });
-    let sent = messages.partition_point(|one| one.outcome().1 != ExportStatus::Failed);
+    let sent = messages.partition_point(|one| one.outcome().status != ExportStatus::Failed);
     // The lines of a notification with several requests must not be taken for its neighbour's.
     let resends = group
         .iter()

@@ -124,21 +124,20 @@ pub(crate) struct ExportVerdicts {
 
 /// The lines under one key. A message may have a line per status, and a key may have produced several messages.
 pub(super) struct ExportedMessage<'f> {
-    first: &'f ExportLine,
-    /// By the provider's ids.
-    pub(super) each: BTreeMap<&'f str, (&'f ExportLine, ExportStatus)>,
+    /// For each of the provider's ids, the line with the highest status. Never empty.
+    pub(super) each: Vec<&'f ExportLine>,
 }
 
 impl<'f> ExportedMessage<'f> {
-    /// The best status: one message that did not fail is enough.
-    pub(super) fn outcome(&self) -> (&'f ExportLine, ExportStatus) {
-        let best = self.sent().max_by_key(|(_, status)| *status);
-        best.unwrap_or((self.first, ExportStatus::Failed))
+    /// The line with the best status: one message that did not fail is enough.
+    pub(super) fn outcome(&self) -> &'f ExportLine {
+        let best = self.sent().max_by_key(|line| line.status);
+        best.unwrap_or(self.each[0])
     }
 
-    fn sent(&self) -> impl Iterator<Item = (&'f ExportLine, ExportStatus)> {
-        let each = self.each.values().copied();
-        each.filter(|(_, status)| *status != ExportStatus::Failed)
+    fn sent(&self) -> impl Iterator<Item = &'f ExportLine> {
+        let each = self.each.iter().copied();
+        each.filter(|line| line.status != ExportStatus::Failed)
     }
 }
 
@@ -231,24 +230,23 @@ pub(super) fn record_line<'f, K: Ord>(
     key: K,
     line: &'f ExportLine,
 ) {
-    let id = line.ids.first().filter(|_| file.has_ids);
-    let message = messages.entry(key).or_insert(ExportedMessage {
-        first: line,
-        each: BTreeMap::new(),
-    });
-    let (last, status) = message
-        .each
-        .entry(id.map_or("", String::as_str))
-        .or_insert((line, line.status));
-    if line.status > *status {
-        (*last, *status) = (line, line.status);
+    let ExportedMessage { each } = messages
+        .entry(key)
+        .or_insert_with(|| ExportedMessage { each: vec![line] });
+    match each
+        .iter_mut()
+        .find(|it| !file.has_ids || it.ids.first() == line.ids.first())
+    {
+        Some(kept) if line.status > kept.status => *kept = line,
+        Some(_) => {}
+        None => each.push(line),
     }
 }
 
 pub(super) fn verdict(file: &ProofFile, message: &ExportedMessage<'_>) -> ExportVerdict {
-    let (best, status) = message.outcome();
+    let best = message.outcome();
     let line = best.number;
-    match status {
+    match best.status {
         ExportStatus::Failed => ExportVerdict::Failed { line },
         status @ (ExportStatus::Accepted | ExportStatus::Arrived) => ExportVerdict::Sent {
             line,

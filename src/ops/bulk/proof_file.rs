@@ -1,8 +1,7 @@
 //! Reads a provider's export or listing, and what the ledger knows about its messages. [`super::proof_plan`] decides.
 
 use std::collections::HashSet;
-use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::BufRead;
 
 use chrono::TimeDelta;
 
@@ -15,6 +14,7 @@ use crate::import::region::Regions;
 use crate::ledger::Ledger;
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::row::Row;
+use crate::lock::Mutex;
 use crate::ops::OpsError;
 use crate::ops::decision::Declined;
 use crate::output::format;
@@ -43,25 +43,12 @@ pub(crate) struct ProofRequest {
 }
 
 pub(crate) enum ProofSource {
-    /// Several only for a relay's log.
-    Files(Vec<ProofContent>),
+    /// Several only for a relay's log. Reading consumes them, which frees an upload's memory.
+    Files(Mutex<Vec<ProofContent>>),
     Listing(ProviderLogs),
 }
 
-pub(crate) enum ProofContent {
-    Bytes(Vec<u8>),
-    /// It is read once, as a stream.
-    File(File),
-}
-
-impl ProofContent {
-    fn reader(&self) -> Box<dyn BufRead + '_> {
-        match self {
-            Self::Bytes(bytes) => Box::new(&bytes[..]),
-            Self::File(file) => Box::new(BufReader::new(file)),
-        }
-    }
-}
+pub(crate) type ProofContent = Box<dyn BufRead + Send>;
 
 impl ProofRequest {
     /// A request to use the provider's listing. `is_complete`: the operator confirms that it has every message.
@@ -78,14 +65,20 @@ impl ProofRequest {
         }
     }
 
-    fn read(
+    /// A large file takes seconds, which must not stall a worker that also sends.
+    async fn read(
         &self,
-        files: &[ProofContent],
+        files: &Mutex<Vec<ProofContent>>,
         hints: &ProofOptions,
         rows: &[Row],
     ) -> Result<ProofFile, OpsError> {
-        let files = files.iter().map(ProofContent::reader).collect();
-        let file = ProofFile::read(files, hints, rows);
+        let files = std::mem::take(&mut *files.lock());
+        let (hints, rows) = (hints.clone(), rows.to_vec());
+        let read =
+            move || ProofFile::read(files.into_iter().map(|it| it as _).collect(), &hints, &rows);
+        let file = tokio::task::spawn_blocking(read)
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()));
         file.map_err(|error| OpsError::Usage(format!("{}: {error}", self.name)))
     }
 
@@ -121,15 +114,17 @@ pub(super) async fn plan_by_file(
     let provider = select_provider(ledger, names, &request.filter, &rows).await?;
     let in_doubt = rows.len();
     rows.extend(moved(ledger, &request.filter).await?);
-    let hints = export
+    let mut hints = export
         .hints(ledger, names, request.filter.channel.as_ref())
         .await?;
+    let settings = names.providers.get(&provider);
+    hints.vendor = settings.map(|it| it.facts);
     let requests = rows
         .iter()
         .map(request_period)
         .reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)));
     let (listed, mut file) = match (&export.source, requests) {
-        (ProofSource::Files(files), _) => (None, export.read(files, &hints, &rows)?),
+        (ProofSource::Files(files), _) => (None, export.read(files, &hints, &rows).await?),
         (ProofSource::Listing(_), None) => return Ok(()),
         (ProofSource::Listing(logs), Some((first, last))) => {
             // A row has only the times of its current send key.
@@ -144,11 +139,7 @@ pub(super) async fn plan_by_file(
             (Some(listed), file)
         }
     };
-    let is_other_kind = names
-        .providers
-        .get(&provider)
-        .is_some_and(|it| it.kind != "smtp");
-    if file.relay.is_some() && is_other_kind {
+    if file.relay.is_some() && settings.is_some_and(|it| it.kind != "smtp") {
         return Err(OpsError::Usage(format!("{}: {NOT_A_RELAY}", export.name)));
     }
     let period = file.period().or(requests);

@@ -130,7 +130,7 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
     }
     let rest = found.unexplained.iter().chain(&found.foreign);
     let left: Vec<&StagedRecord> = rest.map(|index| left[*index]).collect();
-    all.link_copies(scope, &left, senders);
+    all.link_copies(scope, &slots, &left, senders);
     all
 }
 
@@ -388,7 +388,13 @@ impl<'p> Assignment<'p> {
     }
 
     /// Links unexpected messages to the only notification with their recipient, time and text.
-    fn link_copies(&mut self, scope: &Scope, records: &[&'p StagedRecord], senders: Senders<'p>) {
+    fn link_copies(
+        &mut self,
+        scope: &Scope,
+        open: &[Slot],
+        records: &[&'p StagedRecord],
+        senders: Senders<'p>,
+    ) {
         let requested = self.rows.iter().enumerate();
         let requested = requested.filter(|(_, it)| it.row.last_request_at.is_some());
         let slots = requested.filter_map(|(row, it)| {
@@ -417,19 +423,37 @@ impl<'p> Assignment<'p> {
             }
         }
         let unverifiable = self.periods_without_text(&slots);
+        let mut awaited: HashMap<String, Vec<&Slot>> = HashMap::new();
+        for slot in open.iter().filter(|slot| {
+            self.rows[slot.row].links.len() < self.rows[slot.row].row.counted_messages()
+        }) {
+            let to = self.rows[slot.row].row.recipient.to_ascii_lowercase();
+            awaited.entry(to).or_default().push(slot);
+        }
         let (early, late) = scope.tolerance;
         for record in rest.into_iter().map(|index| records[index]) {
             let has_own_sender =
                 (record.sender.as_deref()).is_some_and(|it| senders.own.contains(it));
-            let periods = record
-                .recipient
-                .as_ref()
-                .and_then(|to| unverifiable.get(to));
+            if record.reference.is_some() || !has_own_sender && scope.has_other_sender(record) {
+                self.unassigned.push((record, None));
+                continue;
+            }
+            let to = record.recipient.as_deref().unwrap_or_default();
             let is_in =
                 |(first, last): &Period| (*first - early..=*last + late).contains(&record.at);
-            let may_be_ours = record.reference.is_none()
-                && (has_own_sender || !scope.has_other_sender(record))
-                && periods.is_some_and(|periods| periods.iter().any(is_in));
+            let mut may_be_ours = unverifiable.get(to).is_some_and(|it| it.iter().any(is_in));
+            // A provider may rewrite a text, for example to shorten its links.
+            if !scope.has_references && (has_own_sender || senders.own.is_empty()) {
+                for slot in awaited
+                    .get(to)
+                    .into_iter()
+                    .flatten()
+                    .filter(|it| is_in(&it.period))
+                {
+                    self.rows[slot.row].is_ambiguous = true;
+                    may_be_ours = true;
+                }
+            }
             let excuse = may_be_ours.then_some(LimitationReason::Ambiguous);
             self.unassigned.push((record, excuse));
         }

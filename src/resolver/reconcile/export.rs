@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -11,7 +10,8 @@ use super::checkpoint::Checkpoint;
 use super::{ReconcileError, ReconcileProgress, Run};
 use crate::domain::evidence::export_summary::ExportSummary;
 use crate::import::proof::{ExportFormat, NOT_A_RELAY, ProofOptions, RecordStream};
-use crate::provider::Adapter;
+use crate::ledger::query::row::Row;
+use crate::provider::Provider;
 use crate::provider::listing::LogPage;
 
 /// An export that is being read.
@@ -26,16 +26,18 @@ pub struct ExportPages {
 const READER_FAILED: &str = "could not be read; this is a bug in nuncio";
 
 impl ExportPages {
-    /// Opens the files and detects their format.
+    /// Opens the files and detects their format, with the help of some notifications that were `requested` in the period.
     ///
     /// # Errors
     /// The cause and its remedy, if the file is unreadable or ambiguous.
     pub(crate) async fn open(
         paths: Vec<PathBuf>,
-        options: ProofOptions,
-        adapter: Arc<dyn Adapter>,
+        mut options: ProofOptions,
+        provider: &Provider,
+        requested: Vec<Row>,
     ) -> Result<Self, String> {
-        let (is_complete, is_relay) = (options.is_complete, adapter.transport().is_some());
+        options.vendor = Some(provider.facts);
+        let (is_complete, is_relay) = (options.is_complete, provider.adapter.transport().is_some());
         let (opened, format) = oneshot::channel();
         let (sender, pages) = mpsc::channel(1);
         std::thread::spawn(move || {
@@ -48,8 +50,7 @@ impl ExportPages {
                     Err(error) => Err(format!("file {position}: {error}")),
                 });
             let files: Result<Vec<_>, String> = files.collect();
-            let stream =
-                files.and_then(|files| RecordStream::open(files, &options, adapter.listing()));
+            let stream = files.and_then(|files| RecordStream::open(files, &options, &requested));
             let format = stream.as_ref().map(|(format, _)| format.clone());
             let _ = opened.send(format.map_err(Clone::clone));
             if let Ok((_, mut stream)) = stream {

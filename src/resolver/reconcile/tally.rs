@@ -29,6 +29,9 @@ const MAX_EXAMPLES: usize = 3;
 const MAY_BE_QUEUED: &str = "Sent messages are not in the log, but may still be in the provider's queue and could \
     not be fetched by id. Run it again later, through the API.";
 
+const UNIDENTIFIED: &str = "Lines have neither a known id nor a readable recipient, so they may be about any \
+    notification. Use --proof-column to=COLUMN or id=COLUMN, or --region for national numbers.";
+
 type Country = Option<&'static str>;
 
 pub(super) struct Tally<'s> {
@@ -42,6 +45,8 @@ pub(super) struct Tally<'s> {
     only_in_log: BTreeMap<(DateTime<Utc>, Option<String>, Country), Finding>,
     omitted: u64,
     may_be_queued: u64,
+    /// An export's messages with neither a known id nor a recipient.
+    unidentified: u64,
     ambiguous_ids: Vec<String>,
     discrepancy_period: Option<Period>,
 }
@@ -61,6 +66,7 @@ impl<'s> Tally<'s> {
             only_in_log: BTreeMap::new(),
             omitted: 0,
             may_be_queued: 0,
+            unidentified: 0,
             ambiguous_ids: Vec::new(),
             discrepancy_period: None,
         }
@@ -179,6 +185,10 @@ impl<'s> Tally<'s> {
             }
             return;
         }
+        if self.scope.from_file && !self.scope.is_relay_log && record.recipient.is_none() {
+            self.unidentified += 1;
+            return;
+        }
         self.counts.only_in_log += 1;
         self.add_discrepancy_time(record.at);
         let hour = record.at.duration_trunc(TimeDelta::hours(1));
@@ -267,8 +277,22 @@ impl<'s> Tally<'s> {
     }
 
     /// Completes the report, and returns the findings by kind and time.
-    pub(super) fn finish(self, report: &mut Reconciliation) -> Vec<Finding> {
+    pub(super) fn finish(mut self, report: &mut Reconciliation) -> Vec<Finding> {
         let scope = self.scope;
+        if self.unidentified > 0 {
+            // Each of those lines may be that of a notification that seems to be missing.
+            if self.counts.missing <= self.unidentified {
+                self.counts.missing = 0;
+                self.findings.remove(&FindingKind::Missing);
+                self.discrepancy_period
+                    .take_if(|_| self.counts.discrepancies() == 0);
+            }
+            report.not_compared.push(Limitation {
+                reason: LimitationReason::Ambiguous,
+                messages: self.unidentified,
+                detail: UNIDENTIFIED.to_owned(),
+            });
+        }
         (report.since, report.until) = (scope.period.start, scope.period.end);
         (report.counts, report.findings_omitted) = (self.counts, self.omitted);
         report.discrepancy_period = self.discrepancy_period;

@@ -15,7 +15,7 @@ async fn the_forms_accept_proof_file_options_and_national_numbers() {
     let cookie = console.log_in("annann").await;
     let ann = [("cookie", &*cookie)];
     let page = console.get("/list?channel=sms", &ann).await;
-    let part = |(name, value)| {
+    let part = |(name, value): (&str, &str)| {
         format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
     };
     // Ten minutes later, so that the provider's log had settled.
@@ -54,6 +54,14 @@ async fn the_forms_accept_proof_file_options_and_national_numbers() {
             .expect("a page");
         assert!(text.contains(response), "{text}");
     }
+    let oversized = part(("file\"; filename=\"a.csv", &"x".repeat(48 << 20)));
+    let request = console
+        .client
+        .post(format!("http://{}/decisions", console.address))
+        .header("cookie", &cookie)
+        .header("content-type", "multipart/form-data; boundary=b")
+        .body(oversized);
+    assert_eq!(request.send().await.expect("a response").status(), 413);
     let cancel = [
         ("form", page.csrf_token()),
         ("decision", "cancel"),

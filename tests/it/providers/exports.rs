@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::evidence::receipt::Delivery;
-use nuncio::domain::message::identity::notification_of;
+use nuncio::domain::message::identity::{notification_id, notification_of};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
@@ -79,6 +79,19 @@ impl Account {
         let mut report = output["providers"][0].clone();
         report["exit"] = json!(ended.code);
         report
+    }
+
+    /// Decides from an export, and returns the JSON output.
+    async fn resolve(&self, export: &str, options: &str) -> Value {
+        let path = self.world.file(&self.config).with_extension("csv");
+        std::fs::write(&path, export).unwrap();
+        let line = "resolve --channel c --json --reason export --proof-zone UTC --proof-file";
+        let line = line
+            .split(' ')
+            .chain(path.to_str())
+            .chain(options.split(' '));
+        let ended = self.world.nuncio(&self.config, &Vec::from_iter(line)).await;
+        serde_json::from_str(&ended.stdout).expect(&ended.stderr)
     }
 
     /// The report of a dry run on the export, which must be that of the API.
@@ -171,6 +184,72 @@ async fn twilios_export_has_the_refusals_and_failures_of_its_api() {
         let result = json!([report["exit"], report["not_compared"][0]["reason"]]);
         assert_eq!(result, json!([2, "unreadable"]), "{damaged}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_commands_match_a_message_trace_by_message_id_or_recipient() {
+    let account = Account::open("email", "kind = \"resend\"\napi_key = \"key\"", json!({})).await;
+    let mut trace =
+        "#TYPE Trace\nMessageId,Received,RecipientAddress,Status,MessageTraceId\n".to_owned();
+    let at = noon().format("%-m/%-d/%Y %I:%M:%S %p");
+    for (n, provider_id) in [Some("Q0"), Some("Q1"), None].into_iter().enumerate() {
+        let to = format!("p{n}@example.org");
+        let id = notification_id("c", &to);
+        account.insert(id, &to, "Hello", provider_id).await;
+        trace += &format!("<{id}@example.com>,{at},{to},Delivered,trace-000{n}\n");
+    }
+    let without_keys = trace.replace('<', "<x");
+    let mask = |file: &str| file.replace("@example.org", "-masked");
+    for file in [
+        &trace,
+        &trace.replace("trace-", "trace\0-"),
+        &mask(&trace),
+        &without_keys.replace("RecipientAddress", "Ontvanger"),
+    ] {
+        let report = account.reconcile(Some(file), &["--dry-run"]).await;
+        let counts = ["matched", "settled"].map(|name| &report["counts"][name]);
+        assert_eq!(
+            json!([report["exit"], counts]),
+            json!([0, [3, 1]]),
+            "{file}"
+        );
+        let plan = account.resolve(file, "--dry-run").await;
+        assert_eq!(
+            json!([plan["fit"], plan["file"]["unmatched_lines"]]),
+            json!([1, []]),
+            "{file}"
+        );
+    }
+
+    let report = account.reconcile(Some(&mask(&without_keys)), &[]).await;
+    let result = json!([
+        report["exit"],
+        report["not_compared"][0]["messages"],
+        report["findings"]
+    ]);
+    assert_eq!(result, json!([2, 3, []]), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rewritten_text_is_foreign_only_if_no_notification_lacks_its_message() {
+    let [sent, lost] = ["+442079460011", "+442079460012"];
+    let short = "See https://s.example.com/a";
+    let (page, export) = twilio_log(&[
+        (sent, short, "delivered", 0, 0),
+        (lost, short, "delivered", 0, 0),
+        (sent, "Leaked", "delivered", 0, 0),
+        (lost, "Leaked", "delivered", 0, 30),
+    ]);
+    let account = Account::open("sms", TWILIO, page).await;
+    for (to, id) in [(sent, Some("SM00000000")), (lost, None)] {
+        account
+            .insert(Uuid::new_v4(), to, "See https://example.com/offer", id)
+            .await;
+    }
+    let report = account.compare(&export).await;
+    let counts = ["matched", "in_doubt", "only_in_log"].map(|name| &report["counts"][name]);
+    let result = json!([counts, report["not_compared"][0]["reason"]]);
+    assert_eq!(result, json!([[1, 1, 2], "ambiguous"]), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

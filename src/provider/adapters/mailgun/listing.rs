@@ -62,12 +62,12 @@ impl LogListing for Mailgun {
         }
         Ok(page)
     }
+}
 
-    fn read_export(&self, record: &mut LogRecord, _: &ExportCells<'_>) -> ExportedStatus {
-        let id = record.provider_id.as_deref();
-        record.provider_id = id.and_then(|id| clean_id(id.trim_matches(['<', '>'])));
-        ExportedStatus::Unknown
-    }
+pub(super) fn read_export(record: &mut LogRecord, _: &ExportCells<'_>) -> ExportedStatus {
+    let id = record.provider_id.as_deref();
+    record.provider_id = id.and_then(|id| clean_id(id.trim_matches(['<', '>'])));
+    ExportedStatus::Unknown
 }
 
 impl MailgunListItem {

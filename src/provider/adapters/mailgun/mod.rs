@@ -63,6 +63,7 @@ region = "us"    # or "eu"
 api_key = "env:MAILGUN_API_KEY"    # a sending key cannot read the log
 "#,
     is_listable: true,
+    read_export: listing::read_export,
     has_settle_key: false,
     sends_mime: true,
     ..VendorFacts::NONE

@@ -64,21 +64,21 @@ impl LogListing for SendGrid {
             ..parse_records(&messages, |item: SendGridListItem| Some(item.record()))
         })
     }
+}
 
-    /// The export of the activity feed has a line for each event.
-    fn read_export(&self, record: &mut LogRecord, cells: &ExportCells<'_>) -> ExportedStatus {
-        record.provider_id = (record.provider_id.as_deref()).and_then(|id| clean_id(base_id(id)));
-        let (event, kind) = match (cells.status, (cells.named)("type")) {
-            ("open" | "click" | "group_resubscribe", _) => return ExportedStatus::Engagement,
-            // Without its type it may be temporary, and must not suppress the recipient.
-            ("bounce" | "bounced", "") => return ExportedStatus::Unknown,
-            ("bounce" | "bounced", kind) => event_of(kind),
-            ("drop", _) => ("dropped", ""),
-            (status, _) => event_of(status),
-        };
-        let receipt = receipts::parse_status(event, kind, "", (cells.named)("reason"));
-        set_status(record, receipt)
-    }
+/// The export of the activity feed has a line for each event.
+pub(super) fn read_export(record: &mut LogRecord, cells: &ExportCells<'_>) -> ExportedStatus {
+    record.provider_id = (record.provider_id.as_deref()).and_then(|id| clean_id(base_id(id)));
+    let (event, kind) = match (cells.status, (cells.named)("type")) {
+        ("open" | "click" | "group_resubscribe", _) => return ExportedStatus::Engagement,
+        // Without its type it may be temporary, and must not suppress the recipient.
+        ("bounce" | "bounced", "") => return ExportedStatus::Unknown,
+        ("bounce" | "bounced", kind) => event_of(kind),
+        ("drop", _) => ("dropped", ""),
+        (status, _) => event_of(status),
+    };
+    let receipt = receipts::parse_status(event, kind, "", (cells.named)("reason"));
+    set_status(record, receipt)
 }
 
 /// The event and type of bounce that a status summarizes.

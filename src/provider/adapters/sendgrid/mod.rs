@@ -55,6 +55,7 @@ const FACTS: VendorFacts = VendorFacts {
     )],
     example: "\napi_key = \"env:SENDGRID_API_KEY\"\n",
     is_listable: true,
+    read_export: listing::read_export,
     one_click_caveat: Some(
         "SendGrid is reported to encode a List-Unsubscribe header of 78 bytes or more, which Gmail and Outlook then \
          ignore: look for \"=?\" in that header of a downloaded test email, and if it is there, give the channel another \

@@ -101,21 +101,21 @@ impl LogListing for Twilio {
         })
     }
 
-    fn read_export(&self, record: &mut LogRecord, cells: &ExportCells<'_>) -> ExportedStatus {
-        record.text = record.text.as_deref().and_then(own_text);
-        // Only its code shows whether a failure is a refusal.
-        if cells.status == "failed" && cells.error_code.is_none() {
-            return ExportedStatus::Unknown;
-        }
-        let code = cells.error_code.filter(|code| *code != "0");
-        let code = code.unwrap_or_default();
-        record.rejected = cells.status == FAILED;
-        set_status(record, receipts::parse_status(cells.status, code))
-    }
-
     fn send_queue(&self) -> Option<&dyn SendQueue> {
         Some(self)
     }
+}
+
+pub(super) fn read_export(record: &mut LogRecord, cells: &ExportCells<'_>) -> ExportedStatus {
+    record.text = record.text.as_deref().and_then(own_text);
+    // Only its code shows whether a failure is a refusal.
+    if cells.status == "failed" && cells.error_code.is_none() {
+        return ExportedStatus::Unknown;
+    }
+    let code = cells.error_code.filter(|code| *code != "0");
+    let code = code.unwrap_or_default();
+    record.rejected = cells.status == FAILED;
+    set_status(record, receipts::parse_status(cells.status, code))
 }
 
 impl SendQueue for Twilio {

@@ -69,6 +69,7 @@ account_sid = "AC0123456789abcdef0123456789abcdef"    # EDIT
 secret = "env:TWILIO_AUTH_TOKEN"
 "#,
     is_listable: true,
+    read_export: listing::read_export,
     ..VendorFacts::NONE
 };
 

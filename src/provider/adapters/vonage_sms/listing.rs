@@ -104,12 +104,12 @@ impl LogListing for VonageSms {
             ..page
         })
     }
+}
 
-    /// A report in CSV has the fields of the API.
-    fn read_export(&self, record: &mut LogRecord, cells: &ExportCells<'_>) -> ExportedStatus {
-        record.reference = (record.reference).or((cells.named)("clientref").parse().ok());
-        interpret(record, cells.status, cells.error_code.unwrap_or_default())
-    }
+/// A report in CSV has the fields of the API.
+pub(super) fn read_export(record: &mut LogRecord, cells: &ExportCells<'_>) -> ExportedStatus {
+    record.reference = (record.reference).or((cells.named)("clientref").parse().ok());
+    interpret(record, cells.status, cells.error_code.unwrap_or_default())
 }
 
 fn span<'q>(query: &PageQuery<'q>) -> Result<(Span, &'q str), String> {

@@ -53,6 +53,7 @@ api_key = "env:VONAGE_API_KEY"
 api_secret = "env:VONAGE_API_SECRET"
 "#,
     is_listable: true,
+    read_export: listing::read_export,
     has_settle_key: false,
     ..VendorFacts::NONE
 };
