@@ -27,6 +27,9 @@ pub struct VendorFacts {
     pub validity: Option<ValidityLimits>,
     /// The error codes with which a receipt reports that the validity ran out.
     pub expiry_codes: &'static [&'static str],
+    /// Whether a refusal with this code and text is for the limits of the account, such as a trial or a country that
+    /// is not enabled. Never true for an opt-out, a fraud or spam guard, or an invalid recipient.
+    pub is_account_limit: fn(&str, &str) -> bool,
     pub suppression: SuppressionScope,
     pub inbound_texts: InboundTexts,
     /// The permission that the credentials test needs, besides that to send.
@@ -49,6 +52,7 @@ impl VendorFacts {
         one_click_caveat: None,
         validity: None,
         expiry_codes: &[],
+        is_account_limit: |_, _| false,
         suppression: SuppressionScope::Unknown,
         inbound_texts: InboundTexts::Unsupported,
         test_permission: None,

@@ -236,12 +236,6 @@ pub trait Adapter: Send + Sync {
         false
     }
 
-    /// Whether a refusal with this code and text is for the limits of the account, such as a trial or a country that
-    /// is not enabled. Never true for an opt-out, a fraud or spam guard, or an invalid recipient.
-    fn is_account_limit(&self, _error_code: &str, _text: &str) -> bool {
-        false
-    }
-
     /// The next step of a lookup, given the responses so far (initially none). Its records have the send key, or else
     /// the recipient and time, whatever their status. Others must be discarded, even if the provider was asked to filter.
     fn look_up(&self, lookup: &LookupQuery<'_>, responses: &[Response]) -> LookupStep {
@@ -403,11 +397,11 @@ impl Provider {
         outcome
     }
 
-    /// Whether an outcome is a refusal for the [limits of this account](Adapter::is_account_limit).
+    /// Whether an outcome is a refusal for the [limits of this account](facts::VendorFacts::is_account_limit).
     #[must_use]
     pub fn is_account_limit(&self, outcome: &Outcome) -> bool {
         matches!(outcome, Outcome::Refused { opted_out: false, error_code, text, .. }
-            if self.adapter.is_account_limit(error_code.as_deref().unwrap_or_default(), text))
+            if (self.facts.is_account_limit)(error_code.as_deref().unwrap_or_default(), text))
     }
 
     /// Calls [`Adapter::receipts`]. A panic fails only this webhook.

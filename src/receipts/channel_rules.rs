@@ -64,7 +64,7 @@ impl Rule {
         let mut providers = channel.providers.iter().enumerate();
         let (index, provider) = providers.find(|(_, it)| it.name == incoming.provider)?;
         if receipt.cause == Some(FailureCause::Refused)
-            && provider.adapter.is_account_limit(code, "")
+            && (provider.facts.is_account_limit)(code, "")
         {
             return Some(Self::AccountLimit(index));
         }

@@ -8,8 +8,9 @@ use uuid::Uuid;
 use super::receipt::{Delivery, FailureCause};
 
 /// What a provider's log says about one outbound message. A log of events has several records with the same
-/// `provider_id`, possibly on different pages.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// `provider_id`, possibly on different pages. Stored decisions contain its JSON, so its fields keep their names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct LogRecord {
     /// The provider's message id, in the same format as in its response to the send request.
     pub provider_id: Option<String>,
@@ -37,6 +38,7 @@ pub struct LogRecord {
     /// The number of SMS segments.
     pub segments: Option<u32>,
     /// The price of the whole message. Providers add it late, or never.
+    #[serde(skip)]
     pub cost: Option<Cost>,
 }
 

@@ -46,6 +46,8 @@ codes! {
     /// unknown codes have no cause.
     #[derive(sqlx::Type)]
     #[sqlx(type_name = "text", rename_all = "lowercase")]
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     FailureCause {
         /// The network, the account, the sender, or a blocklist of the provider's servers.
         Route = "route",

@@ -44,13 +44,14 @@ pub(crate) use self::times::{DateOrder, Zone, parse_time, zone};
 pub(crate) use self::verdicts::{
     ExportVerdict, ExportVerdicts, LedgerContext, RequestedNotification, request_period, verdicts,
 };
-use crate::domain::evidence::log_record::LogRecord;
+use crate::domain::evidence::log_record::{LogRecord, RecordMeaning};
 use crate::domain::evidence::matching::MAX_CLOCK_SKEW;
 pub(crate) use crate::domain::evidence::matching::Period;
-use crate::domain::evidence::receipt::Delivery;
+use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::import::postfix::{self, Detected};
 use crate::ledger::query::row::Row;
 use crate::provider::facts::VendorFacts;
+use crate::provider::listing::ExportedStatus;
 pub(crate) use coverage::{Coverage, Covers};
 use recipients::KnownRecipients;
 pub(crate) use recipients::normalize_recipient;
@@ -99,24 +100,38 @@ pub(crate) struct ExportLine {
     pub(crate) to: Option<String>,
     /// The cell, if it could not be read as a recipient.
     unresolved_to: Option<Box<str>>,
-    from: Option<Box<str>>,
+    pub(crate) from: Option<Box<str>>,
     /// The text, the subject, or in a relay's log the Message-ID.
     text: Option<Box<str>>,
     pub(crate) at: Option<DateTime<Utc>>,
     pub(crate) status: ExportStatus,
+    /// The status and code of a failed line, if the vendor's adapter knows what they mean.
+    pub(crate) failure: Option<Box<LogRecord>>,
 }
 
 impl ExportLine {
     fn new(number: u64, record: LogRecord) -> Self {
+        let status = match record.delivery {
+            _ if record.rejected => ExportStatus::Failed,
+            Some(Delivery::Undelivered | Delivery::Bounced) => ExportStatus::Failed,
+            Some(Delivery::Delivered | Delivery::Complained) => ExportStatus::Arrived,
+            Some(Delivery::Accepted | Delivery::Forwarded) | None => ExportStatus::Accepted,
+        };
+        let failure = (status == ExportStatus::Failed).then(|| {
+            Box::new(LogRecord {
+                delivery: record.delivery,
+                error_code: record.error_code,
+                cause: record.cause,
+                opted_out: record.opted_out,
+                rejected: record.rejected,
+                ..LogRecord::default()
+            })
+        });
         Self {
             number,
             key: record.reference,
-            status: match record.delivery {
-                _ if record.rejected => ExportStatus::Failed,
-                Some(Delivery::Undelivered | Delivery::Bounced) => ExportStatus::Failed,
-                Some(Delivery::Delivered | Delivery::Complained) => ExportStatus::Arrived,
-                Some(Delivery::Accepted | Delivery::Forwarded) | None => ExportStatus::Accepted,
-            },
+            status,
+            failure,
             ids: Vec::from_iter(record.provider_id),
             to: record.to.as_deref().map(normalize_recipient),
             unresolved_to: None,
@@ -126,13 +141,21 @@ impl ExportLine {
         }
     }
 
+    /// Of several failures, the greatest counts. An opt-out or a filter outranks all, since no resend may bypass it.
+    fn severity(&self) -> Option<(bool, bool, RecordMeaning)> {
+        let failure = self.failure.as_ref()?;
+        let is_refused = failure.cause == Some(FailureCause::Refused);
+        Some((failure.opted_out, is_refused, failure.meaning()))
+    }
+
     /// An estimate, in bytes.
     fn memory(&self) -> usize {
         let ids = self.ids.iter().chain(&self.to).map(String::len);
         let cells = [&self.unresolved_to, &self.from, &self.text]
             .into_iter()
             .flatten();
-        LINE_OVERHEAD + ids.chain(cells.map(|cell| cell.len())).sum::<usize>()
+        let failure = self.failure.as_deref().map_or(0, size_of_val);
+        LINE_OVERHEAD + failure + ids.chain(cells.map(|cell| cell.len())).sum::<usize>()
     }
 }
 
@@ -197,7 +220,9 @@ impl ProofFile {
                 if parsed.is_none() || reader.table.is_broken(row) {
                     file.broken.push(row.line);
                 }
-                let Some((record, _)) = parsed else { continue };
+                let Some((record, status)) = parsed else {
+                    continue;
+                };
                 let cell = |index: &usize| Some(row.cell(*index)).filter(|cell| !cell.is_empty());
                 let has_other_ids = record.segment_id.is_none();
                 let mut line = ExportLine::new(row.line, record);
@@ -211,6 +236,14 @@ impl ProofFile {
                 if line.to.is_none() {
                     line.unresolved_to = reader.columns.to.as_ref().and_then(cell).map(Into::into);
                 }
+                let is_other = line.key.is_none()
+                    && line.failure.is_some()
+                    && line
+                        .to
+                        .as_ref()
+                        .is_some_and(|to| !reader.recipients.is_known(to));
+                line.failure
+                    .take_if(|_| is_other || status != ExportedStatus::Known);
                 memory += line.memory();
                 file.lines.push(line);
                 stamps.push(reader.stamp(row));
@@ -267,6 +300,11 @@ impl ProofFile {
         {
             self.lines.iter_mut().for_each(|line| line.to = None);
         }
+    }
+
+    pub(crate) fn line(&self, number: u64) -> Option<&ExportLine> {
+        let index = self.lines.binary_search_by_key(&number, |line| line.number);
+        self.lines.get(index.ok()?)
     }
 
     /// Whether its columns were guessed, and a person may have filtered it.

@@ -2,6 +2,7 @@
 //!
 //! A line that matches nothing makes its recipient's notifications unclear, unless it is certainly someone else's.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use uuid::Uuid;
@@ -175,7 +176,11 @@ fn settle(
     let mut messages: Vec<&ExportedMessage<'_>> = messages.values().collect();
     messages.sort_by_key(|message| {
         let line = message.outcome();
-        (line.status == ExportStatus::Failed, line.at)
+        (
+            line.status == ExportStatus::Failed,
+            Reverse(line.severity()),
+            line.at,
+        )
     });
     let sent = messages.partition_point(|one| one.outcome().status != ExportStatus::Failed);
     // The lines of a notification with several requests must not be taken for its neighbour's.
@@ -188,7 +193,12 @@ fn settle(
         sent,
         messages.len() - sent,
     );
-    let is_clear = !may_be_events && pairing != Pairing::Unclear;
+    // Nothing says which of several notifications had which failure.
+    let is_mixed = messages
+        .iter()
+        .take(group.len())
+        .any(|it| it.outcome().severity() != messages[0].outcome().severity());
+    let is_clear = !may_be_events && !is_mixed && pairing != Pairing::Unclear;
     for (index, &(id, is_in_doubt)) in group.iter().enumerate() {
         if !is_in_doubt {
             found.listed.insert(id);

@@ -106,6 +106,16 @@ pub(crate) enum ExportVerdict {
     Unclear { line: u64 },
 }
 
+impl ExportVerdict {
+    pub(crate) fn sent(file: &ProofFile, line: &ExportLine) -> Self {
+        Self::Sent {
+            line: line.number,
+            provider_id: line.ids.first().filter(|_| file.has_ids).cloned(),
+            status: line.status,
+        }
+    }
+}
+
 /// The result of matching all lines.
 #[derive(Debug, Default)]
 pub(crate) struct ExportVerdicts {
@@ -132,7 +142,8 @@ impl<'f> ExportedMessage<'f> {
     /// The line with the best status: one message that did not fail is enough.
     pub(super) fn outcome(&self) -> &'f ExportLine {
         let best = self.sent().max_by_key(|line| line.status);
-        best.unwrap_or(self.each[0])
+        let failure = || self.each.iter().copied().max_by_key(|line| line.severity());
+        best.or_else(failure).unwrap_or(self.each[0])
     }
 
     fn sent(&self) -> impl Iterator<Item = &'f ExportLine> {
@@ -237,7 +248,9 @@ pub(super) fn record_line<'f, K: Ord>(
         .iter_mut()
         .find(|it| !file.has_ids || it.ids.first() == line.ids.first())
     {
-        Some(kept) if line.status > kept.status => *kept = line,
+        Some(kept) if (line.status, line.severity()) > (kept.status, kept.severity()) => {
+            *kept = line
+        }
         Some(_) => {}
         None => each.push(line),
     }
@@ -245,14 +258,9 @@ pub(super) fn record_line<'f, K: Ord>(
 
 pub(super) fn verdict(file: &ProofFile, message: &ExportedMessage<'_>) -> ExportVerdict {
     let best = message.outcome();
-    let line = best.number;
     match best.status {
-        ExportStatus::Failed => ExportVerdict::Failed { line },
-        status @ (ExportStatus::Accepted | ExportStatus::Arrived) => ExportVerdict::Sent {
-            line,
-            provider_id: best.ids.first().filter(|_| file.has_ids).cloned(),
-            status,
-        },
+        ExportStatus::Failed => ExportVerdict::Failed { line: best.number },
+        ExportStatus::Accepted | ExportStatus::Arrived => ExportVerdict::sent(file, best),
     }
 }
 
@@ -261,11 +269,7 @@ fn median_delay(file: &ProofFile, rows: &[Row], found: &ExportVerdicts) -> TimeD
         let (ExportVerdict::Sent { line, .. }
         | ExportVerdict::Failed { line }
         | ExportVerdict::Unclear { line }) = found.by_row.get(&row.id)?;
-        let index = file
-            .lines
-            .binary_search_by_key(line, |line| line.number)
-            .ok()?;
-        let (at, (first, last)) = (file.lines[index].at?, request_period(row));
+        let (at, (first, last)) = (file.line(*line)?.at?, request_period(row));
         Some((at - at.clamp(first, last)).num_seconds())
     });
     let mut delays: Vec<i64> = delays.collect();

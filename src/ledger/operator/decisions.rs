@@ -8,6 +8,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::bulk_action::BulkAction;
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::send::outcome::codes;
 use crate::domain::stored_text;
 use crate::ledger::{Ledger, LedgerError, count, seconds};
@@ -57,6 +58,8 @@ pub struct DecisionItem {
     pub proof: Option<String>,
     /// The provider's id, if the proof has one.
     pub provider_id: Option<String>,
+    /// The failure in the provider's log, without recipient or content.
+    pub failure: Option<LogRecord>,
 }
 
 /// A bulk decision to store. See [`BulkDecision`] for its fields.
@@ -142,6 +145,9 @@ impl Ledger {
         let proofs: Vec<Option<&str>> = each.iter().map(|one| one.proof.as_deref()).collect();
         let provider_ids = each.iter().map(|one| one.provider_id.as_deref());
         let provider_ids: Vec<Option<&str>> = provider_ids.collect();
+        let failures = each
+            .iter()
+            .map(|one| serde_json::to_string(one.failure.as_ref()?).ok());
         let query = sqlx::query_scalar!(
             r#"
             with written as (
@@ -150,12 +156,13 @@ impl Ledger {
                 returning id
             ), each as (
                 insert into decided (
-                    decision_id, place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at)
+                    decision_id, place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at,
+                    logged_failure)
                 select written.id, u.place, u.id, u.phase, u.attempt, u.sends, u.action, u.proof, u.provider_id,
-                    u.last_request_at
+                    u.last_request_at, u.failure
                 from written, unnest($4::uuid[], $5::text[], $6::int[], $7::int[], $8::text[], $9::text[], $10::text[],
-                        $14::timestamptz[])
-                    with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, last_request_at, place)
+                        $14::timestamptz[], $15::text[])
+                    with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, last_request_at, failure, place)
             ), outdated as (
                 -- An id is used again after a restore.
                 delete from decision_provider where decision_id = (select id from written)
@@ -180,6 +187,7 @@ impl Ledger {
             decision.quarantine_ids,
             decision.resend_search,
             &Vec::from_iter(each.iter().map(|one| one.last_request_at)) as _,
+            &Vec::from_iter(failures) as _,
         );
         self.fetch_one(query).await
     }
@@ -271,8 +279,8 @@ impl Ledger {
         limit: u32,
     ) -> Result<Vec<DecisionItem>, LedgerError> {
         let query = sqlx::query!(
-            "select place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at from decided
-             where decision_id = $1 and outcome is null order by place limit $2",
+            "select place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at, logged_failure
+             from decided where decision_id = $1 and outcome is null order by place limit $2",
             id,
             i64::from(limit),
         );
@@ -288,6 +296,9 @@ impl Ledger {
                 action: Action::from_name(&row.action)?,
                 proof: row.proof,
                 provider_id: row.provider_id,
+                failure: row
+                    .logged_failure
+                    .and_then(|json| serde_json::from_str(&json).ok()),
             })
         });
         Ok(decided.collect())

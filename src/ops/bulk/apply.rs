@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::evidence::earlier_providers;
-use super::{BulkPlan, resends};
+use super::{BulkPlan, failures, resends};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
@@ -40,6 +40,10 @@ pub(crate) async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsEr
             action: change.action,
             proof: change.proof.clone(),
             provider_id: change.provider_id.clone(),
+            failure: plan
+                .file
+                .as_ref()
+                .and_then(|file| file.failures.get(&change.row.id).cloned()),
         });
     let items: Vec<DecisionItem> = items.collect();
     let decision = NewDecision {
@@ -124,6 +128,9 @@ impl Applier<'_> {
                 return Ok(());
             }
             let results = self.apply_page(&page).await?;
+            let applied = results.iter().filter(|it| it.1 == ItemResult::Done);
+            let applied: HashSet<u32> = applied.map(|it| it.0).collect();
+            failures::record(self.ledger, &self.provider, &page, &applied).await?;
             self.ledger
                 .record_item_results(decision.id, &results)
                 .await?;
@@ -304,7 +311,13 @@ impl Applier<'_> {
 
     fn change(&self, item: &DecisionItem, row: &Row) -> Result<Move, Declined> {
         let decision = Decision::new(item.action, item.proof.clone(), item.provider_id.clone());
-        decide_checked(self.names, row, &decision, &self.decision.by, &self.reason)
+        let change = decide_checked(self.names, row, &decision, &self.decision.by, &self.reason)?;
+        Ok(match &item.failure {
+            Some(failure) if item.action == Action::Close && failure.meaning().forbids_resend() => {
+                change.refused_in_log(&failure.clone().into())
+            }
+            Some(_) | None => change,
+        })
     }
 
     async fn write(

@@ -5,6 +5,7 @@
 
 mod apply;
 mod evidence;
+mod failures;
 mod incident;
 mod listing;
 mod plan;

@@ -6,6 +6,7 @@ use std::io::BufRead;
 use chrono::TimeDelta;
 
 use super::evidence::{earlier_providers, gather, moved, settled};
+use super::failures::own_senders;
 use super::proof_plan::{FileEvidence, FilePlan, ProofReport, RestAction};
 use super::{BulkPlan, BulkRequest, ProviderLogs};
 use crate::config::ConfiguredNames;
@@ -154,6 +155,7 @@ pub(super) async fn plan_by_file(
         file: &file,
         hints: &hints,
         context: &others,
+        own_senders: own_senders(names, &file, &others),
         period,
         log_lag: log_lag(names, &provider),
     };

@@ -7,11 +7,13 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::phase::Phase;
 use crate::import::proof::{
     Controls, Coverage, Covers, ExportStatus, ExportVerdict, ExportVerdicts, LedgerContext, Period,
     ProofFile, ProofOptions, request_period, verdicts,
 };
+use crate::ledger::operator::decisions::Action;
 use crate::ledger::query::row::Row;
 use crate::ops::decision::Decision;
 
@@ -39,6 +41,8 @@ pub(super) struct FileEvidence<'e> {
     pub file: &'e ProofFile,
     pub hints: &'e ProofOptions,
     pub context: &'e LedgerContext,
+    /// See [`super::failures::own_senders`].
+    pub own_senders: HashSet<String>,
     /// The period of the file's lines, or else that of the requests.
     pub period: Option<Period>,
     /// How long the provider's log may lag.
@@ -83,7 +87,24 @@ impl FilePlan {
         };
         let mut taken = HashSet::new();
         for (index, row) in rows.into_iter().enumerate() {
-            match found.by_row.get(&row.id) {
+            let mut verdict = found.by_row.get(&row.id).cloned();
+            if let Some(ExportVerdict::Failed { line }) = verdict
+                && let Some(failure) = evidence.failure(&row, line)
+            {
+                let action = evidence.action_for(&failure, rest);
+                plan.report.failures.insert(row.id, failure);
+                if action == Some(Action::Sent) && index < in_doubt {
+                    plan.report.undelivered += 1;
+                    verdict = file.line(line).map(|line| ExportVerdict::sent(file, line));
+                } else if matches!(row.phase, Phase::Sending | Phase::Parked)
+                    && action == Some(Action::Close)
+                {
+                    plan.report.blocked += 1;
+                    plan.decisions.push((row, Ok(Decision::Close)));
+                    continue;
+                }
+            }
+            match &verdict {
                 Some(ExportVerdict::Sent {
                     line,
                     provider_id,
@@ -271,6 +292,13 @@ pub(crate) struct ProofReport {
     pub unverified: usize,
     /// Notifications that the file reports as not delivered.
     pub failed: usize,
+    /// Closed whatever `rest` says, because of an opt-out or a filter.
+    pub blocked: usize,
+    /// Marked as sent, with a failed delivery.
+    pub undelivered: usize,
+    /// What the decision records besides the phase.
+    #[serde(skip)]
+    pub failures: BTreeMap<Uuid, LogRecord>,
     /// Notifications that would be in the file if they had been sent.
     pub absent: usize,
     /// Notifications known to be sent, whose presence shows that the file is complete.
@@ -457,6 +485,7 @@ mod tests {
             file: &file,
             hints: &hints,
             context: &LedgerContext::default(),
+            own_senders: HashSet::new(),
             period: file.period(),
             log_lag: TimeDelta::minutes(5),
         };

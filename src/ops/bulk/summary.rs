@@ -123,6 +123,9 @@ impl BulkPlan {
             RestAction::Close => format!("{} closed", self.count(Action::Close)),
             RestAction::Leave => format!("{} left as they are", file.failed + file.absent),
         });
+        if file.blocked > 0 && file.rest != RestAction::Close {
+            parts.push(format!("{} closed", self.count(Action::Close)));
+        }
         let [newer, older] =
             ["newer", "older"].map(|age| format!("{age} than the {}", file.noun()));
         let untouched = [
@@ -267,6 +270,17 @@ impl ProofReport {
             text += &format!(
                 "It also lists notifications outside this decision: {}.\n",
                 others.join(", ")
+            );
+        }
+        if let count @ 1.. = self.blocked {
+            text += &format!(
+                "{count} were refused because of an opt-out or a filter. They are closed, and never resent.\n"
+            );
+        }
+        if let count @ 1.. = self.undelivered {
+            text += &format!(
+                "{count} were accepted and did not arrive. They are marked as sent and undelivered, so a later --rest \
+                 skips them, and the channel's `resend` setting applies.\n"
             );
         }
         if !self.sent_twice.is_empty() {

@@ -48,6 +48,16 @@ const FACTS: VendorFacts = VendorFacts {
         ),
     ],
     example: super::aws::EXAMPLE,
+    // The sandbox, or a country that is not enabled. The reason of a protect configuration is too long for a code.
+    is_account_limit: |_, text| {
+        [
+            "DESTINATION_PHONE_NUMBER_NOT_VERIFIED",
+            "DESTINATION_COUNTRY_BLOCKED",
+            "COUNTRY_NOT_ENABLED",
+        ]
+        .iter()
+        .any(|reason| text.contains(reason))
+    },
     ..VendorFacts::NONE
 };
 
@@ -161,17 +171,6 @@ impl Adapter for AwsSms {
             "" => &error.name,
             reason => reason,
         })
-    }
-
-    /// The sandbox, or a country that is not enabled. The reason of a protect configuration is too long for a code.
-    fn is_account_limit(&self, _error_code: &str, text: &str) -> bool {
-        [
-            "DESTINATION_PHONE_NUMBER_NOT_VERIFIED",
-            "DESTINATION_COUNTRY_BLOCKED",
-            "COUNTRY_NOT_ENABLED",
-        ]
-        .iter()
-        .any(|reason| text.contains(reason))
     }
 
     fn credentials_test(&self) -> Option<Request> {

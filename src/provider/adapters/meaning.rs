@@ -12,7 +12,7 @@ pub(super) struct Meaning {
     pub cause: FailureCause,
     pub scope: ReceiptScope,
     pub opted_out: bool,
-    /// See [`crate::provider::Adapter::is_account_limit`].
+    /// See [`crate::provider::facts::VendorFacts::is_account_limit`].
     pub is_account_limit: bool,
 }
 

@@ -221,7 +221,7 @@ fn receipt(
 }
 
 /// The receipt that the provider would have posted for a record.
-pub(super) fn as_receipt(record: &StagedRecord, reference: Option<Uuid>) -> Receipt {
+pub(crate) fn as_receipt(record: &StagedRecord, reference: Option<Uuid>) -> Receipt {
     let delivery = record.delivery.unwrap_or(Delivery::Accepted);
     Receipt {
         reference,

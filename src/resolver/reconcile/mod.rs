@@ -45,6 +45,7 @@ pub(crate) use self::apply::hidden_emails;
 use self::checkpoint::Checkpoint;
 pub(crate) use self::checkpoint::listable_from;
 pub use self::export::ExportPages;
+pub(crate) use self::judge::as_receipt;
 pub(crate) use self::pager::LogPager;
 pub(crate) use self::scope::LISTING_MARGIN;
 use self::scope::Scope;

@@ -253,6 +253,70 @@ async fn a_rewritten_text_is_foreign_only_if_no_notification_lacks_its_message()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_failed_line_is_judged_by_its_code_and_no_resend_bypasses_an_opt_out() {
+    // The result after `reconcile`, `--rest leave` and `--rest resend`.
+    let cases = [
+        ("failed", 63038, ["parked", "parked", "queued"]),
+        ("failed", 21211, ["unconfirmed 21211", "parked", "queued"]),
+        ("failed", 21408, ["unconfirmed 21408", "parked", "queued"]),
+        ("undelivered", 30005, ["sent 30005", "sent 30005", "queued"]),
+        ("undelivered", 30007, ["sent 30007"; 3]),
+        ("failed", 30450, ["unconfirmed 30450"; 3]),
+        ("failed", 21610, ["unconfirmed 21610"; 3]),
+        // Has opted in again since.
+        ("failed", 21610, ["unconfirmed 21610"; 3]),
+        // From a number that is not known to be ours.
+        ("failed", 21610, ["unconfirmed 21610"; 3]),
+    ];
+    let people = Vec::from_iter((0..cases.len()).map(|n| format!("+44207946001{n}")));
+    let people = Vec::from_iter(people.iter().map(String::as_str));
+    let mut messages = Vec::new();
+    for (&to, (status, code, _)) in people.iter().zip(cases) {
+        messages.extend([
+            (to, "Hello", "failed", 20500, 0),
+            (to, "Hello", status, code, 0),
+        ]);
+    }
+    let (_, export) = twilio_log(&messages);
+    let export = export.replace(
+        &format!("{OUR_NUMBER},{}", people[8]),
+        &format!("+442079460001,{}", people[8]),
+    );
+    let (start, _) = twilio_log(&[(people[7], "START", "received", 0, 5)]);
+    let commands = [
+        None,
+        Some("--yes --expect 6"),
+        Some("--rest resend --yes --expect 9"),
+    ];
+    for (index, options) in commands.into_iter().enumerate() {
+        let account = Account::open("sms", TWILIO, start.clone()).await;
+        account.reconcile(None, &[]).await;
+        for to in &people {
+            account.insert(Uuid::new_v4(), to, "Hello", None).await;
+        }
+        let output = match options {
+            Some(options) => account.resolve(&export, options).await,
+            None => account.reconcile(Some(&export), &[]).await,
+        };
+        let results = sqlx::query_scalar(
+            "select concat_ws(' ', phase, (select max(code) from error_detail where notification_id = e.id))
+             from entry e order by key",
+        );
+        let results: Vec<String> = results
+            .fetch_all(&account.world.database.pool)
+            .await
+            .unwrap();
+        assert_eq!(results, cases.map(|case| case.2[index]), "{output}");
+        let suppressed = account.suppressed(&people[5..]).await;
+        assert_eq!(
+            suppressed,
+            json!([null, "opted_out", null, null]),
+            "{output}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sendgrids_export_is_matched_by_id_and_has_its_events() {
     let day = noon().format("%F").to_string();
     let export = include_str!("../ops/exports/sendgrid-sparse-first-lines.csv");

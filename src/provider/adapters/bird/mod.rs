@@ -53,6 +53,10 @@ api_key = "env:BIRD_API_KEY"
 category = "transactional"    # Bird's category for every SMS: campaigns need a second provider with "marketing"
 "#,
     is_listable: true,
+    // The country is not among the workspace's destinations.
+    is_account_limit: |error_code, text| {
+        error_code == "E12020" || text.contains("SMSDestinationNotEnabled")
+    },
     ..VendorFacts::NONE
 };
 
@@ -236,11 +240,6 @@ impl Adapter for Bird {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
-    }
-
-    /// The country is not among the workspace's destinations.
-    fn is_account_limit(&self, error_code: &str, text: &str) -> bool {
-        error_code == "E12020" || text.contains("SMSDestinationNotEnabled")
     }
 
     fn credentials_test(&self) -> Option<Request> {

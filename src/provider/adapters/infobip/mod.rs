@@ -68,6 +68,8 @@ host = "abc12.api.infobip.com"    # EDIT
 api_key = "env:INFOBIP_API_KEY"
 "#,
     is_listable: true,
+    // Status 18: a trial account may text only its verified numbers.
+    is_account_limit: |error_code, _| error_code == "REJECTED_DESTINATION_NOT_REGISTERED",
     ..VendorFacts::NONE
 };
 
@@ -299,11 +301,6 @@ impl Adapter for Infobip {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
-    }
-
-    /// Status 18: a trial account may text only its verified numbers.
-    fn is_account_limit(&self, error_code: &str, _text: &str) -> bool {
-        error_code == "REJECTED_DESTINATION_NOT_REGISTERED"
     }
 
     fn credentials_test(&self) -> Option<Request> {

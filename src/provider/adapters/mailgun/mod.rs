@@ -66,6 +66,8 @@ api_key = "env:MAILGUN_API_KEY"    # a sending key cannot read the log
     read_export: listing::read_export,
     has_settle_key: false,
     sends_mime: true,
+    // A sandbox domain or a free account may write only to its authorized recipients.
+    is_account_limit: |_, text| text.contains("for test purposes only"),
     ..VendorFacts::NONE
 };
 
@@ -326,11 +328,6 @@ impl Adapter for Mailgun {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
-    }
-
-    /// A sandbox domain or a free account may write only to its authorized recipients.
-    fn is_account_limit(&self, _error_code: &str, text: &str) -> bool {
-        text.contains("for test purposes only")
     }
 
     /// Posts an empty email, which is rejected: a sending key permits nothing else. The lookup test covers the log key.

@@ -70,6 +70,9 @@ secret = "env:TWILIO_AUTH_TOKEN"
 "#,
     is_listable: true,
     read_export: listing::read_export,
+    is_account_limit: |error_code, _| {
+        errors::meaning(error_code).is_some_and(|it| it.is_account_limit)
+    },
     ..VendorFacts::NONE
 };
 
@@ -262,10 +265,6 @@ impl Adapter for Twilio {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
-    }
-
-    fn is_account_limit(&self, error_code: &str, _text: &str) -> bool {
-        errors::meaning(error_code).is_some_and(|it| it.is_account_limit)
     }
 
     fn credentials_test(&self) -> Option<Request> {

@@ -55,6 +55,8 @@ api_secret = "env:VONAGE_API_SECRET"
     is_listable: true,
     read_export: listing::read_export,
     has_settle_key: false,
+    // A trial account may text only its test numbers.
+    is_account_limit: |error_code, _| error_code == "29",
     ..VendorFacts::NONE
 };
 
@@ -175,11 +177,6 @@ impl Adapter for VonageSms {
 
     fn listing(&self) -> Option<&dyn LogListing> {
         Some(self)
-    }
-
-    /// A trial account may text only its test numbers.
-    fn is_account_limit(&self, error_code: &str, _text: &str) -> bool {
-        error_code == "29"
     }
 
     fn credentials_test(&self) -> Option<Request> {

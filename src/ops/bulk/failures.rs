@@ -1,0 +1,122 @@
+//! The failures in a provider's export or listing: what they allow, and how a decision records them.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use super::RestAction;
+use super::proof_plan::FileEvidence;
+use crate::config::ConfiguredNames;
+use crate::domain::evidence::log_record::{LogRecord, RecordMeaning};
+use crate::domain::evidence::receipt::FailureCause;
+use crate::domain::message::identity::of_generation;
+use crate::domain::recipient::mailbox::sender_key;
+use crate::import::proof::{LedgerContext, ProofFile};
+use crate::ledger::operator::decisions::{Action, DecisionItem};
+use crate::ledger::query::row::Row;
+use crate::ledger::receipt::IncomingReceipt;
+use crate::ledger::suppression::{ReceiptSuppression, SuppressionReason};
+use crate::ledger::{Ledger, LedgerError};
+use crate::receipts::record::ReceiptRecorder;
+use crate::resolver::reconcile::as_receipt;
+use crate::telemetry::metrics::Metrics;
+
+impl FileEvidence<'_> {
+    /// What to record for a row whose line has failed, if the vendor's codes are known.
+    pub(super) fn failure(&self, row: &Row, line: u64) -> Option<LogRecord> {
+        let line = self.file.line(line)?;
+        let mut failure = *line.failure.clone()?;
+        failure.reference = line.key.or(Some(of_generation(row.id, row.generation)));
+        failure.at = line.at.or(row.first_request_at).unwrap_or(row.accepted_at);
+        let is_own = |from: &str| self.own_senders.contains(&sender_key(from));
+        if failure.opted_out && line.key.is_none() && !line.from.as_deref().is_none_or(is_own) {
+            (failure.opted_out, failure.cause) = (false, Some(FailureCause::Refused));
+        }
+        // The rules for expiry need the channel's providers, which a command without secrets lacks.
+        let code = failure.error_code.as_deref().unwrap_or_default();
+        if self
+            .hints
+            .vendor
+            .is_some_and(|it| it.expiry_codes.contains(&code))
+        {
+            failure.cause = None;
+        }
+        Some(failure)
+    }
+
+    /// What a failure itself decides. `None` if the operator's action for the rest applies.
+    pub(super) fn action_for(&self, failure: &LogRecord, rest: RestAction) -> Option<Action> {
+        let code = failure.error_code.as_deref().unwrap_or_default();
+        let is_limit = self
+            .hints
+            .vendor
+            .is_some_and(|it| (it.is_account_limit)(code, ""));
+        let is_blocked =
+            failure.opted_out || failure.cause == Some(FailureCause::Refused) && !is_limit;
+        if failure.meaning() == RecordMeaning::Sent {
+            (is_blocked || rest == RestAction::Leave).then_some(Action::Sent)
+        } else {
+            is_blocked.then_some(Action::Close)
+        }
+    }
+}
+
+/// The [keys](sender_key) of the provider's configured senders, and of those on lines with a known id.
+pub(super) fn own_senders(
+    names: &ConfiguredNames,
+    file: &ProofFile,
+    context: &LedgerContext,
+) -> HashSet<String> {
+    let configured = names.channels.values().filter_map(|channel| {
+        let provider = names.providers.get(&context.provider)?;
+        provider.default_sender(&channel.overrides, channel.from.as_deref())
+    });
+    file.lines
+        .iter()
+        .filter(|line| {
+            line.ids
+                .iter()
+                .any(|id| context.by_provider_id.contains_key(id))
+        })
+        .filter_map(|line| line.from.as_deref())
+        .chain(configured)
+        .map(sender_key)
+        .collect()
+}
+
+/// Records the items' opt-outs, and the delivery states of those at the positions that are `done`. Idempotent.
+pub(super) async fn record(
+    ledger: &Ledger,
+    provider: &str,
+    items: &[DecisionItem],
+    done: &HashSet<u32>,
+) -> Result<(), LedgerError> {
+    let (mut receipts, mut opt_outs) = (Vec::new(), Vec::new());
+    for item in items {
+        let Some(failure) = &item.failure else {
+            continue;
+        };
+        if item.action == Action::Sent && done.contains(&item.position) {
+            receipts.push(IncomingReceipt {
+                provider: provider.into(),
+                receipt: as_receipt(&failure.clone().into(), failure.reference),
+            });
+        } else if failure.opted_out {
+            opt_outs.push(ReceiptSuppression {
+                notification: item.id,
+                reason: SuppressionReason::OptedOut,
+                provider,
+                at: Some(failure.at),
+            });
+        }
+    }
+    if !opt_outs.is_empty() {
+        ledger.suppress_recipients(&opt_outs).await?;
+    }
+    if !receipts.is_empty() {
+        let (ledger, metrics) = (ledger.clone(), Arc::new(Metrics::new()));
+        ReceiptRecorder { ledger, metrics }
+            .record(&receipts)
+            .await?;
+    }
+    Ok(())
+}
