@@ -72,8 +72,8 @@ const MAX_EXPORTS: usize = 2;
 /// Slightly above the statement timeout.
 const TIMEOUT: Duration = Duration::from_secs(12);
 
-/// For a plan that lists a provider's log, whose pages take seconds each.
-const LISTING_TIMEOUT: Duration = Duration::from_secs(120);
+/// For a plan, which may upload a large export or list a provider's log, whose pages take seconds each.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(120);
 
 const MAX_FORM_BYTES: usize = 64 << 10;
 
@@ -169,12 +169,7 @@ fn routes(console: Arc<Console>) -> Router {
         .route("/notifications/{id}", get(notification::show))
         .route("/notifications/{id}/content", post(notification::reveal))
         .route("/notifications/{id}/decide", post(decide::one))
-        .route(
-            "/decisions",
-            get(audit::list)
-                .post(bulk::prepare)
-                .layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)),
-        )
+        .route("/decisions", get(audit::list))
         .route("/decisions/{id}", get(bulk::show).post(bulk::confirm))
         .route("/ack", post(ack::acknowledge))
         .route("/pause", post(pause::pause))
@@ -220,9 +215,16 @@ fn routes(console: Arc<Console>) -> Router {
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
         .layer(timeout_layer(TIMEOUT))
         .route(
+            "/decisions",
+            post(bulk::prepare).layer((
+                timeout_layer(PLAN_TIMEOUT),
+                DefaultBodyLimit::max(MAX_UPLOAD_BYTES),
+            )),
+        )
+        .route(
             "/decisions/listing",
             post(bulk::prepare).layer((
-                timeout_layer(LISTING_TIMEOUT),
+                timeout_layer(PLAN_TIMEOUT),
                 DefaultBodyLimit::max(MAX_FORM_BYTES),
             )),
         )
