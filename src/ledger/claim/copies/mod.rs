@@ -45,6 +45,8 @@ type StoredCopies = HashMap<Uuid, Vec<StoredCopy>>;
 #[derive(Default)]
 struct NewCopies {
     claims: Vec<NewClaim>,
+    /// The ids of `claims`, and of the markers that become the first copy of a list.
+    ids: Vec<Uuid>,
     message_ids: Vec<Uuid>,
     message_keys: Vec<String>,
     positions: Vec<i32>,
@@ -62,11 +64,17 @@ impl NewCopies {
         let copy = &message.copies[position];
         let extended = copy.notification.content.extended.as_ref();
         let shown = extended.and_then(|extended| extended.shown.as_ref());
-        self.shown.push(shown.map(|shown| {
+        let shown = shown.map(|shown| {
             let hashes: Vec<String> = shown.addresses().map(|to| shown_hash(key, to)).collect();
             hashes.join(" ")
-        }));
+        });
         self.claims.push(copy.clone());
+        self.push_record(message, position, shown);
+    }
+
+    fn push_record(&mut self, message: &NewMessage, position: usize, shown: Option<String>) {
+        self.ids.push(message.copies[position].notification.id);
+        self.shown.push(shown);
         self.message_ids.push(message.id);
         self.message_keys.push(message.key.clone());
         self.positions
@@ -110,6 +118,11 @@ impl Ledger {
                             copy.claim = Claim::InDoubt;
                         }
                     }
+                }
+                let is_cancelled = claims.iter().any(|copy| copy.claim == Claim::Cancelled);
+                if is_cancelled && message.recipients_hash.is_some() {
+                    // The marker is the list's first copy from now on.
+                    new.push_record(message, 0, None);
                 }
                 let has_row = |one: &StoredCopy| one.id == message.id && one.row.is_some();
                 if message.recipients_hash.is_none() && !stored.iter().any(has_row) {
@@ -232,7 +245,6 @@ impl Ledger {
             Deferral::Copies,
         );
         drop(columns);
-        let ids: Vec<Uuid> = new.claims.iter().map(|copy| copy.notification.id).collect();
         let lock = sqlx::query!("select lock_messages($1, false)::text", &new.message_ids);
         let record = sqlx::query_scalar!(
             r#"
@@ -249,7 +261,7 @@ impl Ledger {
                 from u
             )
             select exists (select from entry where id = any($8) and recipient = no_recipient()) as "is_cancelled!""#,
-            &ids,
+            &new.ids,
             &new.message_ids,
             &new.message_keys,
             &new.positions,
@@ -258,7 +270,7 @@ impl Ledger {
             key.fingerprint(),
             &new.cancellable,
         );
-        let expected = ids.len();
+        let expected = new.claims.len();
         self.run(async |connection| {
             let mut transaction = connection.begin().await?;
             lock.fetch_one(&mut *transaction).await?;

@@ -41,7 +41,8 @@ pub(super) fn marker_phase(message: &NewMessage, stored: &[StoredCopy]) -> Optio
 }
 
 /// One claim for each copy, in which [`Claim::Queued`] means that it is to be inserted. A message that is rejected, or a
-/// list that was cancelled ahead, gets a single claim under its own id. Messages up to `horizon` may have been pruned.
+/// list that was cancelled ahead and certainly not sent, gets a single claim under its own id.
+/// Messages up to `horizon` may have been pruned.
 pub(super) fn decide(
     message: &NewMessage,
     stored: &[StoredCopy],
@@ -85,7 +86,23 @@ fn decide_each(
     }
     // The marker has the id of a list's first copy.
     if let Some(phase) = marker_phase(message, stored).filter(|_| is_list) {
-        return Err(Claim::Duplicate(phase));
+        if phase == Phase::Cancelled {
+            return Err(Claim::Duplicate(phase));
+        }
+        // A gap may have lost copies that were sent. Evidence settles each copy by itself, so each needs a row.
+        if stored
+            .iter()
+            .all(|one| one.id == message.id || one.row.is_none())
+        {
+            let claim = |id| {
+                if id == message.id {
+                    Claim::Duplicate(phase)
+                } else {
+                    Claim::Queued
+                }
+            };
+            return Ok(copies().map(|copy| own(copy, claim(copy.id))).collect());
+        }
     }
     let has_same_list = |one: &StoredCopy| {
         one.recipients_hash == message.recipients_hash

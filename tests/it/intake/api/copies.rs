@@ -1,11 +1,14 @@
 //! Messages with several recipients.
 
+use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::simulation::sandbox::Fault;
 use reqwest::Method;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{Application, ROLES, send};
-use crate::harness::World;
+use crate::harness::{Channel, Supports, World};
 use crate::intake::copies::{Office, invoice};
 
 fn each<'a>(response: &'a Value, field: &str) -> Vec<&'a str> {
@@ -153,4 +156,71 @@ async fn responses_list_the_copies_and_a_cancel_reports_those_it_cannot_stop() {
     assert_eq!(each(&status, "phase"), ["failed"; 1000]);
     assert_eq!(status["phase"], "queued");
     worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_cancelled_after_a_restore_reports_only_its_logged_copies_as_sent() {
+    for is_reconciled_first in [true, false] {
+        let world = World::new().await;
+        let mut channel = Channel::new("mail", AtMostOnce, Supports::Lookup)
+            .max_sends(1000)
+            .field("from", "{{ from }}")
+            .setting("from = \"shop@example.com\"\nprivate_copies = true");
+        channel.kind = "email";
+        let mut config = world.config().channel(channel);
+        let hash = hex::encode(Sha256::digest("secret"));
+        config.end = format!(
+            "[intake]\nlisten = \"127.0.0.1:0\"\n[intake.tokens.shop]\nsha256 = \"{hash}\"\n"
+        );
+        let throttled = vec![Fault::Throttle(std::time::Duration::from_secs(1)); 1000];
+        world.sandbox.script([("bob@example.org", throttled)]).await;
+        let message = invoice(json!({ "to": "ann@example.org", "bcc": null }));
+
+        let mut worker = world.start_with_roles(&config, ROLES).await;
+        let backup = world.database.dump().await;
+        let shop = Application::connect(&mut worker, "secret").await;
+        assert_eq!(shop.post(&message).await.status, 202);
+        world
+            .wait_for_row("sent", "mail", "invoice/1", |row| row.phase == Phase::Sent)
+            .await;
+        worker.stop().await;
+        world.database.restore(&backup).await;
+        let restored = world
+            .nuncio(
+                &config,
+                &["restored", "--since", "1h", "--yes", "--by", "joe"],
+            )
+            .await;
+        assert_eq!(restored.code, Some(0), "{restored:?}");
+
+        let mut worker = world.start_with_roles(&config, ROLES).await;
+        let shop = Application::connect(&mut worker, "secret").await;
+        let cancel = send(shop.request(Method::DELETE, "?key=invoice/1")).await;
+        assert_eq!(cancel.json["phase"], "unconfirmed");
+        if !is_reconciled_first {
+            assert_eq!(
+                each(&shop.post(&message).await.json, "phase"),
+                ["unconfirmed"; 2]
+            );
+            let status = send(shop.request(Method::GET, "?key=invoice/1")).await;
+            assert_eq!(each(&status.json, "phase"), ["unconfirmed"; 2]);
+        }
+        crate::harness::wait_until("the log proves that Ann's copy was sent", async || {
+            world
+                .nuncio(&config, &["reconcile", "--full", "--since", "1h"])
+                .await;
+            (world.row("mail", "invoice/1").await.phase == Phase::Sent).then_some(())
+        })
+        .await;
+        let posted = shop.post(&message).await.json;
+        let repeated = shop.post(&message).await.json;
+        assert_eq!(repeated["duplicate"], true);
+        let status = send(shop.request(Method::GET, "?key=invoice/1")).await.json;
+        for response in [posted, repeated, status] {
+            assert_eq!(response["phase"], "unconfirmed", "{response}");
+            assert_eq!(each(&response, "phase"), ["sent", "unconfirmed"]);
+        }
+        worker.stop().await;
+        assert_eq!(world.sandbox.counts().await.values().sum::<u64>(), 1);
+    }
 }
