@@ -35,6 +35,12 @@ jobs:
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: failed-rounds
+          path: target/chaos
+          if-no-files-found: ignore
       # The cache would keep their directories without the files, and Python imports an empty directory.
       - name: Keep the test tools out of the cache
         run: find target -mindepth 1 -maxdepth 1 -type d ! -name debug -exec rm -rf {} +

@@ -11,6 +11,8 @@ codes! {
     /// In lifecycle order. The names are used in the ledger, the metrics and on the command line.
     #[derive(sqlx::Type)]
     #[sqlx(type_name = "phase", rename_all = "lowercase")]
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     Phase {
         /// Waiting in the ledger until it is due.
         Queued = "queued",

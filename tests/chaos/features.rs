@@ -9,6 +9,7 @@ mod application;
 mod brevo;
 mod case;
 mod fault;
+mod history;
 mod housekeeping;
 mod incidents;
 mod journal;
@@ -26,4 +27,5 @@ mod stage;
 mod workload;
 
 pub use fault::Fault;
+pub use history::CaseHistory;
 pub use round::Round;

@@ -12,12 +12,7 @@ use crate::harness::{Config, Deadline, World};
 use crate::schedule::Schedule;
 
 /// These outlast a fault by design: for a fixed time, or until the next message or lookup.
-const LASTING: [&str; 4] = [
-    "crash_loop",
-    "provider_unavailable",
-    "log_unreliable",
-    "quarantined",
-];
+const LASTING: [&str; 3] = ["crash_loop", "provider_unavailable", "log_unreliable"];
 
 /// With no worker running, every channel that has unsent messages must have a finding. Returns how many there are.
 pub async fn assert_unsent_are_reported(world: &World, config: &Config, channels: &[&str]) -> u64 {

@@ -3,10 +3,12 @@
 use nuncio::domain::evidence::gap::FENCE;
 use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase;
+use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
-use crate::harness::{Audit, Config, Row, World};
-use crate::load::{CHANNELS, Message};
+use crate::harness::{Audit, Config, World};
+use crate::load::CHANNELS;
+use crate::saved::Violation;
 use crate::schedule::Schedule;
 
 /// The limit for a debug-build worker with 64 concurrent requests and a few hundred rows.
@@ -14,50 +16,98 @@ const MAX_MEMORY: u64 = 150 * 1024 * 1024;
 /// The limit for all logs of a round. It allows a line per message and fault, but not a logging loop.
 const MAX_LOG_BYTES: u64 = 5 * 1024 * 1024;
 
-/// Asserts the guarantees for every message, once all rows are final or parked.
-pub async fn assert_hold(
-    world: &World,
-    config: &Config,
-    schedule: &Schedule,
-    load: &[Message],
-    audit: &Audit,
-) {
-    let no_worker_lost =
-        !schedule.does(|action| matches!(action, Action::Kill(_) | Action::Stop(_)));
-    let no_write_lost = !schedule.does(Action::loses_writes);
-    let exact = no_worker_lost && no_write_lost && !schedule.setup.storm;
-    let rows = world.rows().await;
-    assert_eq!(rows.len(), load.len(), "as many rows as notifications");
+/// The judge's whole input, which a failed round saves.
+#[derive(Serialize, Deserialize)]
+pub struct ScheduleHistory {
+    schedule: String,
+    notifications: Vec<Notification>,
+}
+
+/// What the ledger and the provider have of one notification.
+#[derive(Debug, Serialize, Deserialize)]
+struct Notification {
+    channel: String,
+    key: String,
+    phase: Phase,
+    attempt: i32,
+    generation: i32,
+    doubt_cause: Option<String>,
+    /// The copies that a worker could have prevented: see [`Audit::preventable`].
+    sent: u64,
+    /// The other copies, from requests after their lease.
+    excused: u64,
+    history: Vec<String>,
+}
+
+impl ScheduleHistory {
+    /// Call it once all rows are final or parked.
+    pub async fn read(world: &World, schedule: &Schedule, audit: &Audit) -> Self {
+        let counts = world.sandbox.counts().await;
+        let mut notifications = Vec::new();
+        for row in world.rows().await {
+            let copies: u64 = (1..=row.generation.unsigned_abs())
+                .filter_map(|generation| {
+                    let key = send_key(&row.channel, &row.key, generation);
+                    counts.get(&key.to_string())
+                })
+                .sum();
+            let sent = audit.preventable(row.id, copies);
+            let history = world.history(&row.channel, &row.key).await;
+            notifications.push(Notification {
+                channel: row.channel,
+                key: row.key,
+                phase: row.phase,
+                attempt: row.attempt,
+                generation: row.generation,
+                doubt_cause: row.doubt_cause,
+                sent,
+                excused: copies - sent,
+                history: history
+                    .iter()
+                    .map(|it| format!("attempt {} {}: {}", it.attempt, it.event, it.detail))
+                    .collect(),
+            });
+        }
+        Self {
+            schedule: schedule.to_string(),
+            notifications,
+        }
+    }
+
+    pub fn violations(&self) -> Vec<Violation> {
+        let schedule: Schedule = self.schedule.parse().expect("a printed schedule is valid");
+        let no_worker_lost =
+            !schedule.does(|action| matches!(action, Action::Kill(_) | Action::Stop(_)));
+        let no_write_lost = !schedule.does(Action::loses_writes);
+        let exact = no_worker_lost && no_write_lost && !schedule.setup.storm;
+        // The race window is microseconds wide. A worker that skipped its lease check would hit it often.
+        let excused: u64 = self.notifications.iter().map(|row| row.excused).sum();
+        let found = self.notifications.iter().filter_map(|row| {
+            let in_gap = !no_write_lost && row.attempt >= FENCE;
+            let is_inexact = exact && (row.sent != 1 || row.phase != Phase::Sent);
+            let is_late = excused > 1 && row.excused > 0;
+            let rule = violated_guarantee(row, schedule.setup.unclassified, in_gap)
+                .or(is_inexact.then_some("exactly once, when only Postgres or RabbitMQ failed"))
+                .or(is_late.then_some("no request after its lease"))?;
+            Some(Violation {
+                rule: rule.to_owned(),
+                evidence: format!("{row:#?}"),
+            })
+        });
+        found.collect()
+    }
+}
+
+/// Asserts that every message became a row, and that every queue is still consumed.
+pub async fn assert_all_consumed(world: &World, config: &Config, messages: usize) {
+    assert_eq!(
+        world.rows().await.len(),
+        messages,
+        "as many rows as notifications"
+    );
     assert!(
         world.quarantine().await.is_empty(),
         "no message is quarantined"
-    );
-    let counts = world.sandbox.counts().await;
-    let mut excused = 0;
-    for row in &rows {
-        let sent: u64 = (1..=row.generation.unsigned_abs())
-            .filter_map(|generation| {
-                let key = send_key(&row.channel, &row.key, generation);
-                counts.get(&key.to_string())
-            })
-            .sum();
-        let preventable = audit.preventable(row.id, sent);
-        excused += sent - preventable;
-        let sent = preventable;
-        let in_gap = !no_write_lost && row.attempt >= FENCE;
-        let violation = violated_guarantee(row, sent, schedule.setup.unclassified, in_gap);
-        let wrong = exact && (sent != 1 || row.phase != Phase::Sent);
-        let violation =
-            violation.or(wrong.then_some("exactly once, when only Postgres or RabbitMQ failed"));
-        if let Some(guarantee) = violation {
-            let history = world.history(&row.channel, &row.key).await;
-            panic!("{guarantee}, and sent {sent} times: {row:#?}\n{history:#?}");
-        }
-    }
-    // The race window is microseconds wide. A worker that skipped its lease check would hit it often.
-    assert!(
-        excused <= 1,
-        "{excused} sends by requests after their lease"
     );
     for channel in CHANNELS {
         // A poll may land while a worker resubscribes to an idle queue. These retries finish long before a lost
@@ -71,12 +121,11 @@ pub async fn assert_hold(
 }
 
 fn violated_guarantee(
-    row: &Row,
-    sent: u64,
+    row: &Notification,
     has_unclassified: bool,
     in_gap: bool,
 ) -> Option<&'static str> {
-    let is_sent = row.phase == Phase::Sent;
+    let (sent, is_sent) = (row.sent, row.phase == Phase::Sent);
     // After an unclassified response, nothing is resent without evidence.
     let unclassified = row.doubt_cause.as_deref() == Some("unintelligible");
     match &*row.channel {

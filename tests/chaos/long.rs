@@ -62,6 +62,11 @@ impl Options {
     }
 }
 
+/// `NUNCIO_CHAOS_SEED`, or else 1.
+pub fn first_seed() -> u64 {
+    Options::from_environment().seed
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guarantees_hold_in_a_long_run() {
     let options = Options::from_environment();
@@ -107,7 +112,7 @@ async fn guarantees_hold_in_a_long_run() {
 async fn guarantees_hold_for_all_pairs_of_features_under_every_fault() {
     /// Rounds mostly wait, so several run at once.
     const CONCURRENT_ROUNDS: usize = 3;
-    let seed = Options::from_environment().seed;
+    let seed = first_seed();
     let mut rounds: Vec<_> = Fault::ALL
         .into_iter()
         .flat_map(|fault| Round::covering(fault, seed))

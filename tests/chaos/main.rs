@@ -3,6 +3,7 @@
 //!
 //! A [`schedule`] is generated from a seed, and can be printed and parsed. A [`round`] executes it, clears all faults,
 //! lets the resolver finish, and checks the guarantees. The rounds of [`features`] add features and operator actions.
+//! A failed round of either kind is [`saved`].
 
 #![expect(
     clippy::expect_used,
@@ -24,6 +25,7 @@ mod load;
 mod long;
 mod retry;
 mod round;
+mod saved;
 mod schedule;
 mod selection;
 mod servers;

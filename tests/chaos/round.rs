@@ -1,10 +1,12 @@
 //! One round: executes a schedule in an isolated world, clears all faults, lets the resolver finish, and checks the
 //! guarantees.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use chrono::Utc;
 use fastrand::Rng;
+use futures_util::FutureExt as _;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{ApiLimit, FaultPlan, Settings};
 use rustix::process::Signal;
@@ -12,8 +14,10 @@ use tokio::time::Instant;
 
 use crate::action::Action;
 use crate::fleet::Fleet;
+use crate::guarantees::ScheduleHistory;
 use crate::harness::{Audit, Backup, Channel, Config, Deadline, Flow, Proxy, Supports, World};
 use crate::load::{Message, Producer, Republisher, messages};
+use crate::saved::History;
 use crate::schedule::{Schedule, When};
 use crate::servers::{Servers, WATERMARK};
 use crate::tally::Tally;
@@ -30,23 +34,48 @@ const LEASE_MARGIN: Duration = Duration::from_secs(6);
 /// The timeout for a trigger that depends on the provider and may never fire.
 const TRIGGER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Executes a schedule and asserts the guarantees.
+/// Executes a schedule and asserts the guarantees. A failed round is saved.
 pub async fn run(schedule: &Schedule) -> Tally {
+    let world = World::with_sandbox(provider(schedule)).await;
+    let mut journal = schedule.to_string();
+    let mut history = History::new(format!(
+        "scripts/chaos --schedule '{}'",
+        journal.trim().replace('\n', "; ")
+    ));
+    let played = AssertUnwindSafe(play(schedule, &world, &mut history, &mut journal))
+        .catch_unwind()
+        .await;
+    let tally = played
+        .map_err(|panic| history.record_panic(&*panic))
+        .unwrap_or_default();
+    let name = format!("{}-seed-{}", schedule.name, schedule.seed);
+    if let Some(directory) = history.save_if_failed(&name, &world, &journal).await {
+        panic!("the round failed, and is saved in {}", directory.display());
+    }
+    tally
+}
+
+async fn play(
+    schedule: &Schedule,
+    world: &World,
+    history: &mut History,
+    journal: &mut String,
+) -> Tally {
     let mut rng = Rng::with_seed(schedule.seed);
     let load = messages(&schedule.setup, &mut rng);
-    let world = World::with_sandbox(provider(schedule)).await;
     let database = Proxy::for_postgres(&world.database.url).await;
     let broker = Proxy::for_url(&world.broker.url).await;
-    let witness = Witness::before_sandbox(&world, &load).await;
-    let config = config(&world, schedule, &database, &broker, &witness);
+    let witness = Witness::before_sandbox(world, &load).await;
+    let config = config(world, schedule, &database, &broker, &witness);
     let mut runner = Runner {
-        world: &world,
+        world,
         config: &config,
         database: &database,
         broker: &broker,
-        fleet: Fleet::new(&world, &config, schedule.setup.clocks),
+        fleet: Fleet::new(world, &config, schedule.setup.clocks),
         servers: None,
         backup: None,
+        journal,
         tally: Tally::default(),
     };
     // Declares the queues, so that the first message finds one.
@@ -54,7 +83,6 @@ pub async fn run(schedule: &Schedule) -> Tally {
     let confirmed = runner.execute(schedule, &load).await;
     runner.heal().await;
     runner.drain(&load).await;
-    findings::assert_none_remain(&world, &config, schedule).await;
 
     let seen = witness.seen();
     let mut audit = Audit::default();
@@ -71,15 +99,17 @@ pub async fn run(schedule: &Schedule) -> Tally {
             }
         }
     }
+    history.schedule = Some(ScheduleHistory::read(world, schedule, &audit).await);
+    findings::assert_none_remain(world, &config, schedule).await;
     world.audit_with(&config, &audit).await;
-    guarantees::assert_hold(&world, &config, schedule, &load, &audit).await;
-    guarantees::assert_bounded_resources(&world, runner.fleet.largest());
+    guarantees::assert_all_consumed(world, &config, load.len()).await;
+    guarantees::assert_bounded_resources(world, runner.fleet.largest());
     runner.fleet.stop().await;
     let mut tally = runner.tally;
     tally.count("messages", load.len() as u64);
     tally.count("published", confirmed);
     tally.count("cuts around a statement", database.traps_fired());
-    tally.observe(&world, &seen).await;
+    tally.observe(world, &seen).await;
     tally
 }
 
@@ -171,6 +201,8 @@ struct Runner<'w> {
     /// Initialised lazily, because not every schedule disrupts a server.
     servers: Option<Servers>,
     backup: Option<Backup>,
+    /// Gets a line with the time of each step.
+    journal: &'w mut String,
     tally: Tally,
 }
 
@@ -204,6 +236,7 @@ impl Runner<'_> {
         let began = Instant::now();
         for step in &schedule.steps {
             self.until(step.when, began).await;
+            *self.journal += &format!("{:?} {}\n", Utc::now(), step.action);
             self.tally.act(&step.action);
             self.act(&step.action, &republisher).await;
         }

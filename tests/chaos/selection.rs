@@ -1,25 +1,26 @@
-//! The short selection that `scripts/chaos` runs by default: one round of each kind of fault, from a fixed seed. A
-//! round that disrupts a server has exclusive use of it.
+//! The short selection that `scripts/chaos` runs by default: one round of each kind of fault.
+//! A round that disrupts a server has exclusive use of it.
 
 use std::io::Write as _;
 
 use crate::draw;
 use crate::features::{Fault, Round};
+use crate::long::first_seed;
 use crate::retry::until_fault_takes_effect;
 use crate::round;
 use crate::servers::SERVERS;
 use crate::tally::Tally;
 
 /// Runs on servers shared with other rounds.
-async fn shared(kind: &str, seed: u64, evidence: &[&str]) {
+async fn shared(kind: &str, evidence: &[&str]) {
     let _shared = SERVERS.read().await;
-    run_rounds(kind, seed, evidence).await;
+    run_rounds(kind, evidence).await;
 }
 
 /// Runs with exclusive use of the servers.
-async fn alone(kind: &str, seed: u64, evidence: &[&str]) {
+async fn alone(kind: &str, evidence: &[&str]) {
     let _exclusive = SERVERS.write().await;
-    run_rounds(kind, seed, evidence).await;
+    run_rounds(kind, evidence).await;
 }
 
 /// A worker's database call failed. Which statement fails depends on timing.
@@ -30,7 +31,7 @@ const DATABASE_ERRORS: &[&str] = &[
 ];
 
 /// Runs rounds until the fault takes effect, as shown by one of the counts in `evidence`.
-async fn run_rounds(kind: &str, seed: u64, evidence: &[&str]) {
+async fn run_rounds(kind: &str, evidence: &[&str]) {
     let round = async |seed| {
         let schedule = draw::schedule(kind, seed);
         eprintln!("{schedule}");
@@ -38,7 +39,7 @@ async fn run_rounds(kind: &str, seed: u64, evidence: &[&str]) {
         eprintln!("{tally}");
         tally
     };
-    until_fault_takes_effect(seed, evidence, round, |seed| {
+    until_fault_takes_effect(first_seed(), evidence, round, |seed| {
         // Bypasses output capture, so that the retry is visible even if the test passes.
         let _ = writeln!(
             std::io::stderr(),
@@ -49,43 +50,43 @@ async fn run_rounds(kind: &str, seed: u64, evidence: &[&str]) {
 }
 
 macro_rules! rounds {
-    ($($name:ident: $how:ident($kind:literal, $seed:literal), $evidence:expr;)*) => {$(
+    ($($name:ident: $how:ident($kind:literal), $evidence:expr;)*) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $name() {
-            $how($kind, $seed, $evidence).await;
+            $how($kind, $evidence).await;
         }
     )*};
 }
 
 rounds! {
     guarantees_hold_when_workers_are_killed_at_random:
-        shared("kill", 1), &["rows: amo parked"];
+        shared("kill"), &["rows: amo parked"];
     guarantees_hold_when_workers_are_killed_just_after_an_acceptance:
-        shared("kill-after-send", 1), &["rows: amo parked"];
+        shared("kill-after-send"), &["rows: amo parked"];
     guarantees_hold_when_workers_are_suspended_past_their_leases:
-        shared("stop", 1), &["did: continue"];
+        shared("stop"), &["did: continue"];
     guarantees_hold_in_a_rolling_restart_under_load:
-        shared("rolling", 1), &["did: restart"];
+        shared("rolling"), &["did: restart"];
     guarantees_hold_when_commits_are_unknown:
-        shared("unknown-commit", 1), &["cuts around a statement"];
+        shared("unknown-commit"), &["cuts around a statement"];
     guarantees_hold_when_the_database_lags_beyond_its_limit:
-        shared("lag", 1), DATABASE_ERRORS;
+        shared("lag"), DATABASE_ERRORS;
     live_workers_record_outcomes_first_after_a_database_outage:
-        shared("outage", 1), DATABASE_ERRORS;
+        shared("outage"), DATABASE_ERRORS;
     guarantees_hold_when_the_database_is_read_only:
-        shared("read-only", 1), DATABASE_ERRORS;
+        shared("read-only"), DATABASE_ERRORS;
     guarantees_hold_with_unclassified_responses:
-        shared("no-rule", 1), &["workers said: no rule matches"];
+        shared("no-rule"), &["workers said: no rule matches"];
     guarantees_hold_when_the_provider_throttles_sends_and_lookups:
-        shared("limits", 1), &["rounds that reached both limits"];
+        shared("limits"), &["rounds that reached both limits"];
     guarantees_hold_in_a_storm_of_duplicates:
-        shared("storm", 1), &["did: replay"];
+        shared("storm"), &["did: replay"];
     guarantees_hold_when_queues_are_deleted:
-        shared("queue-deleted", 1), &["workers said: the subscription ended; subscribing again"];
+        shared("queue-deleted"), &["workers said: the subscription ended; subscribing again"];
     guarantees_hold_when_the_ledger_is_restored_under_its_workers:
-        shared("restore", 1), &["workers said: the ledger has a gap"];
+        shared("restore"), &["workers said: the ledger has a gap"];
     guarantees_hold_when_the_ledger_is_restored_while_no_worker_runs:
-        shared("restore-alone", 1), &["workers said: the ledger has a gap"];
+        shared("restore-alone"), &["workers said: the ledger has a gap"];
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -107,7 +108,7 @@ const ACTIONS: &[&str] = &[
     "RescheduleStored",
 ];
 
-/// One feature round, whose journals must have the expected facts.
+/// One feature round, whose journals must have the expected facts. Its seed is fixed, because not every seed has them.
 async fn features(fault: Fault, part: usize, expected: &[&str]) -> Tally {
     let _shared = SERVERS.read().await;
     let round = &Round::covering(fault, 1)[part];
@@ -181,18 +182,18 @@ mod alone {
 
     rounds! {
         guarantees_hold_when_postgres_restarts:
-            alone("postgres-restart", 1), DATABASE_ERRORS;
+            alone("postgres-restart"), DATABASE_ERRORS;
         guarantees_hold_when_postgres_crashes:
-            alone("postgres-crash", 1), DATABASE_ERRORS;
+            alone("postgres-crash"), DATABASE_ERRORS;
         guarantees_hold_when_a_standby_that_lagged_is_promoted:
-            alone("standby", 1), &["workers said: the ledger has a gap"];
+            alone("standby"), &["workers said: the ledger has a gap"];
         guarantees_hold_when_rabbitmq_restarts:
-            alone("rabbitmq-restart", 1), &["workers said: the subscription ended; subscribing again"];
+            alone("rabbitmq-restart"), &["workers said: the subscription ended; subscribing again"];
         guarantees_hold_when_the_broker_closes_connections:
-            alone("connections-closed", 1), &["workers said: the subscription ended; subscribing again"];
+            alone("connections-closed"), &["workers said: the subscription ended; subscribing again"];
         guarantees_hold_during_a_broker_memory_alarm:
-            alone("memory-alarm", 1), &["did: rabbitmq alarm"];
+            alone("memory-alarm"), &["did: rabbitmq alarm"];
         guarantees_hold_when_the_broker_ack_timeout_fires:
-            alone("ack-timeout", 1), &["workers said: delivery acknowledgement on channel"];
+            alone("ack-timeout"), &["workers said: delivery acknowledgement on channel"];
     }
 }

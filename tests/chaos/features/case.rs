@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use chrono::{Timelike as _, Utc};
 use fastrand::Rng;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use serde::{Deserialize, Serialize};
 
 use super::journal::{DAY, Millis};
 use crate::harness::{Channel, Supports};
@@ -362,7 +363,8 @@ pub enum Deployment {
 /// Two factors with one level each, by index.
 type Pair = [(usize, usize); 2];
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub struct Case {
     /// One level of every factor, by index.
     levels: Vec<usize>,
@@ -380,10 +382,7 @@ impl Case {
     }
 
     pub fn has(&self, name: &str) -> bool {
-        assert!(
-            FIXED_LEVELS.contains(&name) || FACTORS.iter().any(|levels| levels.contains(&name)),
-            "unknown level {name}"
-        );
+        assert!(is_level(name), "unknown level {name}");
         self.names().any(|level| level == name)
     }
 
@@ -540,7 +539,7 @@ impl Case {
         }
         if self.has_deadline() {
             // Shorter than any settle time.
-            channel = channel.setting("resend.within = \"800ms\"");
+            channel = channel.setting("resend.within = \"800ms\"\nresend.after_error = \"100ms\"");
         }
         if self.has("two-providers") {
             channel = channel.fallback(&format!("{name}-fallback"), providers[1]);
@@ -550,9 +549,6 @@ impl Case {
             channel.fallback_service = Some(
                 "kind = \"twilio\"\naccount_sid = \"AC0\"\nsecret = \"secret\"\nrequest_timeout = \"6s\"\n\
                  settle = \"1s\"\ntest_url = \"http://{address}\"".into());
-        }
-        if self.has_deadline() && deployment != Deployment::PreviousRelease {
-            channel = channel.setting("resend.after_error = \"100ms\"");
         }
         if self.has("login-codes") {
             channel = channel.setting("latest_only = true\nexpires_after = \"2d\"");
@@ -590,14 +586,14 @@ impl Case {
                 channel.settle
             ));
         }
-        if self.has("purpose") && deployment != Deployment::PreviousRelease {
+        if self.has("purpose") {
             self.use_purpose(&mut channel);
         }
         if self.has("rules") && !self.has("smtp") {
             channel = channel.setting(&format!(
                     "[[channels.{name}.rules]]\nwhen = 'event.cancel'\ncancel = true\nkey = '{{{{ event.cancel }}}}'"
 ));
-            channel = channel.setting(&self.rules(name, deployment));
+            channel = channel.setting(&self.rules(name));
         }
         channel
     }
@@ -622,7 +618,7 @@ impl Case {
     }
 
     /// Rules that read a message as an event, and render the same message.
-    fn rules(&self, channel: &str, deployment: Deployment) -> String {
+    fn rules(&self, channel: &str) -> String {
         let mut names = vec![
             "key",
             "occurred_at",
@@ -640,8 +636,7 @@ impl Case {
         if !self.is_sms() {
             names.extend(["subject", "cc", "bcc"]);
         }
-        // The previous release refuses the whole event.
-        let has_invalid = self.has("invalid-entries") && deployment != Deployment::PreviousRelease;
+        let has_invalid = self.has("invalid-entries");
         let fields = names.iter().map(|name| match *name {
             "to" if has_invalid => "to = { each = \"[none, event.to, 'nobody']\" }\n".to_owned(),
             _ => format!("{name} = \"{{{{ event.{name} | default('') }}}}\"\n"),
@@ -678,6 +673,29 @@ impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.names().collect::<Vec<_>>().join(" "))
     }
+}
+
+/// A case is saved by the names of its levels, which keep their meaning when a factor is added.
+impl From<Case> for String {
+    fn from(case: Case) -> Self {
+        case.to_string()
+    }
+}
+
+impl TryFrom<String> for Case {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let names: Vec<&str> = text.split(' ').collect();
+        match names.iter().find(|name| !is_level(name)) {
+            Some(name) => Err(format!("unknown level {name}")),
+            None => Ok(Self::with(&names)),
+        }
+    }
+}
+
+fn is_level(name: &str) -> bool {
+    FIXED_LEVELS.contains(&name) || FACTORS.iter().any(|levels| levels.contains(&name))
 }
 
 fn all_pairs() -> BTreeSet<Pair> {

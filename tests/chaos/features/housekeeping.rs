@@ -21,7 +21,7 @@ pub async fn prepare(world: &World) {
     prepared.await.expect("the ledger can be written");
 }
 
-/// A gap, or a worker of the previous release, may postpone pruning beyond the round.
+/// A gap postpones pruning beyond the round.
 pub async fn violations(world: &World) -> Vec<String> {
     let query = "
         select 'two open records of ' || code from doubled_finding
@@ -31,8 +31,7 @@ pub async fn violations(world: &World) -> Vec<String> {
             where (select count(*) from finding_change where finding_id = f.id and event = 'began') <> is_confirmed::int
                 and began_at > 'epoch'
         union select 'nothing was pruned' from finding
-            where ended_at = 'epoch' and not exists (select from gap)
-                and (select count(distinct schema_version) from process) = 1";
+            where ended_at = 'epoch' and not exists (select from gap)";
     let found = sqlx::query_scalar(query)
         .fetch_all(&mut world.database.session().await)
         .await;

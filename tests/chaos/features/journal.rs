@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::phase::Phase;
+use serde::{Deserialize, Serialize};
 
 /// Milliseconds; as a point in time, since the round started.
 pub type Millis = i64;
@@ -13,7 +14,7 @@ pub type Millis = i64;
 pub const DAY: Millis = 86_400_000;
 
 /// Something that happened to one notification, or to all of the channel.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fact {
     /// The application is about to submit it.
     Submitting,
@@ -100,6 +101,8 @@ pub enum Fact {
     Resuming,
     /// A worker was frozen or disconnected, or the machine stalled, from `since` until now.
     Stalled { since: Millis },
+    /// One of nuncio's statements has been running from `since` until now, or longer.
+    SlowStatement { since: Millis },
     /// The ledger was replaced by a backup that was started at `backup`.
     Restored { backup: Millis },
     /// The restore removed its row.
@@ -163,6 +166,10 @@ impl Journal {
         }
     }
 
+    pub fn entries(&self) -> Vec<Entry> {
+        self.entries.lock().expect("not poisoned").clone()
+    }
+
     /// The entries that concern one message.
     pub fn timeline(&self, message: usize) -> Timeline {
         let entries = self.entries.lock().expect("not poisoned");
@@ -174,7 +181,7 @@ impl Journal {
 }
 
 /// The facts about one message, oldest first.
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Timeline(pub Vec<(Millis, Fact)>);
 
 impl Timeline {

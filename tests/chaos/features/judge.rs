@@ -1,4 +1,6 @@
 //! The guarantees, as pure functions of the journal and of what nuncio reports at the end.
+//!
+//! docs/internals/chaos.md lists every exception with the documented behaviour behind it. Add none without both.
 
 mod codes;
 mod controls;
@@ -33,6 +35,7 @@ impl<'a> Judge<'a> {
             timeline,
             row,
             message,
+            ..
         } = self.own;
         let phase = row.phase;
         if message.is_for_tomorrow() {
@@ -148,10 +151,13 @@ impl<'a> Judge<'a> {
                     "event or response says not sent",
                 )
             }
-            Fact::Discrepancy(_) => (
-                self.case.has_complete_log() && !is_restored,
-                "false discrepancy",
-            ),
+            Fact::Discrepancy(kind) => {
+                let may_lack_count = is_restored && kind == "uncounted_copies";
+                (
+                    self.case.has_complete_log() && !may_lack_count,
+                    "false discrepancy",
+                )
+            }
             Fact::LogDistrusted => (
                 self.case.has_honest_log(),
                 "honest log reported as unreliable",
@@ -231,6 +237,7 @@ impl<'a> Judge<'a> {
             | Fact::BudgetRaised
             | Fact::Resuming
             | Fact::Stalled { .. }
+            | Fact::SlowStatement { .. }
             | Fact::Restored { .. }
             | Fact::RowLost
             | Fact::LostCount(_) => return None,
@@ -276,8 +283,18 @@ impl<'a> Judge<'a> {
 
     fn has_late_request(self, provider: Option<usize>, since: Millis, until: Millis) -> bool {
         let timeline = &self.own.timeline;
-        let is_late = |at: Millis| at < until && timeline.running_time(since..at) > GRACE;
+        let is_late = |at: Millis| at < until && self.is_past_grace(since, at);
         timeline.requests(provider).into_iter().any(is_late)
+    }
+
+    /// Whether a request at `request` must have known what the ledger stored at `stored`. The gate uses the result of a
+    /// statement however slow it was, so the grace period starts when those that were already running have ended.
+    fn is_past_grace(self, stored: Millis, request: Millis) -> bool {
+        let timeline = &self.own.timeline;
+        let running = timeline
+            .times(|fact| matches!(fact, Fact::SlowStatement { since } if *since <= stored));
+        let known = running.into_iter().fold(stored, Millis::max);
+        timeline.running_time(known..request) > GRACE
     }
 
     fn stream(self) -> impl Iterator<Item = &'a Outcome> {
@@ -348,7 +365,7 @@ impl<'a> Judge<'a> {
                 && timeline.lost_at(newer) < own
         };
         let mut newer = self.newer().flat_map(|newer| newer.timeline.copies());
-        newer.any(|newer| !is_replayed(newer) && timeline.running_time(newer..own) > GRACE)
+        newer.any(|newer| !is_replayed(newer) && self.is_past_grace(newer, own))
     }
 
     fn has_valid_end(self) -> bool {
@@ -357,22 +374,12 @@ impl<'a> Judge<'a> {
             let is_closed = twin.row.phase == Some(Phase::Unconfirmed)
                 && Self { own: twin, ..self }.may_end_as(Phase::Unconfirmed);
             let stays_in_doubt = twin.row.is_on_stuck_list || is_closed;
-            !twin.timeline.copies().is_empty()
-                || stays_in_doubt && self.case.has("at-most-once")
-                // 0.6.0 does not wait for the end of the doubt.
-                || twin.row.was_in_doubt && self.has_previous_release()
+            !twin.timeline.copies().is_empty() || stays_in_doubt && self.case.has("at-most-once")
         });
         self.own.row.phase.is_some_and(|phase| {
             self.may_end_as(phase)
                 || twin_counts && matches!(phase, Phase::Suppressed | Phase::Unconfirmed)
         })
-    }
-
-    fn has_previous_release(self) -> bool {
-        self.own
-            .timeline
-            .first(&Fact::PreviousReleaseStarted)
-            .is_some()
     }
 
     fn may_end_as(self, phase: Phase) -> bool {

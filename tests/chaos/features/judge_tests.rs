@@ -6,10 +6,12 @@ use nuncio::domain::phase::Phase::{
 };
 
 use super::case::Case;
+use super::history::CaseHistory;
 use super::journal::{DAY, Fact, Millis, Timeline};
-use super::judge::Judge;
 use super::outcome::{Outcome, RecordedRequest, RowState};
 use super::workload::Message;
+use crate::harness::World;
+use crate::saved::History;
 
 const COPY: Fact = request(true, false);
 const NO_COPY: Fact = request(false, false);
@@ -36,6 +38,7 @@ const fn resend(provider: usize) -> Fact {
 fn outcome(phase: Phase, facts: &[(Millis, Fact)]) -> Outcome {
     Outcome {
         message: Message::default(),
+        ledger_history: Vec::new(),
         timeline: Timeline([facts, &[(9000, Fact::Reported(phase))][..]].concat()),
         row: RowState {
             phase: Some(phase),
@@ -44,22 +47,24 @@ fn outcome(phase: Phase, facts: &[(Millis, Fact)]) -> Outcome {
     }
 }
 
-/// The violations in one stream of messages with the same text, in a round that starts at midnight.
-fn judge_outcomes(levels: &[&str], mut stream: Vec<Outcome>) -> String {
+/// One stream of messages with the same text, in a round that starts at midnight.
+fn history(levels: &[&str], mut stream: Vec<Outcome>) -> CaseHistory {
     for (seq, outcome) in stream.iter_mut().enumerate() {
         outcome.message.seq = seq;
     }
-    let (case, all) = (&Case::with(levels), &stream);
-    let found = all.iter().flat_map(|own| {
-        Judge {
-            case,
-            start: 0,
-            all,
-            own,
-        }
-        .violations()
-    });
-    found.collect::<Vec<_>>().join(", ")
+    CaseHistory {
+        channel: "c0".into(),
+        case: Case::with(levels),
+        start: 0,
+        outcomes: stream,
+    }
+}
+
+/// The rules that a stream violates. It passes through JSON, so every rule is also tested on a saved round.
+fn judge_outcomes(levels: &[&str], stream: Vec<Outcome>) -> String {
+    let json = serde_json::to_string(&history(levels, stream)).expect("JSON");
+    let saved: CaseHistory = serde_json::from_str(&json).expect("a history");
+    Vec::from_iter(saved.violations().into_iter().map(|it| it.rule)).join(", ")
 }
 
 fn judge(levels: &[&str], stream: &[(Phase, &[(Millis, Fact)])]) -> String {
@@ -187,6 +192,76 @@ fn a_stall_extends_the_grace_period_by_its_length() {
         ];
         assert_eq!(judge_sent(&facts), expected);
     }
+}
+
+#[test]
+fn a_request_may_follow_a_stop_by_one_statement_that_was_already_running() {
+    let late = "request after opt-out";
+    for (statements, request, expected) in [
+        (&[(90, 5000)][..], 5100, ""),
+        (&[], 5100, late),
+        (&[(110, 5000)], 5100, late),
+        (&[(90, 5000)], 8001, late),
+        (&[(90, 2000), (2000, 5000)], 5100, late),
+    ] {
+        let mut facts = vec![(100, Fact::OptedOut)];
+        facts.extend(
+            statements
+                .iter()
+                .map(|&(since, end)| (end, Fact::SlowStatement { since })),
+        );
+        facts.push((request, COPY));
+        assert_eq!(judge_sent(&facts), expected, "{facts:?}");
+    }
+}
+
+#[test]
+fn a_restore_excuses_no_discrepancy_but_a_lost_count() {
+    for (kind, expected) in [
+        ("uncounted_copies", ""),
+        ("missing", "false discrepancy"),
+        ("contradicted", "false discrepancy"),
+    ] {
+        let facts = [
+            (0, COPY),
+            (1, Fact::Restored { backup: 0 }),
+            (2, Fact::Discrepancy(kind.into())),
+        ];
+        assert_eq!(judge_sent(&facts), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_failed_round_is_saved_with_its_logs_and_ledger_and_gets_the_same_verdict_again() {
+    let (world, mut round) = (World::new().await, History::default());
+    std::fs::write(world.folder().join("1-run.log"), "ready").unwrap();
+    round
+        .cases
+        .push(history(&[], vec![outcome(Sent, &[(0, COPY)])]));
+    assert_eq!(round.save_if_failed("example", &world, "").await, None);
+
+    round.cases.push(history(&[], vec![outcome(Sent, &[])]));
+    round.record_panic(&"a worker exited");
+    let directory = round
+        .save_if_failed("example", &world, "a fact")
+        .await
+        .unwrap();
+    drop(world);
+    let saved = History::load(&directory);
+    let [report, journal, log, dump] = [
+        "violations.txt",
+        "journal.txt",
+        "logs/1-run.log",
+        "ledger.dump",
+    ]
+    .map(|name| std::fs::read(directory.join(name)).unwrap());
+    std::fs::remove_dir_all(directory).unwrap();
+    let rules = Vec::from_iter(saved.violations().into_iter().map(|it| it.rule));
+    assert_eq!(rules, ["phase says sent", "round aborted"]);
+    assert_eq!(saved.report().unwrap().as_bytes(), report);
+    assert_eq!(journal, b"a fact");
+    assert_eq!(log, b"ready");
+    assert!(dump.starts_with(b"PGDMP"));
 }
 
 #[test]
@@ -415,19 +490,16 @@ fn a_resend_that_is_the_first_request_is_proved_by_its_undelivered_copy() {
 #[test]
 fn a_hidden_copy_is_excused_only_without_a_control_that_would_reveal_the_log() {
     let duplicate = "uncounted duplicate";
-    let (before, after, too_late) = (0, 3000, 6000);
+    let (before, after) = (0, 3000);
     for (level, at, is_new_scope, expected) in [
-        ("blind-log", before, false, duplicate),
-        ("blind-log", after, false, duplicate),
-        ("blind-log", too_late, false, ""),
-        ("blind-log", before, true, ""),
-        ("late-log", before, false, ""),
-        ("late-log", after, false, duplicate),
+        ("blind-log", before, true, duplicate),
+        ("late-log", before, false, duplicate),
+        ("forgetful-log", before, true, ""),
         ("forgetful-log", before, false, duplicate),
         ("forgetful-log", after, false, ""),
     ] {
         let mut control = outcome(Sent, &[(at, request(true, is_new_scope))]);
-        control.row.accepted = Some(at..at + 10);
+        control.row.accepted_at = Some(at + 10);
         let own = [
             (0, Fact::Restored { backup: 0 }),
             (1000, Fact::Submitting),

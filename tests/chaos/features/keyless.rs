@@ -10,7 +10,6 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::application::retry;
-use super::case::Deployment;
 use super::journal::Millis;
 use super::stage::Stage;
 use crate::harness::{Channel, Supports};
@@ -32,15 +31,11 @@ pub struct Post {
     key: String,
 }
 
-/// The previous release refuses a post without a key, which is then retried at the other worker.
-pub fn channel(deployment: Deployment) -> Channel {
-    let channel = Channel::new(CHANNEL, AtLeastOnce, Supports::Nothing)
+pub fn channel() -> Channel {
+    Channel::new(CHANNEL, AtLeastOnce, Supports::Nothing)
         .timeouts("6s", "14s")
-        .max_sends(100);
-    if deployment == Deployment::PreviousRelease {
-        return channel;
-    }
-    channel.setting("key_optional = true")
+        .max_sends(100)
+        .setting("key_optional = true")
 }
 
 /// Posts one text to one recipient, each time with the key and without.

@@ -1,26 +1,30 @@
 //! Each notification at the end of a round: its journal, and what the ledger has about it.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use chrono::{DateTime, Utc};
 use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::message::identity::notification_of;
 use nuncio::domain::phase::Phase;
+use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow};
 use uuid::Uuid;
 
+use super::history::CaseHistory;
 use super::journal::{Fact, Millis, Timeline};
 use super::stage::Stage;
 use super::workload::{Message, Workload};
 
+#[derive(Serialize, Deserialize)]
 pub struct Outcome {
     pub message: Message,
     pub timeline: Timeline,
     pub row: RowState,
+    /// The ledger's history lines. They explain a violation, and are not judged.
+    pub ledger_history: Vec<(Millis, String)>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct RowState {
     /// `None` if the ledger has no row.
     pub phase: Option<Phase>,
@@ -35,15 +39,15 @@ pub struct RowState {
     pub is_diverted: bool,
     /// The requests that the ledger shows as accepted or possibly sent. `None` if it is forgotten.
     pub requests: Option<Vec<RecordedRequest>>,
-    /// If it can serve as a control: from its first claim until its response was stored.
-    pub accepted: Option<Range<Millis>>,
+    /// If it can serve as a control: when its response was stored.
+    pub accepted_at: Option<Millis>,
     /// By `forget` or `keep_content`.
     pub is_erased: bool,
     /// The tables that still have what was erased.
     pub traces: Vec<String>,
 }
 
-#[derive(Clone, Debug, FromRow)]
+#[derive(Clone, Debug, FromRow, Serialize, Deserialize)]
 pub struct RecordedRequest {
     pub is_at_spare: bool,
     pub send_key: Uuid,
@@ -59,7 +63,6 @@ struct Row {
     was_in_doubt: bool,
     is_diverted: bool,
     is_control: bool,
-    first_request_at: Option<DateTime<Utc>>,
     settled_at: Option<DateTime<Utc>>,
     is_forgotten: bool,
     is_erased: bool,
@@ -67,13 +70,14 @@ struct Row {
 
 /// Whether the row under a message's key can have stopped copies from being inserted.
 pub fn is_cancelled_ahead(phase: Phase, lacks_recipient: bool) -> bool {
-    lacks_recipient && matches!(phase, Phase::Cancelled | Phase::Unconfirmed)
+    lacks_recipient && phase == Phase::Cancelled
 }
 
 /// The whole ledger at the end of a round.
 pub struct LedgerDump {
     rows: Vec<Row>,
     requests: Vec<RecordedRequest>,
+    history: Vec<(Uuid, DateTime<Utc>, String)>,
     stuck: Vec<String>,
     /// Every row of every table as text, with the table's name.
     lines: Vec<(String, String)>,
@@ -85,7 +89,7 @@ impl LedgerDump {
     pub async fn read(stage: &Stage<'_>) -> Self {
         let mut session = stage.world.database.session().await;
         let rows = sqlx::query_as(
-            "select id, phase, delivery, possible_duplicates, first_request_at, settled_at,
+            "select id, phase, delivery, possible_duplicates, settled_at,
                 doubt_since is not null or exists (
                     select from history where notification_id = n.id and event = 'decision') as was_in_doubt,
                 exists (select from recipient_message
@@ -103,6 +107,10 @@ impl LedgerDump {
              from entry e, notification_requests(e.id) r where outcome in ('accepted', 'unknown')",
         );
         let requests = requests.fetch_all(&mut session).await;
+        let history = sqlx::query_as(
+            "select notification_id, at, format('attempt %s %s: %s', attempt, event, detail) from history order by id",
+        );
+        let history = history.fetch_all(&mut session).await;
         let select_all = sqlx::query_scalar::<_, String>(
             "select string_agg(format('select %L, t::text from %I t', tablename, tablename), ' union all ')
              from pg_tables where schemaname = current_schema()",
@@ -117,6 +125,7 @@ impl LedgerDump {
         let lines = sqlx::query_as(AssertSqlSafe(select_all)).fetch_all(&mut session);
         Self {
             rows,
+            history: history.expect("the ledger can be read"),
             requests: requests.expect("the ledger can be read"),
             lines: lines.await.expect("the ledger can be read"),
             unmatched_records: unmatched.expect("the ledger can be read"),
@@ -124,14 +133,25 @@ impl LedgerDump {
         }
     }
 
-    pub fn outcomes(&self, workload: &Workload) -> Vec<Outcome> {
+    pub fn case_history(&self, workload: &Workload) -> CaseHistory {
+        let history = |id: Uuid| {
+            let own = self.history.iter().filter(|(owner, ..)| *owner == id);
+            own.map(|(_, at, line)| (workload.journal.offset(*at), line.clone()))
+                .collect()
+        };
         let messages = workload.messages.iter().enumerate();
         let outcomes = messages.map(|(index, message)| Outcome {
             message: message.clone(),
             timeline: workload.journal.timeline(index),
             row: self.state(workload, index).unwrap_or_default(),
+            ledger_history: history(workload.id(index)),
         });
-        outcomes.collect()
+        CaseHistory {
+            channel: workload.channel.clone(),
+            case: workload.case.clone(),
+            start: workload.journal.time(0).timestamp_millis(),
+            outcomes: outcomes.collect(),
+        }
     }
 
     fn row(&self, id: Uuid) -> Option<&Row> {
@@ -150,10 +170,6 @@ impl LedgerDump {
                 ..RowState::default()
             });
         };
-        let period = row
-            .first_request_at
-            .zip(row.settled_at)
-            .filter(|_| row.is_control);
         let offset = |time| workload.journal.offset(time);
         Some(RowState {
             phase: Some(row.phase),
@@ -170,7 +186,7 @@ impl LedgerDump {
                     .filter(|it| notification_of(it.send_key) == row.id);
                 own.cloned().collect()
             }),
-            accepted: period.map(|(start, end)| offset(start)..offset(end)),
+            accepted_at: row.settled_at.filter(|_| row.is_control).map(offset),
             is_erased: row.is_erased,
             traces: [
                 self.traces(workload, &workload.messages[index], row),

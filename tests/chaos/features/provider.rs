@@ -14,6 +14,7 @@ use axum::{Json, Router};
 use chrono::Utc;
 use nuncio::domain::message::identity::{generation_of, notification_of};
 use nuncio::domain::phase::Phase;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::application::Listeners;
@@ -32,7 +33,7 @@ const SLOW_RESPONSE: Duration = Duration::from_millis(1200);
 const MAX_EXTENSION: Millis = 15_000;
 
 /// What a provider does with a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Behavior {
     Accept,
     AcceptSlowly,

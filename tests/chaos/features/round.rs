@@ -1,15 +1,16 @@
 //! One feature round: several cases as channels of the same two workers, under one fault.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use axum::Router;
 use fastrand::Rng;
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use nuncio::domain::phase::Phase;
 use tokio::net::TcpListener;
-use tokio::sync::{Mutex, RwLock};
+use tokio::sync::{Mutex, MutexGuard, RwLock};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -22,15 +23,14 @@ use super::case::{
 use super::fault::Fault;
 use super::housekeeping;
 use super::incidents::{self, Pagers};
-use super::journal::Fact;
-use super::judge::Judge;
 use super::operator::Operator;
-use super::outcome::{LedgerDump, Outcome};
+use super::outcome::LedgerDump;
 use super::provider::Provider;
 use super::stage::Stage;
 use super::workload::Workload;
 use super::{keyless, log_decision};
 use crate::harness::{Database, Proxy, World};
+use crate::saved::History;
 use crate::smtp_client;
 use crate::tally::Tally;
 
@@ -100,18 +100,47 @@ impl Round {
         format!("{}/{}", self.fault, self.part)
     }
 
-    /// Runs the round. Prints each violation with its evidence, and counts it as `violations`.
+    /// Runs the round. If it has violations, prints them, counts them as `violations`, and saves the round.
     pub async fn run(&self) -> Tally {
         let load = LOAD.lock().await;
         let mut rng = self.rng.clone();
         let world = World::new().await;
         let draw = |(index, case)| Arc::new(Workload::draw(format!("c{index}"), case, &mut rng));
         let workloads: Vec<_> = self.cases.iter().cloned().enumerate().map(draw).collect();
+        let mut history = History::new(self.to_string());
+        let played = AssertUnwindSafe(self.play(&world, &workloads, rng, load, &mut history))
+            .catch_unwind()
+            .await;
+        let mut tally = played
+            .map_err(|panic| history.record_panic(&*panic))
+            .unwrap_or_default();
+        for case in &history.cases {
+            case.count(&mut tally);
+        }
+        for violation in history.violations() {
+            tally.count("violations", 1);
+            tally.count(&format!("violations: {}", violation.rule), 1);
+        }
+        let name = format!("{}-{}-seed-{}", self.fault, self.part, self.seed);
+        let journal: String = workloads.iter().map(|it| it.render_journal()).collect();
+        history.save_if_failed(&name, &world, &journal).await;
+        tally
+    }
+
+    /// Runs the workloads under the fault, and adds the results to `history`.
+    async fn play(
+        &self,
+        world: &World,
+        workloads: &[Arc<Workload>],
+        mut rng: Rng,
+        load: MutexGuard<'_, ()>,
+        history: &mut History,
+    ) -> Tally {
         let listeners = Arc::<Listeners>::default();
         let outbox = Database::create(&format!("{}_app", &world.database.url.path()[1..])).await;
 
         let mut servers = JoinSet::new();
-        let webhook = serve(&mut servers, event_receiver(workloads.clone())).await;
+        let webhook = serve(&mut servers, event_receiver(workloads.to_vec())).await;
         let mut config = world.config();
         config.resolve_every = "1s".into();
         config.end = format!(
@@ -127,17 +156,15 @@ impl Round {
         );
         config.end += &smtp_client::intake_sections();
         config.end += housekeeping::SECTION;
-        let mut previous = config.clone();
         let pagers = Arc::<Pagers>::default();
         config.end += &incidents::sections(serve(&mut servers, pagers.router()).await);
         if self.part == KEYLESS_PART {
-            previous = previous.channel(keyless::channel(Deployment::PreviousRelease));
-            config = config.channel(keyless::channel(Deployment::First));
+            config = config.channel(keyless::channel());
         }
-        let [mut redeployed, mut funded] = [(); 2].map(|()| config.clone());
-        housekeeping::prepare(&world).await;
+        let [mut previous, mut redeployed, mut funded] = [(); 3].map(|()| config.clone());
+        housekeeping::prepare(world).await;
         let mut first_providers = Vec::new();
-        for workload in &workloads {
+        for workload in workloads {
             let [first, second] = [0, 1].map(|index| Provider::new(index, workload, &listeners));
             let addresses = [
                 serve(&mut servers, first.router()).await,
@@ -155,11 +182,11 @@ impl Round {
             first_providers.push(first);
         }
         let stage = Stage {
-            world: &world,
+            world,
             config: &config,
             database: &Proxy::for_url(&world.database.url).await,
             broker: &Proxy::for_url(&world.broker.url).await,
-            workloads: &workloads,
+            workloads,
             application: Application {
                 publisher: world.publisher(&config).await,
                 listeners,
@@ -215,22 +242,51 @@ impl Round {
             () = stage.record_arrivals() => {}
         }
         fleet.stop().await;
-        assert_eq!(world.count_log_lines("panicked"), 0, "a worker panicked");
-        let mut tally = self.judge(&stage).await;
-        tally.count("posts with key_optional", posts.len() as u64);
-        self.report(
-            &mut tally,
-            "key_optional",
-            &keyless::violations(&stage, &posts).await,
+        self.inspect(&stage, &pagers, &posts, history).await
+    }
+
+    /// Reads the judge's input, and runs the checks that need the ledger itself. No worker may be running.
+    async fn inspect(
+        &self,
+        stage: &Stage<'_>,
+        pagers: &Pagers,
+        posts: &[keyless::Post],
+        history: &mut History,
+    ) -> Tally {
+        let ledger = LedgerDump::read(stage).await;
+        history.cases = stage
+            .workloads
+            .iter()
+            .map(|it| ledger.case_history(it))
+            .collect();
+        assert_eq!(
+            stage.world.count_log_lines("panicked"),
+            0,
+            "a worker panicked"
         );
-        let found = pagers
-            .violations(&stage, self.may_lose_claims(), &mut tally)
-            .await;
-        self.report(&mut tally, "incidents", &found);
-        // Last, because it changes the ledger.
-        for workload in workloads.iter().filter(|it| it.case.has("log-decision")) {
-            let found = log_decision::violations(&stage, workload, &mut tally).await;
-            self.report(&mut tally, "log decision", &found);
+        let mut tally = stage.tally.lock().expect("not poisoned").clone();
+        tally.count("posts with key_optional", posts.len() as u64);
+        history.record("wrong balance", stage.wrong_balances().await);
+        history.record("housekeeping", housekeeping::violations(stage.world).await);
+        history.record("key_optional", keyless::violations(stage, posts).await);
+        history.record(
+            "incidents",
+            pagers
+                .violations(stage, self.may_lose_claims(), &mut tally)
+                .await,
+        );
+        // The decision changes rows, and a failed round must be saved as it was judged.
+        if history.violations().is_empty() {
+            for workload in stage
+                .workloads
+                .iter()
+                .filter(|it| it.case.has("log-decision"))
+            {
+                history.record(
+                    "log decision",
+                    log_decision::violations(stage, workload, &mut tally).await,
+                );
+            }
         }
         tally
     }
@@ -239,102 +295,6 @@ impl Round {
     fn may_lose_claims(&self) -> bool {
         self.fault != Fault::Rolling || self.cases.iter().any(|case| case.has("lost-receipts"))
     }
-
-    fn report(&self, tally: &mut Tally, rule: &str, violations: &[String]) {
-        for evidence in violations {
-            tally.count("violations", 1);
-            tally.count(&format!("violations: {rule}"), 1);
-            eprintln!("VIOLATION {rule}: {} {evidence}", self.name());
-        }
-    }
-
-    async fn judge(&self, stage: &Stage<'_>) -> Tally {
-        let mut tally = stage.tally.lock().expect("not poisoned").clone();
-        let ledger = LedgerDump::read(stage).await;
-        self.report(&mut tally, "wrong balance", &stage.wrong_balances().await);
-        self.report(
-            &mut tally,
-            "housekeeping",
-            &housekeeping::violations(stage.world).await,
-        );
-        for workload in stage.workloads {
-            let (case, all) = (&workload.case, &ledger.outcomes(workload));
-            let start = workload.journal.time(0).timestamp_millis();
-            tally.count("cases", 1);
-            for own in all {
-                tally.count(
-                    &format!("rows: {}", own.row.phase.map_or("missing", Phase::as_str)),
-                    1,
-                );
-                tally.count("rows: diverted", own.row.is_diverted.into());
-                tally.count("rows: erased", own.row.is_erased.into());
-                for (_, fact) in &own.timeline.0 {
-                    let name: String = format!("{fact:?}")
-                        .chars()
-                        .take_while(char::is_ascii_alphabetic)
-                        .collect();
-                    tally.count(&format!("journal: {name}"), 1);
-                }
-                let judge = Judge {
-                    case,
-                    start,
-                    all,
-                    own,
-                };
-                tally.count("moves in doubt", judge.moves_in_doubt().count as u64);
-                tally.count("delivery resends", judge.delivery_resends().len() as u64);
-                if own.timeline.first(&Fact::AccountBlamed).is_some() {
-                    tally.count(
-                        "resends after credit",
-                        judge.delivery_resends().len() as u64,
-                    );
-                }
-                let rules = judge.violations().join(", ");
-                if !rules.is_empty() {
-                    tally.count("violations", 1);
-                    tally.count(&format!("violations: {rules}"), 1);
-                    let evidence = evidence(stage.world, workload, all, own).await;
-                    eprintln!(
-                        "VIOLATION {rules}: {} {} [{case}]\n{evidence}",
-                        self.name(),
-                        own.message.key
-                    );
-                }
-            }
-        }
-        tally
-    }
-}
-
-/// The journal and the ledger's history of a notification, and the results in its stream.
-async fn evidence(world: &World, workload: &Workload, all: &[Outcome], own: &Outcome) -> String {
-    let mut text = format!("  {:?}\n  {:?}\n", own.message, own.row);
-    for (at, fact) in &own.timeline.0 {
-        let _ = writeln!(text, "  {at:>6} ms {fact:?}");
-    }
-    for line in world.history(&workload.channel, &own.message.key).await {
-        let _ = writeln!(
-            text,
-            "  ledger: attempt {} {}: {}",
-            line.attempt, line.event, line.detail
-        );
-    }
-    for Outcome {
-        message,
-        timeline,
-        row,
-    } in all
-        .iter()
-        .filter(|other| other.message.recipient == own.message.recipient)
-    {
-        let (requests, copies) = (timeline.requests(None), timeline.copies());
-        let _ = writeln!(
-            text,
-            "  stream: {} {:?}, requests {requests:?}, copies {copies:?}",
-            message.key, row.phase
-        );
-    }
-    text
 }
 
 async fn serve(servers: &mut JoinSet<std::io::Result<()>>, router: Router) -> SocketAddr {

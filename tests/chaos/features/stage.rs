@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use nuncio::domain::health::FindingCode;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::recipient::destination;
@@ -31,6 +32,9 @@ const TIME_SKIP: Duration = Duration::from_secs(16 * 60);
 
 /// The interval of the probes, and the delay that counts as a stall.
 const PROBE: Millis = 250;
+
+/// The judge's grace period covers faster statements.
+const SLOW_STATEMENT: Millis = 1000;
 
 pub struct Stage<'a> {
     pub world: &'a World,
@@ -289,17 +293,27 @@ impl<'a> Stage<'a> {
         wrong
     }
 
-    /// Journals when a timer and a commit run late: an overloaded machine freezes workers too.
+    /// Journals when a timer and a commit run late: an overloaded machine freezes workers too. Also journals the
+    /// oldest running statement, because one can be slow while the machine is not.
     pub async fn record_stalls(&self) {
         let mut session = self.application.database.session().await;
         loop {
             let since = self.clock().now() + PROBE;
             self.clock().sleep_until(since).await;
-            let commit = sqlx::query("select pg_logical_emit_message(true, 'probe', '')");
-            commit
-                .execute(&mut session)
-                .await
-                .expect("the database responds");
+            let probe = sqlx::query_scalar::<_, Option<DateTime<Utc>>>(
+                "select min(query_start), pg_logical_emit_message(true, 'probe', '')::text from pg_stat_activity
+                 where datname = $1 and application_name = 'nuncio' and state = 'active'",
+            );
+            let oldest = probe
+                .bind(&self.world.database.url.path()[1..])
+                .fetch_one(&mut session)
+                .await;
+            let began = oldest
+                .expect("the database responds")
+                .map(|at| self.clock().offset(at));
+            if let Some(began) = began.filter(|began| since - began > SLOW_STATEMENT) {
+                self.record(&Fact::SlowStatement { since: began });
+            }
             if self.clock().now() - since > PROBE {
                 self.record(&Fact::Stalled { since });
             }

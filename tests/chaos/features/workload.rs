@@ -9,11 +9,12 @@ use nuncio::domain::message::copies::{envelope_key, listed_key};
 use nuncio::domain::message::identity::notification_id;
 use nuncio::domain::phase::Phase;
 use ring::hmac;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::case::{Case, ZONES};
-use super::journal::{DAY, Fact, Journal, Millis};
+use super::journal::{DAY, Entry, Fact, Journal, Millis};
 use super::provider::Behavior;
 
 const RECIPIENTS: usize = 6;
@@ -43,7 +44,7 @@ pub const OVERTAKE_MARGIN: Millis = 3000;
 const LATE: Millis = 12_000;
 
 /// One notification. A message with several recipients has one for each.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Message {
     /// Its key in the ledger.
     pub key: String,
@@ -207,6 +208,18 @@ impl Workload {
             let messages = self.select(|message| message.key == *key);
             self.journal.record_each(&messages, &Fact::Reported(*phase));
         }
+    }
+
+    /// The journal as text. Its times are also in UTC, like those in the workers' logs.
+    pub fn render_journal(&self) -> String {
+        let Self { channel, case, .. } = self;
+        let mut text = format!("{channel} [{case}]\n");
+        for Entry { at, message, fact } in self.journal.entries() {
+            let key = message.map_or("*", |index| &self.messages[index].key);
+            let time = self.journal.time(at).format("%FT%T%.3fZ");
+            text += &format!("{time} {at:>6} ms {channel} {key} {fact:?}\n");
+        }
+        text
     }
 
     /// The message with all its recipients.

@@ -1,6 +1,6 @@
 //! Backups with `pg_dump` and `pg_restore`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use tokio::process::Command;
@@ -11,6 +11,12 @@ use super::environment;
 /// A database dump, deleted when dropped.
 pub struct Backup {
     file: PathBuf,
+}
+
+impl Backup {
+    pub fn path(&self) -> &Path {
+        &self.file
+    }
 }
 
 impl Drop for Backup {

@@ -83,6 +83,11 @@ impl World {
         Config::new(&self.database.url, &self.broker, self.sandbox.address)
     }
 
+    /// The directory with the logs and configuration files of its programs.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// Writes a configuration file and returns its path.
     pub fn file(&self, config: &Config) -> PathBuf {
         self.broker.declares(config);

@@ -18,9 +18,7 @@ impl<'a> Judge<'a> {
     /// Whether a request started long after the ledger had a newer message that overtakes it.
     pub(super) fn is_stale_code(self) -> bool {
         let timeline = &self.own.timeline;
-        // A restore may undo a suppression that was not reported yet.
-        let hides_ends = !timeline.restores().is_empty() && self.case.has("same-text");
-        if !self.case.has("login-codes") || !self.has_fixed_timestamps() || hides_ends {
+        if !self.case.has("login-codes") || !self.has_fixed_timestamps() {
             return false;
         }
         self.other_codes()
@@ -69,13 +67,12 @@ impl<'a> Judge<'a> {
         let may_be_cancelled_early = newer.message.send_at.is_some()
             || newer.row.is_cancelled_ahead
             || !newer.timeline.restores().is_empty();
-        // 0.6.0 ignores a newer message in any of these phases.
-        let is_mixed = self.has_previous_release();
         let is_void = |phase| {
-            phase == Phase::Suppressed && (is_mixed || is_repeat)
-                || phase == Phase::Cancelled && (is_mixed || may_be_cancelled_early)
-                || phase == Phase::Failed && is_mixed
+            phase == Phase::Suppressed && is_repeat
+                || phase == Phase::Cancelled && may_be_cancelled_early
         };
+        // A restore may undo a suppression that was not reported yet.
+        let may_hide_end = is_repeat && !newer.timeline.restores().is_empty();
         let ends = newer.timeline.times(
             |fact| matches!(fact, Fact::Reported(phase) | Fact::MayEnd(phase) if is_void(*phase)),
         );
@@ -86,6 +83,7 @@ impl<'a> Judge<'a> {
             && ends.is_empty()
             && !newer.row.phase.is_some_and(is_void)
             && !waits_for_own
+            && !may_hide_end
     }
 
     fn is_newer_code(self, other: &Outcome) -> bool {

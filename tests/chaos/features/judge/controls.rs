@@ -8,40 +8,30 @@ use crate::features::outcome::Outcome;
 const MARGIN: Millis = 700;
 
 impl Judge<'_> {
-    /// Whether the log denied this copy, and had no control against it when it did so for the last time before the next
-    /// request. A later control exposes all but a forgetful log.
+    /// Whether a forgetful log denied this copy before the next request, and no earlier control could expose it. Absence
+    /// always needs a later control, which exposes every other kind of log.
     pub(super) fn is_undetectable(self, copy: Millis) -> bool {
         let timeline = &self.own.timeline;
-        if timeline.restores().is_empty() && !self.case.has("forgetful-log") {
+        if !self.case.has("forgetful-log") {
             return false;
         }
         let next = timeline.requests(None).into_iter().find(|at| *at > copy);
         let period = copy..next.unwrap_or(Millis::MAX);
-        let mut denials = timeline.times(|fact| *fact == Fact::Hidden).into_iter();
-        let denial = denials.rfind(|at| period.contains(at));
-        denial.is_some_and(|denial| {
-            !self
+        let denials = timeline.times(|fact| *fact == Fact::Hidden);
+        denials.iter().any(|at| period.contains(at))
+            && !self
                 .all
                 .iter()
-                .any(|other| self.is_control(other, copy, denial))
-        })
+                .any(|other| self.is_earlier_control(other, copy))
     }
 
-    /// A late or stalled log still shows earlier messages, and a forgetful one later messages. A blind one shows neither.
-    fn is_control(self, other: &Outcome, copy: Millis, denial: Millis) -> bool {
+    fn is_earlier_control(self, other: &Outcome, copy: Millis) -> bool {
         let timeline = &self.own.timeline;
-        let Some(accepted) = &other.row.accepted else {
-            return false;
-        };
-        let precedes = |first, second| timeline.running_time(first..second) > MARGIN;
-        let is_before = timeline
-            .first(&Fact::Submitting)
-            .is_some_and(|at| precedes(accepted.end, at));
-        let is_after = precedes(copy, accepted.start) && precedes(accepted.end, denial);
-        scope(other, Millis::MAX) == scope(self.own, copy)
+        let times = other.row.accepted_at.zip(timeline.first(&Fact::Submitting));
+        times.is_some_and(|(accepted, submitted)| {
+            timeline.running_time(accepted..submitted) > MARGIN
+        }) && scope(other, Millis::MAX) == scope(self.own, copy)
             && other.timeline.first(&Fact::Undelivered).is_none()
-            && (is_before && (self.case.has("blind-log") || self.case.has("forgetful-log"))
-                || is_after && !self.case.has("forgetful-log"))
     }
 }
 

@@ -68,7 +68,7 @@ impl Judge<'_> {
                     || resends.iter().any(|other| is_known(*other))
                     || concluded
                         .iter()
-                        .any(|it| is_known(*it) && timeline.running_time(*it..at) > GRACE)
+                        .any(|it| is_known(*it) && self.is_past_grace(*it, at))
             })
     }
 

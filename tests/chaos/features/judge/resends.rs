@@ -2,8 +2,9 @@
 
 use nuncio::domain::phase::Phase;
 
-use super::{GRACE, Judge};
+use super::Judge;
 use crate::features::journal::{Fact, Millis};
+use crate::features::outcome::RowState;
 
 /// Changes of provider after a request that may have had an effect.
 #[derive(Default)]
@@ -52,9 +53,7 @@ impl Judge<'_> {
 
     /// Any other message to its recipient may be newer, because a skip of time ages only the rows in doubt.
     pub(super) fn may_be_overtaken(self) -> bool {
-        // In 0.6.0, `latest_only` includes `resend.latest_only`.
-        (self.case.has("latest-only")
-            || self.case.has("login-codes") && self.has_previous_release())
+        self.case.has("latest-only")
             && self.own.row.was_in_doubt
             && self.stream().any(|other| {
                 other.message.seq != self.own.message.seq && !other.timeline.copies().is_empty()
@@ -70,11 +69,7 @@ impl Judge<'_> {
                 Fact::Restored { .. } | Fact::Resending | Fact::Reopening
             )
         });
-        if !self.case.has("latest-only")
-            || self.case.has("forget")
-            || self.own.message.send_at.is_some()
-            || !exceptions.is_empty()
-        {
+        if !self.case.has("latest-only") || !exceptions.is_empty() {
             return false;
         }
         let last = timeline.requests(None).pop();
@@ -82,15 +77,19 @@ impl Judge<'_> {
         else {
             return false;
         };
+        let due = self
+            .own
+            .message
+            .send_at
+            .max(Some(timeline.first_or_never(&Fact::Stored)));
+        let is_forgotten = |row: &RowState| row.is_erased && row.requests.is_none();
         self.stream()
-            .filter(|other| !other.row.was_in_doubt)
+            .filter(|other| !other.row.was_in_doubt && !is_forgotten(&other.row))
             .map(|other| &other.timeline)
-            .filter(|other| {
-                other.first(&Fact::Submitting) > Some(timeline.first_or_never(&Fact::Stored))
-            })
+            .filter(|other| other.first(&Fact::Submitting) > due)
             .filter(|newer| newer.first(&Fact::Undelivered).is_none())
             .filter_map(|newer| newer.first(&Fact::Reported(Phase::Sent)))
-            .any(|sent| timeline.running_time(sent..resent) > GRACE)
+            .any(|sent| self.is_past_grace(sent, resent))
     }
 
     /// Whether a message that waited for evidence at `at` was resent only later. There is no deadline in a gap, or
