@@ -24,6 +24,7 @@ mod provider;
 mod resend_waits;
 mod round;
 mod stage;
+mod stuck;
 mod workload;
 
 pub use fault::Fault;

@@ -150,6 +150,14 @@ async fn only_the_latest_code_goes_out_when_workers_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stuck_messages_follow_the_schedule_and_the_log_when_workers_are_killed() {
+    let tally = features(Fault::Kill, 9, &["RefusalLogged", "ApiDown"]).await;
+    for name in ["resends on absence", "rows: at the last resend"] {
+        assert!(tally.of(name) > 0, "{name}: {tally}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn combined_features_hold_when_workers_are_killed() {
     features(Fault::Kill, 0, ACTIONS).await;
 }

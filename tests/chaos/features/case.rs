@@ -47,10 +47,12 @@ const FACTORS: &[&[&str]] = &[
     &["", "latest-only", "login-codes"],
     &["", "undelivered"],
     &["", "rules"],
+    &["", "logged-refusals"],
+    &["", "resend-absent"],
 ];
 
 /// Levels that only fixed cases have, because each needs certain others.
-const FIXED_LEVELS: [&str; 6] = [
+const FIXED_LEVELS: [&str; 8] = [
     // These need all of `DELIVERY_RESEND`, and minutes of skipped time.
     "dead-spare",
     "blamed-account",
@@ -61,6 +63,10 @@ const FIXED_LEVELS: [&str; 6] = [
     "invalid-entries",
     // Needs at-most-once without evidence, which leaves messages parked.
     "log-decision",
+    // Needs at-least-once, and no other source of resends or deadlines.
+    "resend-times",
+    // Needs `resend-times` without a spare, and `receipts`, whose provider has a credentials test.
+    "api-outage",
 ];
 
 /// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients or a spare.
@@ -329,6 +335,58 @@ pub const LOGIN_CODES: [&[&str]; 10] = [
     &["at-most-once", "same-text", "replay+log"],
 ];
 
+/// Messages that stay in doubt: the list of resend times, logs with refused requests, and `resend_absent`.
+pub const STUCK: [&[&str]; 9] = [
+    &["at-least-once", "resend-times", "pause-channel"],
+    &["at-least-once", "resend-times", "receipts", "api-outage"],
+    &[
+        "at-least-once",
+        "logged-refusals",
+        "log",
+        "two-providers",
+        "reconcile",
+    ],
+    &[
+        "at-least-once",
+        "logged-refusals",
+        "fuzzy-log",
+        "resend-absent",
+    ],
+    &["at-most-once", "logged-refusals", "log", "resend-failures"],
+    &[
+        "at-most-once",
+        "resend-absent",
+        "fuzzy-log",
+        "logged-refusals",
+    ],
+    &[
+        "at-most-once",
+        "resend-absent",
+        "two-providers",
+        "cancel",
+        "opt-out",
+    ],
+    &[
+        "at-most-once",
+        "resend-absent",
+        "late-log",
+        "pause-provider",
+    ],
+    &["at-most-once", "resend-absent", "incident", "new-scope"],
+];
+
+/// `resend.within`, which is shorter than any settle time.
+pub const RESEND_WITHIN: Millis = 800;
+
+/// The resends of the level `resend-times`: as many as a purpose has.
+pub const LISTED_RESENDS: i32 = 4;
+
+/// How an `http` provider reads the records of refused requests.
+const REFUSAL_STATUSES: &str = r#"accepted = "accepted"
+rejected = "failed"
+causes = { route = ["internal_error", "unavailable"], recipient = "bad_number" }
+"#;
+
 /// Shorter than a pause, so that a timeout which runs during the pause is noticed.
 pub const GAP_TIMEOUT: Millis = 5000;
 
@@ -356,7 +414,7 @@ pub enum Deployment {
     First,
     /// With a new sender or scope.
     Changed,
-    /// Also with a daily budget that suffices.
+    /// Also with a daily budget that suffices, and without `resend_absent`.
     Funded,
 }
 
@@ -421,6 +479,19 @@ impl Case {
 
     pub fn has_deadline(&self) -> bool {
         self.has("deadline") && self.has("at-least-once")
+    }
+
+    /// Postmark does not log the requests that it refuses.
+    pub fn logs_refusals(&self) -> bool {
+        self.has("logged-refusals") && !self.has("receipts")
+    }
+
+    /// Whether no replay or resend can come before a lookup has shown the record of a request in doubt.
+    pub fn awaits_log(&self) -> bool {
+        (self.has("log") || self.has("fuzzy-log"))
+            && self.has_complete_log()
+            && !self.has_deadline()
+            && !self.has("expiry")
     }
 
     /// Whether the log shows every record from `settle` until `retention`.
@@ -529,7 +600,13 @@ impl Case {
             }
         }
         // Without a healthy spare, a message in doubt stays with a provider that refuses it, until this limit parks it.
-        let max_resends = if self.has_refused_senders() { 2 } else { 100 };
+        let max_resends = if self.has_refused_senders() {
+            2
+        } else if self.has("resend-times") {
+            LISTED_RESENDS
+        } else {
+            100
+        };
         channel = channel.setting(&format!(
             "resend.first = \"200ms\"\nresend.longest = \"1s\"\nmax_possible_duplicates = {max_resends}"
         ));
@@ -537,9 +614,11 @@ impl Case {
             channel =
                 channel.setting("resend.undelivered = true\nresend.undelivered_after = \"2s\"");
         }
+        if self.has_deadline() || self.has("resend-times") {
+            channel = channel.setting(&format!("resend.within = \"{RESEND_WITHIN}ms\""));
+        }
         if self.has_deadline() {
-            // Shorter than any settle time.
-            channel = channel.setting("resend.within = \"800ms\"\nresend.after_error = \"100ms\"");
+            channel = channel.setting("resend.after_error = \"100ms\"");
         }
         if self.has("two-providers") {
             channel = channel.fallback(&format!("{name}-fallback"), providers[1]);
@@ -567,7 +646,14 @@ impl Case {
             channel.provider_extra = "rate = \"3/s\"\n".into();
         }
         if self.has("reconcile-every") {
-            channel.provider_extra += "reconcile_every = \"2s\"\nreconcile_window = \"1h\"";
+            channel.provider_extra += "reconcile_every = \"2s\"\nreconcile_window = \"1h\"\n";
+        }
+        if self.has("api-outage") {
+            // The log keeps working, and would otherwise end each doubt before the schedule does.
+            channel.provider_extra += "trust_absence = \"never\"\n";
+        }
+        if deployment != Deployment::PreviousRelease {
+            channel = self.with_unreleased_keys(channel, deployment);
         }
         if self.has("receipts") {
             channel.service = Some(format!(
@@ -594,6 +680,20 @@ impl Case {
                     "[[channels.{name}.rules]]\nwhen = 'event.cancel'\ncancel = true\nkey = '{{{{ event.cancel }}}}'"
 ));
             channel = channel.setting(&self.rules(name));
+        }
+        channel
+    }
+
+    fn with_unreleased_keys(&self, mut channel: Channel, deployment: Deployment) -> Channel {
+        if self.has("resend-times") {
+            channel = channel.setting(r#"resend.again_at = ["3s", "6s", "9s"]"#);
+        }
+        if self.has("resend-absent") && deployment != Deployment::Funded {
+            channel.provider_extra += "resend_absent = true\n";
+        }
+        if self.logs_refusals() {
+            channel.lookup_extra += "\nstatus = \"$.status\"\nerror_code = \"$.error_code\"\n";
+            channel.statuses_extra = REFUSAL_STATUSES.into();
         }
         channel
     }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use nuncio::domain::phase::Phase;
 use serde::{Deserialize, Serialize};
 
-use super::case::Case;
+use super::case::{Case, LISTED_RESENDS};
 use super::journal::{Fact, Millis};
 use super::judge::Judge;
 use super::outcome::Outcome;
@@ -53,6 +53,10 @@ impl CaseHistory {
                 tally.count(&format!("journal: {name}"), 1);
             }
             tally.count("moves in doubt", judge.moves_in_doubt().count as u64);
+            tally.count("resends on absence", judge.absent_resends() as u64);
+            if self.case.has("resend-times") && row.possible_duplicates == LISTED_RESENDS {
+                tally.count("rows: at the last resend", 1);
+            }
             let resends = judge.delivery_resends().len() as u64;
             tally.count("delivery resends", resends);
             if timeline.first(&Fact::AccountBlamed).is_some() {

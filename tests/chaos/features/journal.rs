@@ -35,6 +35,14 @@ pub enum Fact {
     },
     /// The response to the latest request does not say whether it was sent.
     LeftInDoubt,
+    /// The provider refused its recipient, and only the log says so.
+    RefusalLogged,
+    /// The ledger was first seen to have a failed test of the provider's API.
+    ApiDown,
+    /// That API is about to work again.
+    ApiReturning,
+    /// The round has backdated the rows in doubt.
+    TimeSkipped,
     /// The spare refused it for its account's limits.
     AccountLimit,
     /// Its first resend, or one after a recovery, was minutes away when the round skipped time.

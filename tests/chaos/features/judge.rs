@@ -8,6 +8,7 @@ mod limits;
 mod requests;
 mod resend_waits;
 mod resends;
+mod stuck;
 
 use nuncio::domain::phase::Phase;
 
@@ -46,18 +47,25 @@ impl<'a> Judge<'a> {
         let is_early = |send_at| timeline.requests(None).iter().any(|at| *at < send_at);
         let is_late = |expiry| self.has_late_request(None, expiry, Millis::MAX);
         let moves = self.moves_in_doubt();
+        let absent_resends = self.counted_absent_resends();
         let checks = [
             (
                 copies.len() > 1 + self.allowed_duplicates(),
                 "uncounted duplicate",
             ),
             (
-                moves.count > self.allowed_duplicates(),
+                moves.count > self.allowed_duplicates() + absent_resends,
                 "uncounted move to another provider",
             ),
             (
                 moves.reuses_key,
                 "send key in doubt used at another provider",
+            ),
+            (self.has_wrong_resend_count(), "wrong number of resends"),
+            (self.has_early_resend(), "resend before its time"),
+            (
+                self.has_forbidden_absent_resend(),
+                "forbidden resend in doubt",
             ),
             (self.lacks_record(), "copy without a record"),
             (
@@ -138,6 +146,10 @@ impl<'a> Judge<'a> {
         let is_restored = !timeline.restores().is_empty();
         Some(match fact {
             Fact::WrongContent => (true, "wrong content"),
+            Fact::RefusalLogged => (
+                self.ignores_logged_refusal(at),
+                "request after a logged refusal",
+            ),
             Fact::AwaitsEvidence => (self.misses_deadline(at), "resend.within ignored"),
             Fact::Reported(phase) => {
                 let end = if matches!(phase, Phase::Failed | Phase::Suppressed) {
@@ -214,6 +226,9 @@ impl<'a> Judge<'a> {
             | Fact::RescheduleStored
             | Fact::Request { .. }
             | Fact::LeftInDoubt
+            | Fact::ApiDown
+            | Fact::ApiReturning
+            | Fact::TimeSkipped
             | Fact::AccountLimit
             | Fact::PreviousReleaseStarted
             | Fact::MayEnd(_)
@@ -265,11 +280,24 @@ impl<'a> Judge<'a> {
 
     /// The copies beyond the first that are accounted for.
     fn allowed_duplicates(self) -> usize {
-        let Outcome { timeline, row, .. } = self.own;
-        let resends = timeline.times(|fact| *fact == Fact::Resending).len();
-        if self.case.has("at-most-once") {
-            return resends;
+        let resends = self
+            .own
+            .timeline
+            .times(|fact| *fact == Fact::Resending)
+            .len();
+        if self.case.has("at-least-once") {
+            resends + self.counted_duplicates()
+        } else if self.case.has("forgetful-log") {
+            // Only this log can lack a record while it shows later ones.
+            resends + self.counted_absent_resends()
+        } else {
+            resends
         }
+    }
+
+    /// Its possible duplicates, with those that a restore has lost.
+    fn counted_duplicates(self) -> usize {
+        let Outcome { timeline, row, .. } = self.own;
         let lost = timeline.0.iter().map(|(_, fact)| {
             if let Fact::LostCount(count) = fact {
                 *count
@@ -278,7 +306,7 @@ impl<'a> Judge<'a> {
             }
         });
         let counted = row.possible_duplicates + lost.sum::<i32>();
-        resends + usize::try_from(counted).expect("not negative")
+        usize::try_from(counted).expect("not negative")
     }
 
     fn has_late_request(self, provider: Option<usize>, since: Millis, until: Millis) -> bool {

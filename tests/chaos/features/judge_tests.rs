@@ -99,7 +99,8 @@ fn a_move_in_doubt_needs_a_new_key_and_a_count_or_an_operator() {
     let resent = [NO_COPY, Fact::LeftInDoubt, Fact::Resending];
     for (level, before, generation, counted, expected) in [
         ("at-most-once", &[NO_COPY][..], 1, 0, ""),
-        ("at-most-once", &doubt, 2, 1, uncounted),
+        ("replay", &doubt, 2, 1, uncounted),
+        ("resend-absent", &doubt, 2, 1, ""),
         ("at-most-once", &resent, 2, 1, ""),
         ("log", &doubt, 1, 0, ""),
         ("at-least-once", &doubt, 2, 0, uncounted),
@@ -607,7 +608,10 @@ fn a_limited_spare_may_not_end_a_message_and_a_newer_message_must_stop_its_resen
             (0, Fact::LeftInDoubt),
             (resent, COPY),
         ];
-        assert_eq!(judge(&[level], &[(Sent, &old), (Sent, &newer)]), expected);
+        assert_eq!(
+            judge(&["at-least-once", level], &[(Sent, &old), (Sent, &newer)]),
+            expected
+        );
     }
 }
 
@@ -733,5 +737,86 @@ fn what_is_sent_while_the_timer_rests_is_never_resent() {
             (30, resend(1)),
         ];
         assert_eq!(judge_sent(&facts), expected);
+    }
+}
+
+/// Requests that are lost at these times, among other facts.
+fn after_lost_requests(
+    times: &[Millis],
+    others: &[(Millis, Fact)],
+    phase: Phase,
+    counted: i32,
+) -> Vec<Outcome> {
+    let lost = times
+        .iter()
+        .flat_map(|at| [(*at, NO_COPY), (*at, Fact::LeftInDoubt)]);
+    let mut facts = Vec::from_iter(lost.chain(others.to_vec()));
+    facts.sort_by_key(|(at, _)| *at);
+    let mut own = outcome(phase, &facts);
+    (own.row.possible_duplicates, own.row.is_on_stuck_list) = (counted, true);
+    vec![own]
+}
+
+#[test]
+fn at_most_once_resends_on_absence_once_with_a_count_and_never_after_a_restore() {
+    let forbidden = "forbidden resend in doubt";
+    let restore = [(5, Fact::Restored { backup: 1 })];
+    for (level, times, others, counted, expected) in [
+        ("resend-absent", &[0, 5000][..], &[][..], 1, ""),
+        ("queue", &[0, 5000], &[], 1, forbidden),
+        ("queue", &[0, 5000], &[(1, Fact::Resending)], 1, ""),
+        ("resend-absent", &[0, 5000], &[], 0, forbidden),
+        ("resend-absent", &[0, 5000, 6000], &[], 2, forbidden),
+        ("resend-absent", &[0, 5000], &restore, 1, forbidden),
+        (
+            "resend-absent",
+            &[],
+            &[(0, COPY), (1, COPY)],
+            1,
+            "uncounted duplicate",
+        ),
+    ] {
+        let stream = after_lost_requests(times, others, Parked, counted);
+        assert_eq!(
+            judge_outcomes(&[level], stream),
+            expected,
+            "{level} {times:?} {others:?}"
+        );
+    }
+}
+
+#[test]
+fn listed_resends_are_all_made_one_by_one_and_held_while_the_api_is_down() {
+    let (wrong, early) = ("wrong number of resends", "resend before its time");
+    let all = [0, 100, 3000, 6000, 8000];
+    let outage = |end| [(0, Fact::ApiDown), (end, Fact::ApiReturning)];
+    for (times, others, counted, expected) in [
+        (&all[..], &[][..], 4, ""),
+        (&all[..4], &[], 3, wrong),
+        (&all, &[], 5, wrong),
+        (&[0, 100, 3000, 6000, 7000, 8000], &[], 4, wrong),
+        (&[0, 100, 3000, 3100, 8000], &[], 4, early),
+        (&all, &outage(2900), 4, ""),
+        (&all, &outage(3100), 4, early),
+    ] {
+        let stream = after_lost_requests(times, others, Parked, counted);
+        assert_eq!(
+            judge_outcomes(&["at-least-once", "resend-times"], stream),
+            expected,
+            "{times:?} {others:?}"
+        );
+    }
+}
+
+#[test]
+fn a_logged_refusal_is_neither_a_send_nor_resent() {
+    let refusal = [(0, Fact::MayEnd(Unconfirmed)), (0, Fact::RefusalLogged)];
+    for (times, phase, expected) in [
+        (&[0][..], Unconfirmed, ""),
+        (&[0], Sent, "phase says sent"),
+        (&[0, 2000], Unconfirmed, "request after a logged refusal"),
+    ] {
+        let stream = after_lost_requests(times, &refusal, phase, 1);
+        assert_eq!(judge_outcomes(&["at-least-once", "log"], stream), expected);
     }
 }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Query, State};
+use chrono::Utc;
+use nuncio::domain::phase::Phase;
 use serde_json::{Value, json};
 
 use super::journal::{Fact, Millis};
-use super::provider::{Provider, message_of};
+use super::provider::{Behavior, Provider, message_of};
 use super::workload::Workload;
 
 /// When a late log shows a record: well after `settle`.
@@ -26,7 +28,7 @@ pub async fn look_up(State(provider): State<Arc<Provider>>, query: Parameters) -
     }
     let workload = &provider.workload;
     let records = query.values().flat_map(|wanted| provider.records(wanted));
-    let (shown, hidden): (Vec<_>, Vec<_>) = records
+    let (mut shown, hidden): (Vec<_>, Vec<_>) = records
         .filter(|record| is_in_scope(record, &query))
         .partition(|record| is_visible(record, &provider));
     let denies_reference = shown.is_empty() && !query.contains_key("to");
@@ -36,6 +38,17 @@ pub async fn look_up(State(provider): State<Arc<Provider>>, query: Parameters) -
     {
         workload.journal.record(message_of(record), Fact::Hidden);
     }
+    let is_wanted = |record: &Value| {
+        query
+            .values()
+            .any(|it| record["reference"] == *it || record["to"] == *it)
+    };
+    shown.extend(
+        provider
+            .visible_failures(&query)
+            .into_iter()
+            .filter(is_wanted),
+    );
     page(&shown)
 }
 
@@ -51,7 +64,66 @@ pub async fn list(State(provider): State<Arc<Provider>>, query: Parameters) -> J
             "undelivered"
         });
     }
+    records.extend(provider.visible_failures(&query));
     page(&records)
+}
+
+impl Provider {
+    /// Logs a request that sent nothing, as Twilio does. Returns the record's error code.
+    pub fn log_failure(
+        &self,
+        index: usize,
+        behavior: Behavior,
+        body: &Value,
+    ) -> Option<&'static str> {
+        let Workload {
+            case,
+            journal,
+            messages,
+            ..
+        } = &*self.workload;
+        // The previous release takes every record of a lookup for a send.
+        if !case.logs_refusals()
+            || journal
+                .timeline(index)
+                .first(&Fact::PreviousReleaseStarted)
+                .is_some()
+        {
+            return None;
+        }
+        // In a log by recipient, a final refusal could also end another message with the same text.
+        let own = &messages[index];
+        let is_ambiguous = case.has("fuzzy-log")
+            && self
+                .workload
+                .select(|it| it.recipient == own.recipient && it.text == own.text)
+                .len()
+                > 1;
+        let code = if behavior == Behavior::LoseRequest {
+            "internal_error"
+        } else if matches!(behavior, Behavior::Reject | Behavior::RejectSlowly) {
+            "unavailable"
+        } else if matches!(behavior, Behavior::Refuse | Behavior::LoseRefusal) && !is_ambiguous {
+            "bad_number"
+        } else {
+            return None;
+        };
+        if behavior == Behavior::LoseRefusal {
+            journal.record(index, Fact::MayEnd(Phase::Unconfirmed));
+            journal.record(index, Fact::RefusalLogged);
+        }
+        self.failures.lock().expect("not poisoned").push(json!({
+            "status": "failed", "error_code": code, "id": uuid::Uuid::new_v4(), "at": Utc::now(),
+            "reference": body["reference"], "to": body["to"], "stream": body["stream"], "request": body,
+        }));
+        Some(code)
+    }
+
+    fn visible_failures(&self, query: &Parameters) -> Vec<Value> {
+        let mut records = self.failures.lock().expect("not poisoned").clone();
+        records.retain(|record| is_in_scope(record, query) && is_visible(record, self));
+        records
+    }
 }
 
 fn page(records: &[Value]) -> Json<Value> {

@@ -424,6 +424,9 @@ impl Operator<'_> {
     }
 
     async fn outage(&self, at: Millis) {
+        if self.workload.case.has("api-outage") {
+            return self.stage.end_api_outage(self.first_provider).await;
+        }
         if self.workload.case.has("incident") {
             return self
                 .first_provider

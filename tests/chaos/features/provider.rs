@@ -41,6 +41,8 @@ pub enum Behavior {
     LoseResponse,
     /// Does not send, and responds with 504.
     LoseRequest,
+    /// Refuses the recipient in its log, and responds with 504.
+    LoseRefusal,
     /// Does not send, and responds with 503.
     Reject,
     RejectSlowly,
@@ -73,6 +75,8 @@ pub struct Provider {
     listeners: Arc<Listeners>,
     /// One record for each copy sent, with the fields of both protocols.
     pub log: Mutex<Vec<Value>>,
+    /// The records of requests that sent nothing, if its log has those.
+    pub failures: Mutex<Vec<Value>>,
     /// What it does with all requests, whatever their scripts.
     pub outage: Mutex<Option<Behavior>>,
     /// The log shows the records of this period only at its end.
@@ -86,7 +90,13 @@ impl Provider {
             workload: workload.clone(),
             listeners: listeners.clone(),
             log: Mutex::default(),
-            outage: Mutex::default(),
+            failures: Mutex::default(),
+            outage: Mutex::new(
+                workload
+                    .case
+                    .has("api-outage")
+                    .then_some(Behavior::LoseRequest),
+            ),
             log_stall: Mutex::default(),
         })
     }
@@ -97,6 +107,7 @@ impl Provider {
             .route("/email", post(send))
             .route("/v3/smtp/email", post(send))
             .merge(super::brevo::routes())
+            .route("/server", get(test_credentials))
             .route("/log", get(look_up))
             .route("/messages", get(list))
             .route("/messages/outbound", get(look_up))
@@ -229,9 +240,13 @@ impl Provider {
                 is_new_scope: stream == "new",
             },
         );
-        if matches!(behavior, Behavior::LoseRequest | Behavior::LoseResponse) {
+        if matches!(
+            behavior,
+            Behavior::LoseRequest | Behavior::LoseResponse | Behavior::LoseRefusal
+        ) {
             journal.record(index, Fact::LeftInDoubt);
         }
+        let error_code = self.log_failure(index, behavior, body);
         if sent {
             let (id, at) = (uuid::Uuid::new_v4(), Utc::now());
             let is_delivered = behavior != Behavior::FailDelivery;
@@ -265,7 +280,8 @@ impl Provider {
         } else {
             (405, "Request declined".to_owned())
         };
-        let error = json!({ "message": text, "Message": text, "ErrorCode": code });
+        let error =
+            json!({ "message": text, "Message": text, "ErrorCode": code, "code": error_code });
         (behavior, record.cloned().ok_or(error))
     }
 
@@ -324,6 +340,15 @@ pub fn message_of(record: &Value) -> usize {
     serde_json::from_value(record["message"].clone()).expect("an index")
 }
 
+async fn test_credentials(
+    State(provider): State<Arc<Provider>>,
+) -> Result<Json<Value>, StatusCode> {
+    if *provider.outage.lock().expect("not poisoned") == Some(Behavior::LoseRequest) {
+        return Err(StatusCode::BAD_GATEWAY);
+    }
+    Ok(Json(json!({})))
+}
+
 /// Its requests have no send key, so the journal cannot tell apart two messages with the same text.
 async fn refuse_as_trial(
     State(provider): State<Arc<Provider>>,
@@ -351,7 +376,9 @@ async fn send(
         tokio::time::sleep(SLOW_RESPONSE).await;
     }
     match (behavior, record) {
-        (Behavior::LoseRequest | Behavior::LoseResponse, _) => Err(StatusCode::GATEWAY_TIMEOUT),
+        (Behavior::LoseRequest | Behavior::LoseResponse | Behavior::LoseRefusal, _) => {
+            Err(StatusCode::GATEWAY_TIMEOUT)
+        }
         (
             Behavior::Refuse
             | Behavior::LackCredit

@@ -18,7 +18,7 @@ use super::application::{Application, Listeners, event_receiver};
 use super::case::{
     CODES_WITH_SPARE, Case, DELIVERY_RESEND, Deployment, EVIDENCE_REGRESSIONS, FAILED_DELIVERIES,
     INBOUND, LOGIN_CODES, OUTAGES, RECEIPTS_LOGIN, REGRESSIONS, RESEND_WAITS, RESEND_WITHOUT_SPARE,
-    covering_array,
+    STUCK, covering_array,
 };
 use super::fault::Fault;
 use super::housekeeping;
@@ -63,7 +63,7 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// The rounds of a fault: parts 0 and 4 to 8 have fixed cases, and the others together cover all pairs.
+    /// The rounds of a fault: parts 0 and 4 to 9 have fixed cases, and the others together cover all pairs.
     pub fn covering(fault: Fault, seed: u64) -> Vec<Self> {
         let mut rng = Rng::with_seed(seed << 8 | fault as u64);
         let cases = covering_array(&mut rng);
@@ -75,6 +75,7 @@ impl Round {
         let codes = LOGIN_CODES.map(|levels| Case::with(&[levels, &CODES_WITH_SPARE].concat()));
         let waits =
             RESEND_WAITS.map(|levels| Case::with(&[levels, &RESEND_WITHOUT_SPARE].concat()));
+        let stuck = STUCK.map(Case::with);
         let parts = std::iter::once(&regressions[..])
             .chain(cases.chunks(cases.len().div_ceil(PARTS)))
             .chain([
@@ -83,6 +84,7 @@ impl Round {
                 &deliveries,
                 &codes,
                 &waits,
+                &stuck,
             ])
             .enumerate();
         parts
@@ -234,6 +236,7 @@ impl Round {
             stage.drain(&mut fleet, &funded).await;
             stage.end_resend_waits().await;
             pagers.await_posts(&stage).await;
+            stage.resend_absent(&mut fleet, &funded).await;
             stage.record_findings().await;
         };
         tokio::select! {

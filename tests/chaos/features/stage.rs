@@ -106,7 +106,7 @@ impl<'a> Stage<'a> {
         fleet
     }
 
-    fn proxied(&self, config: &Config) -> Config {
+    pub fn proxied(&self, config: &Config) -> Config {
         config
             .clone()
             .database_via(self.database.address)
@@ -415,10 +415,12 @@ impl<'a> Stage<'a> {
         // The skip moves `accepted_at`, after which the collector would discard a pending change as that of a pruned row.
         self.catch_up_stats().await;
         self.world.advance_time(TIME_SKIP).await;
+        self.record(&Fact::TimeSkipped);
         self.catch_up_stats().await;
         sqlx::query("with on_trial as (
                 update failing_provider set record = jsonb_set(record, '{avoidance,trials_from}', to_jsonb(now()))
                 where (record #>> '{avoidance,trials_from}')::timestamptz > now()),
+             hastened as (update recovery_wait set deadline = deadline - $1::interval),
              -- An interrupted reconciliation would look only for newer rows, and give a backdated row's record to another.
              rescanned as (
                 update reconcile_run

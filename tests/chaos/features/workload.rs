@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::case::{Case, ZONES};
+use super::case::{Case, LISTED_RESENDS, ZONES};
 use super::journal::{DAY, Entry, Fact, Journal, Millis};
 use super::provider::Behavior;
 
@@ -319,6 +319,12 @@ fn draw_script(case: &Case, rng: &mut Rng) -> Vec<Behavior> {
     if case.has("log-decision") && rng.bool() {
         return Vec::from_iter(rng.choice([Behavior::LoseResponse, Behavior::LoseRequest]));
     }
+    if case.has("resend-times") && rng.u8(..8) == 0 {
+        return vec![Behavior::LoseRequest; 1 + LISTED_RESENDS as usize];
+    }
+    if case.has("resend-absent") && rng.u8(..6) == 0 {
+        return vec![Behavior::LoseRequest; rng.usize(1..=2)];
+    }
     let faults = if rng.bool() { 0 } else { rng.usize(1..=3) };
     let mut script: Vec<_> = (0..faults)
         .filter_map(|_| rng.choice(Behavior::FAULTS))
@@ -332,6 +338,7 @@ fn draw_script(case: &Case, rng: &mut Rng) -> Vec<Behavior> {
         2 if is_resent => script.insert(0, Behavior::FailDelivery),
         3 if !case.has_complete_log() => script.insert(0, Behavior::LoseResponse),
         4 if case.has("no-credit") => script = vec![Behavior::LoseResponse, Behavior::LackCredit],
+        5 if case.logs_refusals() && case.awaits_log() => script = vec![Behavior::LoseRefusal],
         _ => {}
     }
     script

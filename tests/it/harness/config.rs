@@ -73,6 +73,8 @@ pub struct Channel {
     pub page_size: u32,
     /// Extra lines for `[providers.NAME.listing]`.
     pub listing_extra: String,
+    /// Extra lines for `[providers.NAME.statuses]`.
+    pub statuses_extra: String,
     /// The whole of `[providers.NAME]`, for a kind other than `http`. `{address}` is replaced by the provider's
     /// address.
     pub service: Option<String>,
@@ -111,6 +113,7 @@ impl Channel {
             has_listing: true,
             page_size: 1000,
             listing_extra: String::new(),
+            statuses_extra: String::new(),
             service: None,
             fields: String::new(),
             stream: None,
@@ -346,7 +349,7 @@ impl Config {
             scheme,
             ..
         } = channel;
-        let mut tables = STATUSES.to_owned();
+        let mut tables = STATUSES.to_owned() + &channel.statuses_extra;
         if channel.has_listing {
             tables += &channel
                 .in_stream(LISTING)

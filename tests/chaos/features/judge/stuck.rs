@@ -1,0 +1,115 @@
+//! What follows a request in doubt: the list of resend times, logged refusals, and `resend_absent`.
+
+use std::ops::Range;
+
+use nuncio::domain::phase::Phase;
+
+use super::Judge;
+use crate::features::case::{LISTED_RESENDS, RESEND_WITHIN};
+use crate::features::journal::{Fact, Millis};
+
+impl Judge<'_> {
+    /// Whether it had more resends than the list, or was parked with fewer.
+    pub(super) fn has_wrong_resend_count(self) -> bool {
+        let row = &self.own.row;
+        let is_parked_early =
+            row.phase == Some(Phase::Parked) && row.possible_duplicates < LISTED_RESENDS;
+        let is_uncounted = self.own.timeline.restores().is_empty()
+            && self.doubt_periods().len() > row.possible_duplicates.unsigned_abs() as usize;
+        self.case.has("resend-times")
+            && (row.possible_duplicates > LISTED_RESENDS || is_parked_early || is_uncounted)
+    }
+
+    /// Whether a resend after the first came sooner than a recovery allows, or although the API was known to be down.
+    pub(super) fn has_early_resend(self) -> bool {
+        let timeline = &self.own.timeline;
+        if !self.case.has("resend-times")
+            || !timeline.restores().is_empty()
+            || timeline.first(&Fact::PreviousReleaseStarted).is_some()
+        {
+            return false;
+        }
+        let outage =
+            timeline.first_or_never(&Fact::ApiDown)..timeline.first_or_never(&Fact::ApiReturning);
+        self.doubt_periods().into_iter().skip(1).any(|period| {
+            outage.contains(&period.start) && outage.contains(&period.end)
+                || period.end - period.start < RESEND_WITHIN && !self.skips_time(period)
+        })
+    }
+
+    /// Whether a request followed a refusal that only the log shows.
+    pub(super) fn ignores_logged_refusal(self, at: Millis) -> bool {
+        let timeline = &self.own.timeline;
+        let Some(next) = timeline
+            .requests(None)
+            .into_iter()
+            .find(|request| *request > at)
+        else {
+            return false;
+        };
+        // A skip backdates the request, and so takes the record out of a search by time.
+        let is_out_of_range = self.case.has("fuzzy-log") && self.skips_time(at..next);
+        timeline.restores().is_empty() && self.operator_resends() == 0 && !is_out_of_range
+    }
+
+    /// Under at-most-once, unproved doubt is followed only by an operator's resend, or by one counted resend on absence.
+    pub(super) fn has_forbidden_absent_resend(self) -> bool {
+        let restores = self.own.timeline.restores();
+        let follows_restore = self.doubt_periods().iter().any(|period| {
+            restores
+                .iter()
+                .any(|at| period.contains(at) && self.is_past_grace(*at, period.end))
+        });
+        let allowed = if follows_restore && self.operator_resends() == 0 {
+            0
+        } else {
+            self.counted_absent_resends()
+        };
+        self.absent_resends() > allowed
+    }
+
+    /// The resends under at-most-once that neither a replay, a log by reference nor an operator explains.
+    pub fn absent_resends(self) -> usize {
+        let other_reasons = ["at-least-once", "replay", "log", "replay+log", "receipts"];
+        if other_reasons.iter().any(|level| self.case.has(level)) {
+            return 0;
+        }
+        self.doubt_periods()
+            .len()
+            .saturating_sub(self.operator_resends())
+    }
+
+    /// 1 if at-most-once may have made its resend on absence, and else 0.
+    pub(super) fn counted_absent_resends(self) -> usize {
+        usize::from(
+            self.case.has("at-most-once")
+                && self.case.has("resend-absent")
+                && self.counted_duplicates() > 0,
+        )
+    }
+
+    fn operator_resends(self) -> usize {
+        self.own
+            .timeline
+            .times(|fact| matches!(fact, Fact::Resending | Fact::Reopening))
+            .len()
+    }
+
+    /// From each request that was left in doubt to the next request, if there was one.
+    fn doubt_periods(self) -> Vec<Range<Millis>> {
+        let (mut periods, mut since) = (Vec::new(), None);
+        for (at, fact) in &self.own.timeline.0 {
+            if *fact == Fact::LeftInDoubt {
+                since = Some(*at);
+            } else if matches!(fact, Fact::Request { .. }) {
+                periods.extend(since.take().map(|since| since..*at));
+            }
+        }
+        periods
+    }
+
+    fn skips_time(self, period: Range<Millis>) -> bool {
+        let skips = self.own.timeline.times(|fact| *fact == Fact::TimeSkipped);
+        skips.iter().any(|at| period.contains(at))
+    }
+}
