@@ -69,6 +69,8 @@ data:
     kind = "twilio"
     account_sid = "AC0123456789abcdef0123456789abcdef"
     secret = "env:TWILIO_AUTH_TOKEN"
+    resend_absent = true
+    reconcile_every = "1h"
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -5,6 +5,7 @@
 use crate::config::purpose::{Condition, Purpose};
 use crate::config::timeout::TIMEOUT_WITHOUT_SPARE;
 use crate::config::{Channel, Config, LEASE_MARGIN};
+use crate::domain::evidence::controls::AbsenceTrust;
 use crate::provider::Provider;
 use crate::provider::email::EmailFeature;
 use crate::provider::facts::SuppressionScope;
@@ -24,6 +25,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         missing_purposes,
         replaced_values,
         missing_protections,
+        unused_listings,
         short_timeouts,
     ];
     let of_channels = config
@@ -126,6 +128,37 @@ fn missing_protections(config: &Config) -> Option<String> {
     let missing = list(missing.map(|(_, text)| text.to_owned()), "; ")?;
     Some(format!(
         "the file lacks protections that `nuncio init` writes: {missing}"
+    ))
+}
+
+fn unused_listings(config: &Config) -> Option<String> {
+    let lacking = |lacks: fn(&Provider) -> bool| {
+        let is_free = |it: &Provider| {
+            it.adapter
+                .listing()
+                .is_some_and(|log| !log.properties().is_paid)
+        };
+        let providers = config
+            .providers
+            .iter()
+            .filter(|it| is_free(it) && lacks(it));
+        list(providers.map(|it| it.name.to_string()), ", ")
+    };
+    let resend = lacking(|it| it.resend_absent.is_none() && it.trust_absence != AbsenceTrust::Never).map(|names| {
+        format!(
+            "`resend_absent = true` on {names} (a message in doubt that the log lacks is then resent once, even under \
+             at-most-once, and arrives twice if the log has delayed only its record)"
+        )
+    });
+    let reconcile = lacking(|it| !it.has_explicit_reconcile).map(|names| {
+        format!(
+            "`reconcile_every = \"1h\"` on {names} (uncounted copies and a leaked key are then reported, and so are \
+             other applications' messages until you set `other_senders` or `shared_senders`)"
+        )
+    });
+    let missing = list(resend.into_iter().chain(reconcile), "; ")?;
+    Some(format!(
+        "nuncio can list a provider's log at no charge: set {missing}. To do without a setting, set it to `false`"
     ))
 }
 

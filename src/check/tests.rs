@@ -153,6 +153,37 @@ fn file(head: &str, channel: &str, lines: &str) -> config::Config {
         .unwrap_or_else(|errors| panic!("{errors}"))
 }
 
+/// The advice except that about listings, which most of [`PROVIDERS`] get.
+fn other_advice(config: &config::Config) -> Vec<String> {
+    let mut warnings = super::advice::warnings(config);
+    warnings.retain(|it| !it.contains("`resend_absent = true`"));
+    warnings
+}
+
+#[test]
+fn a_free_listing_is_advised_until_the_file_decides_about_it() {
+    let twilio = "kind = 'twilio'\naccount_sid = 'AC1'\nsecret = 's'";
+    let vonage = "kind = 'vonage-sms'\napi_key = 'k'\napi_secret = 's'";
+    for (provider, line, expected) in [
+        (twilio, "", [true, true]),
+        (twilio, "resend_absent = false", [false, true]),
+        (twilio, "trust_absence = 'never'", [false, true]),
+        (twilio, "reconcile_every = false", [true, false]),
+        (vonage, "", [false, false]),
+    ] {
+        let text = format!(
+            "broker.enabled = false\ndatabase.url = 'postgres://localhost/nuncio'\n\
+             channels.c = {{ kind = 'sms', purpose = 'marketing', providers = ['p'] }}\n\
+             [providers.p]\n{provider}\n{line}"
+        );
+        let config = config::parse("nuncio.toml", &text, &|_| None)
+            .unwrap_or_else(|errors| panic!("{errors}"));
+        let advice = super::advice::warnings(&config).concat();
+        let advised = ["resend_absent", "reconcile_every"].map(|key| advice.contains(key));
+        assert_eq!(advised, expected, "{text}");
+    }
+}
+
 #[test]
 fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_value() {
     let old = "policy = 'at-most-once'\nper_recipient = '5/h'\nignores_suppression = true";
@@ -181,10 +212,7 @@ fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_valu
         ("email 'transactional' postmark", "", &[]),
     ];
     for (channel, lines, expected) in table {
-        assert_lines(
-            &super::advice::warnings(&file(PROTECTED, channel, lines)),
-            expected,
-        );
+        assert_lines(&other_advice(&file(PROTECTED, channel, lines)), expected);
     }
 }
 
@@ -206,7 +234,7 @@ fn one_warning_names_the_unset_global_protections_and_none_that_changes_keys() {
         ("suppression.key = '0123456789abcdef0123456789abcdef'", &["prune_every"]),
     ];
     for (head, expected) in table {
-        let warnings = super::advice::warnings(&file(head, "sms 'transactional' twilio", ""));
+        let warnings = other_advice(&file(head, "sms 'transactional' twilio", ""));
         let named = keys.into_iter().filter(|key| warnings[0].contains(key));
         assert_eq!((warnings.len(), &Vec::from_iter(named)[..]), (1, expected));
     }

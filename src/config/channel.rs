@@ -330,7 +330,7 @@ fn check_other_senders(section: &Section<'_, '_>, listed: &[&ProviderEntry], fro
     for provider in listed.iter().filter_map(|it| it.provider.as_ref()) {
         if provider.from.is_none() && mailbox::has_sender(&provider.other_senders, from) {
             let name = &provider.name;
-            let remedy = "list only senders of other applications there";
+            let remedy = "list only senders of other applications there, or use `shared_senders`";
             section.error(
                 "from",
                 format!("is in the `other_senders` of {name}: {remedy}"),

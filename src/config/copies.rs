@@ -34,6 +34,17 @@ pub fn describe_copies(channel: &Channel) -> Vec<String> {
             heading = "worst case with an accurate log";
         }
         risks.extend(risk);
+        if provider.resends_absent()
+            && channel.policy == Policy::AtMostOnce
+            && channel.max_sends > 1
+        {
+            heading = "worst case with an accurate log";
+            risks.push(format!(
+                "{} has resend_absent = true: what its log lacks is resent once, which is a second copy, counted, if \
+                 the log has delayed only that record",
+                provider.name
+            ));
+        }
     }
     [describe_counted_copies(channel, heading), risks].concat()
 }

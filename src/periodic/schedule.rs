@@ -87,6 +87,8 @@ schedule! {
     STATISTICS: 5_000 ms, First, background;
     /// Compares a provider's log with the ledger, if `reconcile_every` is due.
     RECONCILIATION: 15_000 ms, First, background;
+    /// Lists a provider's log and resends what it lacks, if `resend_absent` has a message to decide.
+    ABSENT_RESENDS: 15_000 ms, First;
     /// Tests the credentials of an idle provider, if its last test was an hour ago.
     CREDENTIALS: 60_000 ms, First, background;
     /// Erases texts after `keep_content`. If that is under 30 minutes, the period is a sixtieth of it, and at least a second.

@@ -13,6 +13,8 @@ pub struct VendorFacts {
     pub example: &'static str,
     /// Whether its adapter has a [`super::listing::LogListing`]. A command that lacks the secrets has no adapter to ask.
     pub is_listable: bool,
+    /// Whether it charges for a listing.
+    pub is_listing_paid: bool,
     /// Corrects a record from its export to what its listing would return for that message.
     pub read_export: fn(&mut LogRecord, &ExportCells<'_>) -> ExportedStatus,
     /// Whether the key `settle` sets the delay of its log.
@@ -45,6 +47,7 @@ impl VendorFacts {
     pub const NONE: Self = Self {
         example: "",
         is_listable: false,
+        is_listing_paid: false,
         read_export: |_, _| ExportedStatus::Unknown,
         has_settle_key: true,
         dedupe_key: None,

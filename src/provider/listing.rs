@@ -90,7 +90,7 @@ pub struct ListingProperties {
     pub resolution: Option<Duration>,
     /// Whether records of nuncio's messages have the send key.
     pub has_reference: bool,
-    /// Whether the provider charges for a listing. The resolver never starts such a listing on its own.
+    /// Whether the provider charges for a listing. The resolver starts such a listing only for `resend_absent`.
     pub is_paid: bool,
 }
 

@@ -7,6 +7,7 @@ use url::Url;
 use uuid::Uuid;
 
 use super::client::Client;
+use super::listing::PageQuery;
 use super::{Credentials, LookupQuery, Message, Provider, Request, Response};
 use crate::domain::evidence::log_record::{LogRecord, merge_events};
 use crate::domain::evidence::matching::is_same_text;
@@ -155,11 +156,19 @@ pub fn failed(text: impl Into<String>) -> LookupResult {
 
 /// Identifies the part of the log that lookups search, for a channel with the sender `default_from`: account, stream,
 /// domain and so on. It is a hash of the request that looks up a fixed message, so it has no credentials, and adapters
-/// need not declare anything.
+/// need not declare anything. Without a lookup by reference, the request that lists a fixed period takes its place.
 #[must_use]
 pub fn scope(provider: &Provider, default_from: Option<&str>) -> String {
     if !provider.adapter.capability().look_up.proves_absence() {
-        return NO_SCOPE.into();
+        let query = PageQuery {
+            period: &(DateTime::UNIX_EPOCH..DateTime::UNIX_EPOCH + Duration::from_secs(60)),
+            cursor: None,
+        };
+        let request = provider
+            .adapter
+            .listing()
+            .and_then(|it| it.request(&query).ok());
+        return request.map_or_else(|| NO_SCOPE.into(), |it| hex::encode(&it.hash()[..8]));
     }
     // A configured lookup may need fields of the message. Only the controls then show where it searches.
     let hash = hash_sample_lookup(provider, default_from, &Content::default());

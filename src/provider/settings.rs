@@ -51,8 +51,14 @@ pub struct ProviderSettings {
     pub trust_absence: AbsenceTrust,
     /// When `nuncio run` reconciles its log, if at all.
     pub reconcile: Option<ReconcileSchedule>,
+    /// Whether the file sets `reconcile_every`, even to `false`.
+    pub has_explicit_reconcile: bool,
+    /// `None` if the file does not set it. See [`ProviderSettings::resends_absent`].
+    pub resend_absent: Option<bool>,
     /// The senders of other applications on its account.
     pub other_senders: Arc<[String]>,
+    /// The senders that both nuncio and another application use.
+    pub shared_senders: Arc<[String]>,
     /// Whether it accepts email addresses with non-ASCII local parts.
     pub smtputf8: bool,
     /// The regions that it sends SMS to. `None`: all.
@@ -77,6 +83,12 @@ impl ProviderSettings {
         } else {
             REQUEST_TIMEOUT
         }
+    }
+
+    /// Whether the resolver [resends what its listing lacks](crate::domain::evidence::absent_resend).
+    #[must_use]
+    pub fn resends_absent(&self) -> bool {
+        self.resend_absent == Some(true) && self.trust_absence != AbsenceTrust::Never
     }
 
     /// Whether its `regions` allow this recipient.
@@ -238,10 +250,17 @@ pub(super) fn read(
     let trust_absence = read_trust_absence(&mut section, capability);
     let adapter = own.as_ref().and_then(|own| own.adapter.as_deref());
     let reconcile = read_reconcile(&mut section, adapter);
+    let resend_absent = section.optional("resend_absent", boolean);
+    if resend_absent == Some(true) && adapter.is_some_and(|it| it.listing().is_none()) {
+        let message =
+            "this provider's log cannot be listed: configure its listing, or remove the key";
+        section.error("resend_absent", message);
+    }
+    let shared_senders = section.optional("shared_senders", |value| one_or_more(value, line));
     let other_senders = section.optional("other_senders", |value| one_or_more(value, line));
     let other_senders: Vec<String> = other_senders.unwrap_or_default();
     if (from.as_deref()).is_some_and(|from| mailbox::has_sender(&other_senders, from)) {
-        let message = "has this provider's own `from`: list only senders of other applications";
+        let message = "has this provider's own `from`: list only senders of other applications, or use `shared_senders`";
         section.error("other_senders", message);
     }
     let settings = ProviderSettings {
@@ -257,7 +276,10 @@ pub(super) fn read(
         rate,
         trust_absence,
         reconcile,
+        has_explicit_reconcile: section.is_specified("reconcile_every"),
+        resend_absent,
         other_senders: other_senders.into(),
+        shared_senders: shared_senders.unwrap_or_default().into(),
         smtputf8,
         regions,
         from,
@@ -300,9 +322,13 @@ fn read_reconcile(
     section: &mut Section<'_, '_>,
     adapter: Option<&dyn Adapter>,
 ) -> Option<ReconcileSchedule> {
-    let every = section.optional("reconcile_every", duration);
+    let every = section.optional("reconcile_every", |value| match value.as_bool() {
+        Some(false) => Ok(None),
+        Some(true) | None => duration(value).map(Some),
+    });
+    let every = every.flatten();
     let window = section.optional("reconcile_window", duration);
-    if every.is_none() && window.is_some() {
+    if !section.is_specified("reconcile_every") && window.is_some() {
         section.error(
             "reconcile_window",
             "has no effect without `reconcile_every`".to_owned(),
@@ -379,6 +405,8 @@ fn continuous_reconciliation_needs_a_listing() {
     let seconds = |it: ReconcileSchedule| (it.every.as_secs(), it.window.as_secs());
     assert_eq!(scheduled.reconcile.map(seconds), Some((600, 3 * 86_400)));
     assert_eq!(plain.reconcile, None);
+    let declined = provider(brevo, "reconcile_every = false").expect("valid");
+    assert_eq!(declined[0].reconcile, None);
     assert!(provider(brevo, "reconcile_window = \"1h\"").is_err());
     let smtp = "kind = \"smtp\"\nurl = \"smtps://mail.example.com\"";
     assert!(provider(smtp, "").is_ok() && provider(smtp, both).is_err());

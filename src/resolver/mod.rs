@@ -31,6 +31,7 @@ use crate::worker::breakers::Breakers;
 use crate::worker::limiter::{Limiter, Limiters};
 use crate::worker::templates::TemplateCache;
 
+pub mod absent_resend;
 mod api_outage;
 mod budget;
 mod controls;

@@ -54,6 +54,8 @@ pub struct Scheduler {
     resolver: Arc<Resolver>,
     queues: JoinSet<(CheckQueue, Result<(), LedgerError>)>,
     api_tests: JoinSet<()>,
+    /// A task for each provider with `resend_absent`, whose listings may outlast many passes.
+    absent_resends: JoinSet<()>,
     running: HashSet<(String, ResolverStep)>,
     report: Arc<Mutex<ResolverReport>>,
     next_pass: Instant,
@@ -72,6 +74,7 @@ impl Scheduler {
             resolver,
             queues: JoinSet::new(),
             api_tests: JoinSet::new(),
+            absent_resends: JoinSet::new(),
             running: HashSet::new(),
             report: Arc::default(),
             next_pass: Instant::now(),
@@ -90,6 +93,7 @@ impl Scheduler {
         let result = async {
             let started = Instant::now();
             self.scan().await?;
+            self.start_absent_resends();
             self.start_queues(&ALL_STEPS, None).await?;
             let min_pause = (started.elapsed() * SCAN_SHARE).min(every * 4);
             self.next_pass = started + every.max(min_pause);
@@ -175,13 +179,40 @@ impl Scheduler {
                 // Lookups leave rows to the policy: resends over the budget, and rows at a failing log.
                 let held_back = std::mem::take(&mut self.report.lock().held_back);
                 if held_back == 0 && steps == RESEND_STEPS {
-                    return Ok(());
+                    return self.resend_absent().await;
                 }
                 steps = &RESEND_STEPS;
             }
         }
         .await;
         self.take_report(result).await
+    }
+
+    /// Starts the tasks in the first pass, and later propagates their panics.
+    fn start_absent_resends(&mut self) {
+        if let Some(ended) = self.absent_resends.try_join_next() {
+            joined(ended);
+        } else if self.absent_resends.is_empty() {
+            let providers = self.resolver.providers.values();
+            for provider in providers.filter(|it| it.resends_absent()) {
+                let (resolver, stop) = (self.resolver.clone(), self.shutdown.clone());
+                self.absent_resends
+                    .spawn(resolver.keep_resending_absent(provider.clone(), stop));
+            }
+        }
+    }
+
+    /// What those tasks do, for a single run.
+    async fn resend_absent(&self) -> Result<(), LedgerError> {
+        let providers = self.resolver.providers.values();
+        for provider in providers.filter(|it| it.resends_absent()) {
+            let pass = self.resolver.resend_absent(provider, true);
+            let results = self.stop.run_until_cancelled(pass).await.transpose()?;
+            for result in results.unwrap_or_default() {
+                self.report.lock().add(result);
+            }
+        }
+        Ok(())
     }
 
     /// Does the work that waits for no provider. Returns the number of leases that have just expired.

@@ -86,3 +86,10 @@ fn matching_a_foreign_log_record_loses_a_message() {
         AN_EFFECT,
     );
 }
+
+#[test]
+fn a_log_that_delays_one_record_makes_resend_absent_cause_a_duplicate() {
+    let scenario = Scenario::resending_absent(|it| it.violated = Some(Assumption::LogSettles));
+    let trace = find_counterexample(&scenario, AT_MOST_ONE);
+    println!("{}", trace.expect("a duplicate"));
+}

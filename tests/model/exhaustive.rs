@@ -363,3 +363,19 @@ fn every_property_holds_when_the_ledger_may_be_restored() {
         })
     }));
 }
+
+#[test]
+fn resending_what_a_listing_lacks_keeps_every_property() {
+    let edits: [fn(&mut Scenario); _] = [
+        |it| (it.operator_actions, it.max_sends) = (1, 2),
+        |it| (it.policy, it.max_possible_duplicates) = (AtLeastOnce, 1),
+        |it| (it.may_expire, it.may_opt_out, it.may_pause) = (true, true, true),
+        |it| it.may_restore = true,
+        |it| it.unclassified = true,
+        |it| (it.may_change, it.changes_scope) = (true, true),
+        |it| it.log_fault = Some(LogFault::Late),
+        |it| (it.log, it.log_fault) = (Log::ByReference, Some(LogFault::Incident)),
+        |it| it.dedupe = Deduplication::Replay,
+    ];
+    assert_all_hold(edits.map(Scenario::resending_absent));
+}

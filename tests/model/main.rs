@@ -6,6 +6,7 @@
 //! shows what fails without each assumption about the environment.
 //! `docs/internals/proof-model.md` has the results. `cargo test --test model -- --nocapture` prints them.
 
+mod absent_resend;
 mod check;
 mod controls;
 mod decisions;

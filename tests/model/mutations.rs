@@ -5,8 +5,8 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use crate::check::find_counterexample;
 use crate::properties::{
     AN_EFFECT, AT_MOST_ONE, BOUNDED, BY_DEADLINE, CLAIMED, COUNTED, GATED, IN_TIME, LATEST_ONLY,
-    LEGAL, NO_EFFECT, NOT_EARLY, NOTHING_VANISHES, ONE_BODY, ONE_OWNER, ONE_PROVIDER, PROOF_KEPT,
-    REFUSAL_ENDS, TERMINATES, UNCLASSIFIED, UNSENT_HAS_REASON,
+    LEGAL, NO_EFFECT, NOT_EARLY, NOTHING_VANISHES, ONE_ABSENT_RESEND, ONE_BODY, ONE_OWNER,
+    ONE_PROVIDER, PROOF_KEPT, REFUSAL_ENDS, TERMINATES, UNCLASSIFIED, UNSENT_HAS_REASON,
 };
 use crate::scenario::{Deduplication, Log, LogFault, Mutation, Scenario};
 
@@ -463,4 +463,30 @@ fn detects_an_old_code_that_goes_out_or_loses_its_doubt_and_an_unrecorded_divers
         };
         assert_detected(mutation, scenario, property);
     }
+}
+
+#[test]
+fn detects_each_missing_condition_of_resend_absent() {
+    let detects = |mutation, property, edit: fn(&mut Scenario)| {
+        assert_detected(mutation, Scenario::resending_absent(edit), property);
+    };
+    detects(Mutation::AbsenceIsNotAwaited, AT_MOST_ONE, |_| {});
+    detects(Mutation::AbsenceNeedsNoLookup, AT_MOST_ONE, |_| {});
+    detects(Mutation::AbsentResendIsNotMarked, ONE_ABSENT_RESEND, |_| {});
+    detects(Mutation::ResendIsNotCounted, ONE_ABSENT_RESEND, |_| {});
+    detects(Mutation::AbsenceNeedsNoLaterControl, AT_MOST_ONE, |it| {
+        it.log_fault = Some(LogFault::Late);
+    });
+    detects(Mutation::ScopeIsIgnored, AT_MOST_ONE, |it| {
+        (it.may_change, it.changes_scope) = (true, true);
+    });
+    detects(Mutation::AbsenceIgnoresARestore, ONE_ABSENT_RESEND, |it| {
+        it.may_restore = true;
+    });
+    detects(Mutation::AbsenceIgnoresTheCause, UNCLASSIFIED, |it| {
+        it.unclassified = true;
+    });
+    detects(Mutation::AbsenceIgnoresTheLimit, BOUNDED, |it| {
+        (it.policy, it.max_possible_duplicates) = (AtLeastOnce, 1);
+    });
 }

@@ -31,7 +31,9 @@ pub const GATED: &str = "no request starts after an opt-out or during a pause";
 pub const LATEST_ONLY: &str =
     "no resend in doubt or replay, and with `latest_only` no request, follows a newer message";
 pub const NOT_IN_DOUBT: &str =
-    "at-most-once: no worker sends in doubt, unless an operator requested it";
+    "at-most-once: no worker sends in doubt, unless an operator or `resend_absent` requested it";
+pub const ONE_ABSENT_RESEND: &str =
+    "`resend_absent` resends a message at most once, and counts that";
 pub const REFUSAL_ENDS: &str = "a logged refusal that forbids a resend ends the message";
 pub const ONE_BODY: &str = "a send key never carries two bodies";
 pub const ONE_PROVIDER: &str =
@@ -98,6 +100,10 @@ pub fn all() -> Vec<Property<Protocol>> {
         always(GATED, |_, s| !s.history.blocked_request),
         always(LATEST_ONLY, |_, s| !s.history.overtaken_request),
         always(NOT_IN_DOUBT, |_, s| !s.history.sent_in_doubt),
+        always(ONE_ABSENT_RESEND, |_, s| {
+            let counted = s.row.map_or(0, |row| row.possible_duplicates) + s.history.lost_count;
+            s.history.absent_resends <= counted.min(1)
+        }),
         always(ONE_BODY, |m, s| {
             !s.provider.mismatch || resends_after_restore(m, s)
         }),

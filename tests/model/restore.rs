@@ -52,6 +52,7 @@ fn restore(steps: &mut Steps<'_>, row: Option<Row>) {
     // The producer publishes what the ledger has lost.
     next.queue = u8::from(row.is_none());
     next.tokens = 0;
+    next.absent_resend = None;
     next.row = row;
     next.backup = Backup::Restored;
     steps.add("operator", "restores the backup", 0, next);

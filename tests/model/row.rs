@@ -63,6 +63,8 @@ pub struct Row {
     pub repeated: bool,
     /// A worker has requeued its resend: `checks` is not 0.
     pub is_routed: bool,
+    /// Its requests have `resent_absent_at`.
+    pub resent_absent: bool,
     /// A resolver has written a wait that a recovery may end: see `recovery_wait`.
     pub awaits_recovery: bool,
 }
@@ -123,6 +125,7 @@ impl Row {
             proved: false,
             repeated: false,
             is_routed: false,
+            resent_absent: false,
             awaits_recovery: false,
         }
     }

@@ -137,6 +137,13 @@ pub enum Mutation {
     NoClosingControl,
     NoLaterControlNeeded,
     ScopeIsIgnored,
+    AbsenceIsNotAwaited,
+    AbsenceNeedsNoLaterControl,
+    AbsenceNeedsNoLookup,
+    AbsenceIgnoresARestore,
+    AbsenceIgnoresTheCause,
+    AbsenceIgnoresTheLimit,
+    AbsentResendIsNotMarked,
     AccountLimitIsFinal,
     ListIsIgnored,
     HoldIsIgnored,
@@ -210,6 +217,8 @@ pub struct Scenario {
     /// There may be no other traffic. Otherwise messages were accepted before and after each request.
     pub may_be_quiet: bool,
     pub trust_absence: AbsenceTrust,
+    /// The provider's `resend_absent`.
+    pub resends_absent: bool,
     /// The log misbehaves.
     pub log_fault: Option<LogFault>,
     /// A changed configuration also searches another part of the log.
@@ -253,11 +262,24 @@ impl Scenario {
             reliable_evidence: false,
             may_be_quiet: false,
             trust_absence: AbsenceTrust::Checked,
+            resends_absent: false,
             log_fault: None,
             changes_scope: false,
             violated: None,
             mutation: None,
         }
+    }
+
+    /// At-most-once with `resend_absent` and a log by recipient, and then `edit`.
+    pub fn resending_absent(edit: fn(&mut Self)) -> Self {
+        let mut scenario = Self {
+            resends_absent: true,
+            max_sends: 3,
+            redeliveries: 0,
+            ..Self::new(Policy::AtMostOnce, Deduplication::Nothing, Log::ByRecipient)
+        };
+        edit(&mut scenario);
+        scenario
     }
 
     pub fn mutated(&self, mutation: Mutation) -> bool {
@@ -464,6 +486,7 @@ impl fmt::Display for Scenario {
             (", log forgets", self.retention.is_some()),
             (", log misbehaves", self.log_fault.is_some()),
             (", no later control", self.may_lack_controls()),
+            (", resend_absent", self.resends_absent),
             (", scope changes", self.changes_scope),
             (", unclassified responses", self.unclassified),
             (

@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use nuncio::domain::phase::Phase;
 
+use crate::absent_resend::AbsentResend;
 use crate::process::{Operator, Resolver, Worker};
 use crate::provider::Provider;
 use crate::restore::Backup;
@@ -41,6 +42,8 @@ pub struct History {
     pub stuck: bool,
     /// The number of operator resends in doubt.
     pub forced: u8,
+    /// The number of resends by `resend_absent`.
+    pub absent_resends: u8,
     /// An operator closed or cancelled the row.
     pub closed: bool,
     /// A process has reported an acceptance.
@@ -56,6 +59,9 @@ pub struct State {
     pub workers: [Worker; 2],
     pub resolvers: [Resolver; 2],
     pub operator: Operator,
+    pub absent_resend: Option<AbsentResend>,
+    /// How many more listings may find the message absent.
+    pub listings: u8,
     /// The version of the configuration, and so of the request's bytes.
     pub bytes: u8,
     pub expired: bool,
@@ -83,6 +89,8 @@ impl State {
             workers: [Worker::Idle; 2],
             resolvers: [Resolver::Idle; 2],
             operator: Operator::Idle,
+            absent_resend: None,
+            listings: if scenario.resends_absent { 2 } else { 0 },
             bytes: 0,
             expired: false,
             opted_out: false,
@@ -171,7 +179,8 @@ impl State {
         let flights = 2 * self.provider.orphans.len() - begun;
         let operator = u32::from(self.operator != Operator::Idle);
         [
-            u32::from(budgets)
+            u32::from(budgets + 2 * self.listings)
+                + u32::from(self.absent_resend.is_some())
                 + u32::from(!self.recovered)
                 + u32::from(!self.history.was_overtaken),
             u32::from(u8::MAX - attempt),

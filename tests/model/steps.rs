@@ -8,7 +8,7 @@ use nuncio::domain::phase::Phase;
 use crate::provider::Observed;
 use crate::scenario::{Assumption, Mutation, PAUSE, Scenario};
 use crate::state::State;
-use crate::{operator, resolver, restore, worker};
+use crate::{absent_resend, operator, resolver, restore, worker};
 
 /// A step's description, formatted only when a trace is printed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,6 +85,7 @@ impl<'a> Steps<'a> {
         };
         worker::steps(&mut steps);
         resolver::steps(&mut steps);
+        absent_resend::steps(&mut steps);
         operator::steps(&mut steps);
         restore::steps(&mut steps);
         steps.world();
@@ -113,6 +114,9 @@ impl<'a> Steps<'a> {
         faults: u8,
         next: State,
     ) {
+        if absent_resend::is_fenced_out(&next) {
+            return;
+        }
         let Some(next) = next.spend_faults(faults) else {
             return;
         };

@@ -289,8 +289,9 @@ fn claimed(steps: &mut Steps<'_>, index: usize, held: Held) {
     let flight = Provider::flight(steps.scenario, held.provider, held.generation, held.bytes);
     let mut next = with_state(steps, index, Worker::Requesting(held, flight));
     next.record_request(steps.scenario, held.attempt, TIMEOUT);
-    next.history.sent_in_doubt |=
-        held.in_doubt && steps.scenario.policy == Policy::AtMostOnce && next.history.forced == 0;
+    next.history.sent_in_doubt |= held.in_doubt
+        && steps.scenario.policy == Policy::AtMostOnce
+        && next.history.forced + next.history.absent_resends == 0;
     steps.add(WHO, "makes its request", 0, next);
 }
 

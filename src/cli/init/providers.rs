@@ -1,4 +1,4 @@
-//! The provider tables that `nuncio init` writes: only the required keys.
+//! The provider tables that `nuncio init` writes: the required keys, and the checks of the log that cost nothing.
 
 use std::sync::LazyLock;
 
@@ -9,6 +9,12 @@ use crate::provider::facts::{SuppressionScope, VendorFacts};
 pub(super) const SANDBOX: &str = "sandbox";
 
 const AUTO_SUBMITTED: &str = "# auto_submitted = false    # with [intake.smtp]: help desks hold back contact forms that are marked as automated\n";
+
+const FREE_LISTING: &str = r#"reconcile_every = "1h"    # compares its log with the ledger; add `shared_senders` if another application uses your sender
+# Resends a message in doubt once, even under at-most-once, if the log shows later messages but not this one.
+# If the log delays only that record, the message arrives twice.
+resend_absent = true
+"#;
 
 /// A `[providers.NAME]` table.
 #[derive(Debug)]
@@ -59,7 +65,14 @@ impl ProviderTemplate {
         } else {
             ""
         };
-        let text = format!("[providers.{name}]\nkind = \"{kind}\"{settings}{stream}{for_smtp}");
+        let facts = self.facts();
+        let for_log = if facts.is_listable && !facts.is_listing_paid {
+            FREE_LISTING
+        } else {
+            ""
+        };
+        let text =
+            format!("[providers.{name}]\nkind = \"{kind}\"{settings}{stream}{for_log}{for_smtp}");
         ProviderTable { name, text }
     }
 

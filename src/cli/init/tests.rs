@@ -216,13 +216,13 @@ fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel(
 }
 
 #[test]
-fn six_channels_take_at_most_55_lines_of_settings_and_campaigns_use_the_broadcast_stream() {
+fn six_channels_take_at_most_56_lines_of_settings_and_campaigns_use_the_broadcast_stream() {
     let text =
         render(&parse_args("--provider twilio postmark --no-broker --regions GB").expect("valid"));
     let settings = text
         .lines()
         .filter(|it| it.starts_with(char::is_alphabetic));
-    assert!(settings.count() <= 55, "{text}");
+    assert!(settings.count() <= 56, "{text}");
     let env = |name: &str| Some(format!("postgres://localhost/{name}"));
     let config = config::parse("nuncio.toml", &text, &env).expect("valid");
     assert_eq!(config.channels.len(), 6);
@@ -233,5 +233,23 @@ fn six_channels_take_at_most_55_lines_of_settings_and_campaigns_use_the_broadcas
             .get("message_stream");
         let expected = (&*channel.name == "email-marketing").then_some("broadcast");
         assert_eq!(stream.and_then(|it| it.as_str()), expected);
+    }
+}
+
+#[test]
+fn the_log_is_used_wherever_listing_it_is_free() {
+    for (name, is_free) in [
+        ("twilio", true),
+        ("postmark", true),
+        ("vonage-sms", false),
+        ("ses", false),
+    ] {
+        let table = providers::find(name)
+            .expect(name)
+            .table_for_campaigns()
+            .text;
+        for line in ["\nresend_absent = true", "\nreconcile_every = \"1h\""] {
+            assert_eq!(table.contains(line), is_free, "{table}");
+        }
     }
 }

@@ -273,10 +273,9 @@ async fn request(
             None if args.action.proof_listing => {
                 let client =
                     Client::new().map_err(|error| OpsError::Unreachable(error.to_string()))?;
-                BulkAction::ByFile(
-                    args.file
-                        .listing(ProviderLogs::new(&config()?, ledger, client)),
-                )
+                BulkAction::ByFile(args.file.listing(
+                    ProviderLogs::new(&config()?, ledger, client).with_dry_run(args.shared.dry_run),
+                ))
             }
             None => BulkAction::All(args.decision()),
         },

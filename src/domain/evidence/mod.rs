@@ -1,5 +1,6 @@
 //! What logs, receipts and replays prove about a notification in doubt.
 
+pub mod absent_resend;
 pub mod capability;
 mod case;
 pub mod controls;

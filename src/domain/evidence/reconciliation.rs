@@ -103,7 +103,7 @@ pub struct ReconciliationCounts {
     pub only_in_log: u64,
     /// Messages of another configured provider that uses the same account.
     pub other_provider: u64,
-    /// Messages of the provider's `other_senders`.
+    /// Messages of the provider's `other_senders` and `shared_senders`.
     pub other_senders: u64,
     /// Messages of `nuncio check --send-to`.
     pub test_messages: u64,
@@ -284,7 +284,8 @@ impl FindingKind {
                 "Check that this is the right account's log, then ask the provider about these ids."
             }
             Self::OnlyInLog => {
-                "Add senders of other applications to the provider's `other_senders`. Otherwise rotate the key now."
+                "Add senders of other applications to the provider's `other_senders`, or to `shared_senders` if nuncio \
+                 uses them too. Otherwise rotate the key now."
             }
             Self::ExtraSegments => {
                 "Check whether the provider adds text or changes the encoding, and compare its bill."

@@ -53,6 +53,8 @@ pub struct DecisionItem {
     pub sends: u32,
     /// Unlike `sends`, it changes with a replay.
     pub last_request_at: Option<DateTime<Utc>>,
+    /// When the provider's listing lacked it.
+    pub absent_at: Option<DateTime<Utc>>,
     pub action: Action,
     /// The proof that it was sent.
     pub proof: Option<String>,
@@ -157,12 +159,13 @@ impl Ledger {
             ), each as (
                 insert into decided (
                     decision_id, place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at,
-                    logged_failure)
+                    logged_failure, absent_at)
                 select written.id, u.place, u.id, u.phase, u.attempt, u.sends, u.action, u.proof, u.provider_id,
-                    u.last_request_at, u.failure
+                    u.last_request_at, u.failure, u.absent_at
                 from written, unnest($4::uuid[], $5::text[], $6::int[], $7::int[], $8::text[], $9::text[], $10::text[],
-                        $14::timestamptz[], $15::text[])
-                    with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, last_request_at, failure, place)
+                        $14::timestamptz[], $15::text[], $16::timestamptz[])
+                    with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, last_request_at, failure,
+                        absent_at, place)
             ), outdated as (
                 -- An id is used again after a restore.
                 delete from decision_provider where decision_id = (select id from written)
@@ -188,6 +191,7 @@ impl Ledger {
             decision.resend_search,
             &Vec::from_iter(each.iter().map(|one| one.last_request_at)) as _,
             &Vec::from_iter(failures) as _,
+            &Vec::from_iter(each.iter().map(|one| one.absent_at)) as _,
         );
         self.fetch_one(query).await
     }
@@ -279,7 +283,8 @@ impl Ledger {
         limit: u32,
     ) -> Result<Vec<DecisionItem>, LedgerError> {
         let query = sqlx::query!(
-            "select place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at, logged_failure
+            "select place, notification_id, phase, attempt, sends, action, proof, provider_id, last_request_at, logged_failure,
+                absent_at
              from decided where decision_id = $1 and outcome is null order by place limit $2",
             id,
             i64::from(limit),
@@ -293,6 +298,7 @@ impl Ledger {
                 attempt: count(row.attempt),
                 sends: count(row.sends),
                 last_request_at: row.last_request_at,
+                absent_at: row.absent_at,
                 action: Action::from_name(&row.action)?,
                 proof: row.proof,
                 provider_id: row.provider_id,

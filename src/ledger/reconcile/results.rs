@@ -9,6 +9,8 @@ use crate::ledger::{Ledger, LedgerError};
 /// Where the last continuous run left off.
 #[derive(Clone, Copy, Debug)]
 pub struct PreviousRun {
+    /// The start of its period.
+    pub since: DateTime<Utc>,
     /// The end of its period.
     pub until: DateTime<Utc>,
     /// Notifications accepted earlier were final before its period.
@@ -105,6 +107,18 @@ impl Ledger {
         Ok(findings)
     }
 
+    /// The time of the ledger's first request, or an earlier one: request times have no index, so only the oldest rows
+    /// are read.
+    pub async fn first_request(&self) -> Result<Option<DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select least(
+                min(case when sends = 1 then coalesce(first_request_at, accepted_at) when sends > 1 then accepted_at end),
+                case when count(*) = 100 then max(accepted_at) end)
+             from (select sends, accepted_at, first_request_at from entry order by accepted_at limit 100) oldest"
+        );
+        self.fetch_one(query).await
+    }
+
     /// The provider's last continuous run.
     pub async fn previous_reconciliation(
         &self,
@@ -112,8 +126,8 @@ impl Ledger {
     ) -> Result<Option<PreviousRun>, LedgerError> {
         let query = sqlx::query_as!(
             PreviousRun,
-            r#"select (report->>'until')::timestamptz as "until!", scan_from from reconciliation
-               where provider = $1 and is_continuous order by finished_at desc limit 1"#,
+            r#"select (report->>'since')::timestamptz as "since!", (report->>'until')::timestamptz as "until!", scan_from
+               from reconciliation where provider = $1 and is_continuous order by finished_at desc limit 1"#,
             provider,
         );
         self.fetch_optional(query).await

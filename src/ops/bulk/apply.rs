@@ -9,6 +9,7 @@ use super::evidence::earlier_providers;
 use super::{BulkPlan, failures, resends};
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
+use crate::domain::request::Requests;
 use crate::ledger::Ledger;
 use crate::ledger::operator::bulk_action::BulkAction;
 use crate::ledger::operator::decisions::{
@@ -37,6 +38,7 @@ pub(crate) async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsEr
             attempt: change.row.attempt,
             sends: change.row.sends,
             last_request_at: change.row.last_request_at,
+            absent_at: plan.absent_at.get(&change.row.id).copied(),
             action: change.action,
             proof: change.proof.clone(),
             provider_id: change.provider_id.clone(),
@@ -227,6 +229,7 @@ impl Applier<'_> {
             // Two processes may apply the same decision, if an operator resumed it while it was still running.
             changed.extend(self.ledger.changed_by(self.decision, &others).await?);
         }
+        self.record_absences(page, &changed).await?;
         for (item, row) in tried {
             let is_applied = changed.contains(&item.id);
             let result = if is_applied {
@@ -240,6 +243,28 @@ impl Applier<'_> {
             }
         }
         Ok(results)
+    }
+
+    /// The listing could not mark a request that the resolver was still working on. The decision has ended that work.
+    async fn record_absences(
+        &self,
+        page: &[DecisionItem],
+        changed: &HashSet<Uuid>,
+    ) -> Result<(), OpsError> {
+        let absent: HashMap<_, _> = page
+            .iter()
+            .filter(|item| item.action != Action::Sent && changed.contains(&item.id))
+            .filter_map(|item| Some((item.id, item.last_request_at.zip(item.absent_at)?)))
+            .collect();
+        if absent.is_empty() {
+            return Ok(());
+        }
+        let ids = Vec::from_iter(absent.keys().copied());
+        let mut record = |requests: &mut Requests| {
+            let (ended_by, at) = absent[&requests.row.id];
+            requests.record_absence(&self.provider, ended_by, at);
+        };
+        Ok(self.ledger.edit_requests(&ids, &mut record).await?)
     }
 
     /// Stops the delivery resends of the items to cancel that are sent.

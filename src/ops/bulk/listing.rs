@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 
+use super::BulkPlan;
 use crate::config::Config;
 use crate::domain::evidence::controls::AbsenceTrust;
 use crate::domain::evidence::matching::{MAX_CLOCK_SKEW, Period};
@@ -19,7 +20,9 @@ use crate::output::format;
 use crate::provider::Provider;
 use crate::provider::client::Client;
 use crate::provider::listing::{LogPage, PageQuery};
-use crate::resolver::reconcile::{LISTING_MARGIN, LogPager, listable_from};
+use crate::resolver::reconcile::{
+    FetchedListing, LISTING_MARGIN, LogPager, Reconciler, listable_from,
+};
 use crate::telemetry::metrics::Metrics;
 use crate::worker::limiter::Limiters;
 
@@ -44,6 +47,8 @@ pub(crate) struct ProviderLogs {
     providers: Arc<[Provider]>,
     client: Client,
     limiters: Limiters,
+    /// Records what a listing lacks. `None` in a dry run.
+    reconciler: Option<Reconciler>,
 }
 
 /// A provider whose log can decide about notifications in doubt.
@@ -57,11 +62,22 @@ pub(crate) struct DecidingLog {
 impl ProviderLogs {
     /// `config` must have the providers' secrets.
     pub(crate) fn new(config: &Config, ledger: &Ledger, client: Client) -> Self {
+        let metrics = Arc::new(Metrics::new());
+        let limiters = Limiters::new(config, ledger, &metrics);
+        let (ledger, channels) = (ledger.clone(), &config.channels);
+        let reconciler =
+            Reconciler::new(ledger, client.clone(), limiters.clone(), metrics, channels);
         Self {
             providers: config.providers.clone().into(),
             client,
-            limiters: Limiters::new(config, ledger, &Arc::new(Metrics::new())),
+            limiters,
+            reconciler: Some(reconciler),
         }
+    }
+
+    pub(crate) fn with_dry_run(mut self, dry_run: bool) -> Self {
+        self.reconciler.take_if(|_| dry_run);
+        self
     }
 
     /// The logs that can decide about some of these rows.
@@ -88,14 +104,15 @@ impl ProviderLogs {
     }
 
     /// Lists the log around `requests`, as far as the first later message. Like an export, it covers no more than that
-    /// unless the operator says that it `is_complete`.
+    /// unless the operator says that it `is_complete`. Records which requests in doubt it lacks, and adds them to `plan`.
     pub(super) async fn read(
         &self,
         name: &str,
         requests: Period,
         is_complete: bool,
-        now: DateTime<Utc>,
+        plan: &mut BulkPlan,
     ) -> Result<(&Provider, ProofFile), OpsError> {
+        let now = plan.now;
         let provider = self.providers.iter().find(|it| *it.name == *name);
         let properties = provider.and_then(|it| Some(it.adapter.listing()?.properties()));
         let (Some(provider), Some(properties), Some(limiter)) =
@@ -113,17 +130,28 @@ impl ProviderLogs {
         };
         let start = (requests.0 - LISTING_MARGIN).max(listable_from(provider, now));
         let mut margin = LISTING_MARGIN;
-        let (log, end) = loop {
+        let (log, listed_until, end) = loop {
             let end = (requests.1.max(start) + margin).min(now);
             let log = list(pager, start..end + MAX_CLOCK_SKEW).await?;
             let last = log.records.iter().map(|record| record.at).max();
             if is_complete {
-                break (log, end);
+                break (log, end, end);
             } else if last > Some(requests.1) || end == now {
-                break (log, last.unwrap_or(start));
+                break (log, end, last.unwrap_or(start));
             }
             margin = margin * MARGIN_GROWTH;
         };
+        if let Some(reconciler) = &self.reconciler {
+            let listing = FetchedListing {
+                log: log.clone(),
+                period: start..listed_until + MAX_CLOCK_SKEW,
+                started_at: now,
+            };
+            let absent = reconciler.record_absent(provider, listing).await;
+            let absent = absent.map_err(|error| OpsError::Unreachable(error.to_string()))?;
+            plan.absent_at
+                .extend(absent.into_iter().map(|id| (id, now)));
+        }
         let problem = if log.truncated || log.unreadable > 0 {
             Some(INCOMPLETE)
         } else {

@@ -17,6 +17,7 @@ mod summary;
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
+use uuid::Uuid;
 
 pub(crate) use self::apply::{apply, store};
 pub(crate) use self::listing::ProviderLogs;
@@ -65,6 +66,8 @@ pub(crate) struct BulkPlan {
     /// For the resend of an incident whose route still fails.
     pub route_warning: Option<String>,
     pub file: Option<ProofReport>,
+    /// When a complete listing lacked each of these notifications.
+    pub absent_at: BTreeMap<Uuid, DateTime<Utc>>,
     /// A description of the evidence that each provider offers, by provider.
     pub evidence: BTreeMap<String, String>,
     /// A description of the filter and the action.

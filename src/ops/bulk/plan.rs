@@ -42,6 +42,7 @@ pub(crate) async fn plan(
         is_list_unread: false,
         route_warning: None,
         file: None,
+        absent_at: BTreeMap::new(),
         evidence: BTreeMap::new(),
         about: describe(request),
         by: request.by.clone(),

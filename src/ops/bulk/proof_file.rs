@@ -135,7 +135,7 @@ pub(super) async fn plan_by_file(
                 .fold(first, Ord::min);
             plan.now = ledger.now().await?;
             let (listed, file) = logs
-                .read(&provider, (first, last), hints.is_complete, plan.now)
+                .read(&provider, (first, last), hints.is_complete, plan)
                 .await?;
             (Some(listed), file)
         }

@@ -77,7 +77,7 @@ impl Run<'_> {
             } else if judged.presence == Presence::Missing && unconfirmed.contains(&judged.row.id) {
                 judged.presence = Presence::MayBeQueued;
             }
-            absences.add_control(scope, judged);
+            absences.add_judgement(scope, judged);
         }
         if self.purpose == Purpose::Settle {
             // The listing replaces this provider's lookups. Others that share its account have their own rules.
@@ -86,13 +86,15 @@ impl Run<'_> {
         for judged in &mut judgements {
             tally.counts.suppressions += self.apply_refusal(judged, scope, recorder).await?;
         }
-        if self.purpose != Purpose::DryRun {
+        if self.purpose.applies_records() {
             for batch in judgements.chunks_mut(WRITE_BATCH) {
                 tally.counts.suppressions += self.write(batch, recorder).await?;
             }
+            for judgement in &judgements {
+                absences.add_written(scope, judgement);
+            }
         }
         for judgement in &judgements {
-            absences.add_written(scope, judgement);
             tally.add_row(judgement);
         }
         for (record, excuse) in assignment.unassigned {
@@ -142,7 +144,7 @@ impl Run<'_> {
             return Ok(0);
         };
         judged.is_closed &= !refusals::allows_failover(recorder, provider, row.id, record).await?;
-        if self.purpose == Purpose::DryRun {
+        if !self.purpose.applies_records() {
             return Ok(0);
         }
         let suppressed = refusals::record_opt_out(ledger, scope, row.id, record).await?;

@@ -73,23 +73,28 @@ impl Checkpoint {
                 is_relay_log: file.format.is_relay_log,
                 lines: None,
             }),
-            RecordSource::Listing => None,
+            RecordSource::Listing | RecordSource::Fetched(_) => None,
         };
         let (early, late) = export.map(|it| it.tolerance).unwrap_or_default();
         let period = request.period.clone();
         // A continuous run applies the newest delivery states too, although it cannot compare those messages yet.
         let end = match request.purpose {
             Purpose::Continuous(_) => now + MAX_CLOCK_SKEW,
-            Purpose::Manual | Purpose::DryRun | Purpose::Settle => {
+            Purpose::Manual | Purpose::DryRun | Purpose::Settle | Purpose::Inspect => {
                 (period.end + LISTING_MARGIN).min(now + MAX_CLOCK_SKEW)
             }
         };
         let retained = retained_from(provider, now).filter(|_| export.is_none());
-        let start = period.start - LISTING_MARGIN - early;
+        let start = request.list_from - LISTING_MARGIN - early;
+        let (listed, started_at) = if let RecordSource::Fetched(listing) = source {
+            (listing.period.clone(), listing.started_at)
+        } else {
+            (retained.map_or(start, |at| at.max(start))..end + late, now)
+        };
         Self {
-            listed: retained.map_or(start, |at| at.max(start))..end + late,
+            listed,
             period,
-            started_at: now,
+            started_at,
             pages_left: request.max_pages,
             scan: Some(request.scan_from),
             export,
@@ -137,6 +142,7 @@ impl Checkpoint {
             uncovered: partial_export.map(|export| export.explain(&self.period)),
             own_senders: Default::default(),
             other_senders: Vec::new(),
+            shared_senders: provider.shared_senders.to_vec(),
             test_messages: Vec::new(),
         }
     }

@@ -23,6 +23,9 @@ const MAX_NAME: usize = 320;
 /// The characters of a text that are compared: more than the longest SMS.
 const MAX_TEXT: usize = 2000;
 
+/// The most records per statement.
+const STAGE_BATCH: usize = 5000;
+
 impl Run<'_> {
     /// Stages whatever the checkpoint lacks.
     pub(super) async fn collect(
@@ -34,6 +37,7 @@ impl Run<'_> {
         self.scan(state, progress).await?;
         match source {
             RecordSource::Listing => self.list(state, progress).await?,
+            RecordSource::Fetched(listing) => self.stage(state, listing.log).await?,
             RecordSource::Export(file) => self.import(state, file, progress).await?,
         }
         // The log may have messages that were accepted while it was listed.
@@ -161,7 +165,7 @@ impl Run<'_> {
             *round += 1;
         }
         let (ledger, provider) = (&self.reconciler.ledger, &self.provider.name);
-        for records in &rounds {
+        for records in rounds.iter().flat_map(|round| round.chunks(STAGE_BATCH)) {
             ledger.stage_records(self.claim, provider, records).await?;
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use futures_util::FutureExt;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -10,6 +11,7 @@ use super::checkpoint::{listable_from, settle_time};
 use super::scope::{LISTING_MARGIN, before};
 use super::{Purpose, ReconcileError, ReconcileRequest, Reconciler, RecordSource};
 use crate::domain::evidence::reconciliation::Reconciliation;
+use crate::ledger::reconcile::results::PreviousRun;
 use crate::periodic::{repeat, schedule};
 use crate::provider::Provider;
 use crate::provider::listing::ReconcileSchedule;
@@ -59,18 +61,30 @@ impl Reconciler {
         let start = before(end, schedule.window);
         let start = previous.map_or(start, |previous| previous.until.min(start));
         let start = start.max(listable_from(provider, now)).min(end);
-        let scan_from = previous.map(|it| it.scan_from.map_or(start, |at| at.min(start)));
+        // Earlier records are those of the application that nuncio has replaced. Only their opt-outs are wanted.
+        let first_request = self.ledger.first_request().await?;
+        // Pruning must not move the beginning.
+        let compared_from = previous.filter(|it| it.since < it.until).map(|it| it.since);
+        let begins = first_request
+            .into_iter()
+            .chain(compared_from)
+            .fold(end, Ord::min);
+        let purpose = Purpose::Continuous(schedule.every);
         let request = ReconcileRequest {
-            name: "continuous".to_owned(),
-            period: start..end,
-            max_pages: u32::MAX,
-            purpose: Purpose::Continuous(schedule.every),
-            scan_from: scan_from
-                .map(|at| at - LISTING_MARGIN * 3)
-                .unwrap_or_default(),
+            list_from: start,
+            scan_from: scan_start(previous, start),
+            ..ReconcileRequest::new("continuous", start.max(begins)..end, purpose)
         };
         let source = RecordSource::Listing;
         let result = self.run(provider, request, source, &|_| {}).await?;
         Ok(result.map(|(report, _)| report))
     }
+}
+
+/// Where a scan of the ledger must begin to find every notification that was requested since `start`.
+pub(super) fn scan_start(previous: Option<PreviousRun>, start: DateTime<Utc>) -> DateTime<Utc> {
+    let earliest = previous.map(|it| it.scan_from.map_or(start, |at| at.min(start)));
+    earliest
+        .map(|at| at - LISTING_MARGIN * 3)
+        .unwrap_or_default()
 }

@@ -40,7 +40,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use thiserror::Error;
 
-use self::absence::Absences;
+pub use self::absence::FetchedListing;
+pub(crate) use self::absence::{Absences, ListingFlaw};
 pub(crate) use self::apply::hidden_emails;
 use self::checkpoint::Checkpoint;
 pub(crate) use self::checkpoint::listable_from;
@@ -80,6 +81,8 @@ pub struct ReconcileRequest {
     /// An interrupted run with this name is resumed, with its own period.
     name: String,
     period: Range<DateTime<Utc>>,
+    /// The log is read from this time, which may precede the period.
+    list_from: DateTime<Utc>,
     purpose: Purpose,
     /// Notifications accepted earlier are compared only if a record names them.
     scan_from: DateTime<Utc>,
@@ -94,12 +97,33 @@ enum Purpose {
     Continuous(Duration),
     /// For the resolver, which needs no report.
     Settle,
+    /// For an operator's decision from a listing. It only records absences.
+    Inspect,
+}
+
+impl Purpose {
+    const fn applies_records(self) -> bool {
+        !matches!(self, Self::DryRun | Self::Inspect)
+    }
+
+    const fn has_report(self) -> bool {
+        !matches!(self, Self::Settle | Self::Inspect)
+    }
+}
+
+/// What a run has found.
+struct RunOutput {
+    report: Reconciliation,
+    findings: Vec<Finding>,
+    absences: Absences,
 }
 
 /// Where the log's records come from.
 pub enum RecordSource {
     /// The provider's API.
     Listing,
+    /// The provider's API, already read.
+    Fetched(FetchedListing),
     /// The provider's export.
     Export(ExportPages),
 }
@@ -141,13 +165,20 @@ impl ReconcileRequest {
     /// An operator's request.
     #[must_use]
     pub fn manual(period: Range<DateTime<Utc>>, dry_run: bool) -> Self {
+        let purpose = if dry_run {
+            Purpose::DryRun
+        } else {
+            Purpose::Manual
+        };
+        Self::new(&format!("{period:?} {dry_run}"), period, purpose)
+    }
+
+    fn new(name: &str, period: Range<DateTime<Utc>>, purpose: Purpose) -> Self {
         Self {
-            name: format!("{period:?} {dry_run}"),
+            name: name.to_owned(),
+            list_from: period.start,
             period,
-            purpose: match dry_run {
-                true => Purpose::DryRun,
-                false => Purpose::Manual,
-            },
+            purpose,
             scan_from: DateTime::UNIX_EPOCH,
             max_pages: u32::MAX,
         }
@@ -188,6 +219,17 @@ impl Reconciler {
         source: RecordSource,
         progress: &impl Fn(ReconcileProgress),
     ) -> Result<Option<(Reconciliation, Vec<Finding>)>, ReconcileError> {
+        let result = self.execute(provider, request, source, progress).await?;
+        Ok(result.map(|it| (it.report, it.findings)))
+    }
+
+    async fn execute(
+        &self,
+        provider: &Provider,
+        request: ReconcileRequest,
+        source: RecordSource,
+        progress: &impl Fn(ReconcileProgress),
+    ) -> Result<Option<RunOutput>, ReconcileError> {
         let now = self.ledger.now().await?;
         let (is_listing, purpose) = (matches!(source, RecordSource::Listing), request.purpose);
         let mut report = Reconciliation {
@@ -206,7 +248,11 @@ impl Reconciler {
                 messages: 0,
                 detail: tally::explain(LimitationReason::NoListing).to_owned(),
             });
-            return Ok(Some((report, Vec::new())));
+            return Ok(Some(RunOutput {
+                report,
+                findings: Vec::new(),
+                absences: Absences::default(),
+            }));
         }
         let fresh = Checkpoint::new(provider, &request, &source, now);
         let claimed = self
@@ -215,10 +261,10 @@ impl Reconciler {
                 provider: &provider.name,
                 name: &request.name,
                 preempts: matches!(purpose, Purpose::Manual | Purpose::DryRun),
-                resumes: is_listing && purpose != Purpose::Settle,
+                resumes: is_listing && purpose.has_report(),
                 every: match purpose {
                     Purpose::Continuous(every) => Some(every),
-                    Purpose::Manual | Purpose::DryRun | Purpose::Settle => None,
+                    Purpose::Manual | Purpose::DryRun | Purpose::Settle | Purpose::Inspect => None,
                 },
                 checkpoint: &fresh.to_json(),
             })
@@ -254,18 +300,24 @@ impl Reconciler {
         period: Range<DateTime<Utc>>,
         max_pages: u32,
     ) -> Result<Option<Reconciliation>, ReconcileError> {
-        let start = period.start - LISTING_MARGIN;
-        let earliest = self.ledger.earliest_open_request(start).await?;
         let request = ReconcileRequest {
-            name: "resolver".to_owned(),
-            period,
-            purpose: Purpose::Settle,
             max_pages,
-            scan_from: earliest.map_or(start, |at| at.min(start)) - LISTING_MARGIN,
+            scan_from: self.scan_start_for_doubt(period.start).await?,
+            ..ReconcileRequest::new("resolver", period, Purpose::Settle)
         };
         let source = RecordSource::Listing;
         let result = self.run(provider, request, source, &|_| {}).await?;
         Ok(result.map(|(report, _)| report))
+    }
+
+    /// Where a scan of the ledger must begin to find the open notifications that were requested since `start`.
+    async fn scan_start_for_doubt(
+        &self,
+        start: DateTime<Utc>,
+    ) -> Result<DateTime<Utc>, LedgerError> {
+        let start = start - LISTING_MARGIN;
+        let earliest = self.ledger.earliest_open_request(start).await?;
+        Ok(earliest.map_or(start, |at| at.min(start)) - LISTING_MARGIN)
     }
 }
 
@@ -276,7 +328,7 @@ impl Run<'_> {
         mut state: Checkpoint,
         source: RecordSource,
         progress: &impl Fn(ReconcileProgress),
-    ) -> Result<(Reconciliation, Vec<Finding>), ReconcileError> {
+    ) -> Result<RunOutput, ReconcileError> {
         let ledger = &self.reconciler.ledger;
         self.collect(&mut state, source, progress).await?;
         let mut gaps = ledger.gaps().await?;
@@ -329,11 +381,11 @@ impl Run<'_> {
             .await?;
         }
         let is_stored = matches!(self.purpose, Purpose::Manual | Purpose::Continuous(_));
-        if is_stored && !scope.from_file {
+        if self.purpose != Purpose::DryRun && !scope.from_file {
+            absences.listed_at = state.started_at;
             // A message that had to be fetched shows a queue, in which those in doubt may wait too.
             absences.is_unreliable |= fetches_left < queued::MAX_FETCHES;
-            self.record_absences(&absences, &scope, state.started_at)
-                .await?;
+            self.record_absences(&mut absences, &scope).await?;
         }
         report.finished_at = ledger.now().await?;
         let findings = tally.finish(&mut report);
@@ -347,7 +399,11 @@ impl Run<'_> {
         };
         let result = is_stored.then_some(result);
         match ledger.finish_run(self.claim, result).await? {
-            true => Ok((report, findings)),
+            true => Ok(RunOutput {
+                report,
+                findings,
+                absences,
+            }),
             false => Err(ReconcileError::TakenOver),
         }
     }

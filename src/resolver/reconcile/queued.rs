@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::assign::assign;
 use super::judge::{Presence, judge};
 use super::scope::{Scope, before};
-use super::{LogPager, Purpose, Run};
+use super::{LogPager, Run};
 use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
 
 /// The most messages that a run fetches. In another account's log, every notification is absent.
@@ -28,7 +28,7 @@ impl Run<'_> {
         let (provider, mut unconfirmed) = (self.provider, HashSet::new());
         let adapter = provider.current_adapter();
         let queue = adapter.listing().and_then(|it| it.send_queue());
-        let queue = queue.filter(|_| self.purpose != Purpose::Settle);
+        let queue = queue.filter(|_| self.purpose.has_report());
         let Some((queue, limiter)) = queue.zip(self.reconciler.limiters.log(&provider.name)) else {
             return unconfirmed;
         };

@@ -54,6 +54,8 @@ pub(super) struct Scope {
     pub(super) own_senders: HashSet<String>,
     /// The senders of other applications on the account.
     pub(super) other_senders: Vec<String>,
+    /// The senders that both nuncio and another application use.
+    pub(super) shared_senders: Vec<String>,
     pub(super) test_messages: Vec<TestMessageIds>,
 }
 
@@ -115,6 +117,15 @@ impl Scope {
         let sender = record.sender.as_deref();
         (self.is_relay_log && record.reference.is_none())
             || sender.is_some_and(|sender| mailbox::has_sender(&self.other_senders, sender))
+    }
+
+    /// Whether another application may have sent it under a sender of ours. Unlike with another sender, so may nuncio.
+    pub(super) fn has_shared_sender(&self, record: &StagedRecord) -> bool {
+        let sender = record
+            .sender
+            .as_deref()
+            .filter(|_| record.reference.is_none());
+        sender.is_some_and(|sender| mailbox::has_sender(&self.shared_senders, sender))
     }
 
     /// Whether the record has a send key, one of our senders, or no sender.

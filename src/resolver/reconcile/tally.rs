@@ -189,6 +189,10 @@ impl<'s> Tally<'s> {
             self.unidentified += 1;
             return;
         }
+        if self.scope.has_shared_sender(record) {
+            self.counts.other_senders += 1;
+            return;
+        }
         self.counts.only_in_log += 1;
         self.add_discrepancy_time(record.at);
         let hour = record.at.duration_trunc(TimeDelta::hours(1));

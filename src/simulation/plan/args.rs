@@ -206,6 +206,8 @@ pub struct ConfiguredChannel {
     trust_absence: AbsenceTrust,
     #[serde(skip)]
     resends: Resends,
+    #[serde(skip)]
+    resends_absent: bool,
 }
 
 impl PlanArgs {
@@ -229,6 +231,7 @@ impl PlanArgs {
             provider: provider.name.to_string(),
             trust_absence: provider.trust_absence,
             resends: channel.resends,
+            resends_absent: provider.resends_absent(),
         });
     }
 
@@ -258,6 +261,7 @@ impl PlanArgs {
                 .map(|channel| channel.resends)
                 .filter(|it| !it.again_at.is_empty() && it.within == self.resend_within),
             is_quiet: false,
+            resends_absent: self.configured.as_ref().is_some_and(|it| it.resends_absent),
             act_after: self.act_after.unwrap_or(Duration::from_secs(60)),
             margin: self.margin.unwrap_or(Duration::from_secs(10)),
             trust_absence: (self.configured.as_ref())

@@ -99,16 +99,21 @@ fn describe_quick_resend(situation: &Situation) -> Option<String> {
 
 /// What changes without later messages, if the log needs them to prove absence.
 fn describe_traffic(situation: &Situation) -> Option<String> {
-    if !situation.lookup.proves_absence() || situation.trust_absence != AbsenceTrust::Checked {
+    let rule = if situation.resends_absent && situation.lookup.is_by_recipient() {
+        "with resend_absent, even at-most-once resends what the log lacks, once, if"
+    } else if situation.lookup.proves_absence() && situation.trust_absence == AbsenceTrust::Checked
+    {
+        "\"not found\" is proof only once"
+    } else {
         return None;
-    }
+    };
     let quiet = Situation {
         is_quiet: true,
         ..*situation
     };
     let [once, again] = Policy::ALL.map(|policy| predict(MILLION, policy, &quiet));
     Some(format!(
-        "Traffic is steady: \"not found\" is proof only once the log shows a later message. On a quiet account, \
+        "Traffic is steady: {rule} the log shows a later message. On a quiet account, \
          at-most-once parks {} and loses {} per million, and at-least-once resends {} in doubt.",
         count(once.parked.mean),
         count(once.lost.mean),

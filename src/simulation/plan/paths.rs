@@ -11,6 +11,7 @@ use super::probability::Probability;
 use super::situation::Situation;
 use crate::domain::evidence::log_record::LogRecord;
 use crate::domain::evidence::{
+    absent_resend::{AbsenceCase, DoubtHistory},
     capability::{Capability, Dedupe, ReceiptSupport},
     controls::ControlResult,
     resolve::{Case, Evidence, Verdict, resolve},
@@ -230,7 +231,9 @@ fn decide(
     };
     // Listed times count from the first doubt.
     let resent_at = match (truth.possible_duplicates as usize).checked_sub(1) {
-        Some(last) if !case.resends.again_at.is_empty() => case.resend_schedule().times()[last],
+        Some(last) if policy == Policy::AtLeastOnce && !case.resends.again_at.is_empty() => {
+            case.resend_schedule().times()[last]
+        }
         Some(_) | None => Duration::ZERO,
     };
     loop {
@@ -238,6 +241,9 @@ fn decide(
         case.expired = situation
             .expires_after
             .is_some_and(|age| case.doubt_age >= age);
+        if is_resent_as_absent(situation, &case) {
+            return Continue(truth.sent_again(false, true));
+        }
         case.evidence = match resolve(&case, &Schedule::DEFAULT, 1.0) {
             Verdict::Replay => {
                 return Continue(Truth {
@@ -263,6 +269,31 @@ fn decide(
             }
         };
     }
+}
+
+/// Whether `resend_absent` acts now. Under at-least-once it only hastens a resend, which changes no count.
+fn is_resent_as_absent(situation: &Situation, case: &Case) -> bool {
+    let absence = AbsenceCase {
+        history: DoubtHistory {
+            cause: Some(case.cause),
+            doubt_age: case.doubt_age,
+            last_request_age: case.last_request_age,
+            was_resent: case.possible_duplicates > 0,
+            is_outdated: case.expired,
+            ..DoubtHistory::default()
+        },
+        policy: case.policy,
+        max_sends: case.sends_left.into(),
+        max_possible_duplicates: 0,
+        capability: case.capability,
+        trust_absence: case.trust_absence,
+        listing_settle: Duration::ZERO,
+        is_in_scope: true,
+    };
+    situation.resends_absent
+        && !situation.is_quiet
+        && case.evidence == Evidence::LookUp(LookupResult::Absent)
+        && absence.is_ready()
 }
 
 /// What the provider's log returns once it has settled, within its retention.

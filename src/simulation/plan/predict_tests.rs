@@ -289,3 +289,18 @@ fn roll(messages: u32, policy: Policy, at: &Situation, seed: u32) -> SimulatedCo
     }
     counted
 }
+
+#[test]
+fn resend_absent_gives_at_most_once_one_more_request_and_doubles_what_the_log_hides() {
+    let situation = Situation {
+        resends_absent: true,
+        late_log: Probability::clamped(0.2),
+        ..lossy(Dedupe::None, FUZZY)
+    };
+    let found = predict(1_000, Policy::AtMostOnce, &situation);
+    assert!(close(found.lost.mean, 1_000.0 * 0.1 * 0.1));
+    assert!(close(
+        found.duplicates.mean,
+        1_000.0 * (0.9 * 0.15 * 0.2) * 0.9
+    ));
+}

@@ -46,6 +46,9 @@ pub struct Situation {
     /// Whether a search of the log that finds nothing proves that nothing was sent.
     #[serde(skip)]
     pub trust_absence: AbsenceTrust,
+    /// The provider's `resend_absent`.
+    #[serde(skip)]
+    pub resends_absent: bool,
     /// No later message shows that the log has caught up.
     #[serde(skip)]
     pub is_quiet: bool,
@@ -87,6 +90,7 @@ impl Situation {
             act_after: Duration::from_secs(60),
             margin: Duration::from_secs(10),
             trust_absence: AbsenceTrust::Checked,
+            resends_absent: false,
             is_quiet: false,
             resend_within: None,
             resend_after_error: None,
@@ -119,6 +123,9 @@ impl Situation {
         let log_misleads = self.late_log != Probability::ZERO && self.lookup.proves_absence();
         match policy {
             _ if log_misleads => tries,
+            Policy::AtMostOnce if self.resends_absent && self.late_log != Probability::ZERO => {
+                tries.min(2)
+            }
             Policy::AtMostOnce => 1,
             Policy::AtLeastOnce => self.max_resends().saturating_add(1).min(tries),
         }

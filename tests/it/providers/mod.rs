@@ -27,7 +27,7 @@ mod logged_failures;
 mod mailgun;
 pub mod postmark;
 mod real_servers;
-mod reconcile;
+pub mod reconcile;
 mod record_owners;
 mod resend;
 mod return_path;

@@ -24,20 +24,14 @@ fn field(request: &FakeRequest, name: &str) -> String {
     field.map(|(_, value)| value).unwrap_or_default()
 }
 
-pub(super) fn twilio_record(
-    to: &str,
-    from: &str,
-    body: &str,
-    status: &str,
-    code: Option<u32>,
-) -> Value {
+pub fn twilio_record(to: &str, from: &str, body: &str, status: &str, code: Option<u32>) -> Value {
     json!({
         "to": to, "from": from, "body": body, "status": status, "error_code": code, "direction": "outbound-api",
         "date_created": Utc::now().to_rfc2822(), "num_segments": "1", "price": "-0.00790", "price_unit": "USD"
     })
 }
 
-pub(super) fn twilio(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+pub fn twilio(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     if request.method == "POST" {
         let (to, from, body) = (
             field(request, "To"),

@@ -1,5 +1,6 @@
 //! Settling doubt: evidence, backlogs, reconciliation and restored ledgers.
 
+mod absent_resend;
 mod account;
 pub mod backlog;
 mod controls;

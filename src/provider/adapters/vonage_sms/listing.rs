@@ -52,7 +52,7 @@ impl LogListing for VonageSms {
             retention: Duration::from_secs(390 * 86_400),
             resolution: SECOND,
             has_reference: true,
-            is_paid: true,
+            is_paid: super::FACTS.is_listing_paid,
         }
     }
 

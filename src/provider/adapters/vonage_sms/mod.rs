@@ -53,6 +53,7 @@ api_key = "env:VONAGE_API_KEY"
 api_secret = "env:VONAGE_API_SECRET"
 "#,
     is_listable: true,
+    is_listing_paid: true,
     read_export: listing::read_export,
     has_settle_key: false,
     // A trial account may text only its test numbers.

@@ -1,0 +1,388 @@
+//! `resend_absent` at a Twilio mock, whose listing omits its queue, and at a log with references.
+
+use chrono::{DateTime, TimeDelta};
+use nuncio::domain::phase::Phase::{self, Parked, Queued, Sending, Sent, Unconfirmed};
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::simulation::sandbox::Fault::Fail500;
+use serde_json::{Value, json};
+use sqlx::AssertSqlSafe;
+
+use crate::harness::{Channel, Config, Supports, World, recipient, wait_until};
+use crate::providers::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
+use crate::providers::reconcile::{twilio, twilio_record};
+
+const FROM: &str = "+442079460000";
+const ENABLED: &str = "account_sid = 'AC1'\nresend_absent = true";
+
+/// An at-most-once channel. Each key is its message's text, and has its own recipient up to a slash.
+struct Campaign {
+    world: World,
+    fake: Fake,
+    settings: String,
+}
+
+fn serve(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    let (mut reply, to) = (twilio(state, request), request.query_param("To"));
+    if to == recipient("lookup-fails") {
+        return Reply::text(400, "");
+    }
+    if request.method == "GET" && to.is_empty() {
+        let mut page: Value = serde_json::from_str(&reply.body).unwrap();
+        page["messages"]
+            .as_array_mut()
+            .unwrap()
+            .retain(|it| it["status"] != "queued");
+        reply.body = page.to_string();
+    }
+    reply
+}
+
+impl Campaign {
+    /// Each of these messages has got a 502, and was not sent.
+    async fn with_lost(keys: &[&str]) -> Self {
+        let campaign = Self {
+            world: World::with_short_intervals().await,
+            fake: Fake::serve(serve).await,
+            settings: ENABLED.into(),
+        };
+        keys.iter().for_each(|_| campaign.fail_next(502));
+        campaign.send(keys).await;
+        campaign
+    }
+
+    fn config(&self) -> Config {
+        let mut channel =
+            Channel::new("sms", AtMostOnce, Supports::Nothing).setting(&format!("from = '{FROM}'"));
+        let (url, settings) = (&self.fake.url, &self.settings);
+        channel.service = Some(format!(
+            "kind = 'twilio'\nsecret = 'token'\ntest_url = '{url}'\n{settings}"
+        ));
+        self.world.config().channel(channel).pool(1)
+    }
+
+    fn fail_next(&self, status: u16) {
+        self.fake
+            .inject(Fault::Refuse(Reply::text(status, "<html>")));
+    }
+
+    async fn send(&self, keys: &[&str]) {
+        send(&self.world, &self.config(), keys).await;
+    }
+
+    /// Adds a record that no response has named.
+    fn log(&self, key: &str, from: &str, text: &str, status: &str, code: Option<u32>) {
+        let to = recipient(key);
+        self.fake
+            .state()
+            .accept("", &to, twilio_record(&to, from, text, status, code));
+    }
+
+    /// Moves the ledger and the log into the past.
+    async fn advance(&self, minutes: i64) {
+        for message in &mut self.fake.state().accepted {
+            let created = &mut message.request["date_created"];
+            let at = DateTime::parse_from_rfc2822(created.as_str().unwrap()).unwrap();
+            *created = json!((at - TimeDelta::minutes(minutes)).to_rfc2822());
+        }
+        age_ledger(&self.world, minutes).await;
+    }
+
+    /// Sends a later message, and lets the log settle.
+    async fn settle(&self, control: &str) {
+        self.send(&[control]).await;
+        self.advance(16).await;
+    }
+
+    /// Runs the resolver once, and returns the keys that are queued.
+    async fn resolve(&self) -> Vec<String> {
+        let ended = self.world.reconcile(&self.config(), &[]).await;
+        assert!(matches!(ended.code, Some(0 | 1)), "{ended:?}");
+        let rows = self.world.rows().await.into_iter();
+        let mut keys = Vec::from_iter(rows.filter(|it| it.phase == Queued).map(|it| it.key));
+        keys.sort();
+        keys
+    }
+
+    async fn operate(&self, line: &str) {
+        let arguments = Vec::from_iter(
+            line.split(' ')
+                .chain(["--reason", "test", "--by", "ann", "--yes"]),
+        );
+        let ended = self.world.nuncio(&self.config(), &arguments).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    }
+
+    /// Its phase, its possible duplicates, and the copies that were delivered.
+    async fn outcome(&self, key: &str) -> (Phase, i32, usize) {
+        let row = self.world.row("sms", key).await;
+        let state = self.fake.state();
+        let copies = state.accepted.iter().filter(|it| it.request["body"] == key);
+        (row.phase, row.possible_duplicates, copies.count())
+    }
+
+    async fn absent_keys(&self) -> Vec<String> {
+        let sql = "select key from entry join provider_request on notification_id = id where absent_at is not null order by key";
+        sqlx::query_scalar(sql)
+            .fetch_all(&self.world.database.pool)
+            .await
+            .unwrap()
+    }
+}
+
+/// Runs a worker until these messages, and all that are queued, have an outcome.
+async fn send(world: &World, config: &Config, keys: &[&str]) {
+    let worker = world.start_with_roles(config, "worker").await;
+    let publisher = world.publisher(config).await;
+    for key in keys {
+        let to = recipient(key.split('/').next().unwrap());
+        publisher
+            .json("sms", &json!({ "key": key, "to": to, "text": key }))
+            .await;
+        world
+            .wait_for_row("an outcome", "sms", key, |row| {
+                row.phase == Sent || row.doubt_cause.is_some()
+            })
+            .await;
+    }
+    wait_until(
+        "nothing is queued or in flight, and acceptances are recorded",
+        async || {
+            let sql = "select from notification where phase = 'queued'
+            or phase = 'sending' and is_request_lease(due_at, last_request_at) and due_at > now()
+            or phase = 'sent' and first_request_at > all(select requested_at from last_acceptance)";
+            let open = sqlx::query(sql).fetch_all(&world.database.pool).await;
+            open.unwrap().is_empty().then_some(())
+        },
+    )
+    .await;
+    worker.stop().await;
+}
+
+async fn execute(world: &World, sql: &str) {
+    let statements = sqlx::raw_sql(AssertSqlSafe(sql.to_owned()));
+    statements.execute(&world.database.pool).await.unwrap();
+}
+
+async fn age_ledger(world: &World, minutes: i64) {
+    let sql = "update entry set accepted_at = accepted_at - T, due_at = due_at - T, doubt_since = doubt_since - T,
+            first_request_at = first_request_at - T, last_request_at = last_request_at - T, settled_at = settled_at - T;
+        update provider_request set requested_at = requested_at - T, ended_at = ended_at - T, recorded_at = recorded_at - T;
+        update acceptance set at = at - T;
+        update last_acceptance set requested_at = requested_at - T;
+        update request_scope set last_request_at = last_request_at - T";
+    execute(
+        world,
+        &sql.replace('T', &format!("interval '{minutes} min'")),
+    )
+    .await;
+}
+
+const NONE: [&str; 0] = [];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_workers_resend_a_lost_text_once_the_log_has_settled() {
+    let campaign = Campaign::with_lost(&["lost"]).await;
+    campaign.send(&["control"]).await;
+    assert_eq!(campaign.resolve().await, NONE);
+    campaign.advance(16).await;
+    let (world, config) = (&campaign.world, campaign.config());
+    let workers = tokio::join!(world.start(&config), world.start(&config));
+    world
+        .wait_for_row("sent", "sms", "lost", |row| row.phase == Sent)
+        .await;
+    tokio::join!(workers.0.stop(), workers.1.stop());
+    assert_eq!(campaign.outcome("lost").await, (Sent, 1, 1));
+    assert_eq!(campaign.absent_keys().await, ["lost"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_parked_text_waits_for_a_later_message_and_is_resent_only_once() {
+    let campaign = Campaign::with_lost(&["lost"]).await;
+    for _ in 0..2 {
+        campaign.advance(16).await;
+        assert_eq!(campaign.resolve().await, NONE);
+    }
+    assert_eq!(campaign.outcome("lost").await, (Parked, 0, 0));
+    campaign.send(&["control"]).await;
+    campaign.fake.state().log_lag = 1;
+    assert_eq!(campaign.resolve().await, NONE, "the log is behind");
+    campaign.fake.state().log_lag = 0;
+    assert_eq!(campaign.resolve().await, ["lost"]);
+
+    campaign.fail_next(502);
+    campaign.send(&[]).await;
+    campaign.settle("second control").await;
+    assert_eq!(campaign.resolve().await, NONE);
+    assert_eq!(campaign.outcome("lost").await, (Sending, 1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lookup_after_the_listing_must_explain_every_record_to_the_recipient() {
+    let campaign = Campaign::with_lost(&["queued", "retryable", "filtered", "regular"]).await;
+    campaign.log(
+        "queued",
+        "Rewritten",
+        "https://short.example",
+        "queued",
+        None,
+    );
+    campaign.log("retryable", FROM, "retryable", "failed", Some(20500));
+    campaign.log(
+        "filtered",
+        FROM,
+        "https://short.example",
+        "failed",
+        Some(30007),
+    );
+    campaign.settle("regular/2").await;
+    assert_eq!(campaign.resolve().await, ["regular", "retryable"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_lookup_confirms_no_absence() {
+    let campaign = Campaign::with_lost(&["lost", "lookup-fails"]).await;
+    campaign.settle("control").await;
+    assert_eq!(campaign.resolve().await, ["lost"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_needs_the_setting_the_same_account_and_an_explanation_for_foreign_records() {
+    let mut campaign = Campaign::with_lost(&["lost"]).await;
+    campaign.log("somebody", "Billing", "Your invoice", "delivered", None);
+    campaign.settle("control").await;
+    let explained = format!("{ENABLED}\nother_senders = 'Billing'");
+    for settings in [
+        explained.replace("resend_absent = true", ""),
+        explained.replace("AC1", "AC2"),
+        explained.replace("other_senders", "shared_senders"),
+        format!("{explained}\ntrust_absence = 'never'"),
+    ] {
+        campaign.settings = settings;
+        assert_eq!(campaign.resolve().await, NONE, "{}", campaign.settings);
+    }
+    campaign.settings = explained;
+    assert_eq!(campaign.resolve().await, ["lost"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_history_of_a_text_can_leave_it_to_an_operator() {
+    let keys = [
+        "lost",
+        "old",
+        "in-gap",
+        "restored",
+        "moved",
+        "unrecorded",
+        "exhausted",
+        "no-scope",
+    ];
+    let campaign = Campaign::with_lost(&keys).await;
+    campaign.fail_next(200);
+    campaign.send(&["unclassified"]).await;
+    campaign.settle("control").await;
+    let changes = "update entry set phase = 'parked', parked_at = now(), due_at = null, doubt_cause = 'timeout'
+            where doubt_since is not null;
+        update entry set doubt_since = now() - interval '25 hours' where key = 'old';
+        update entry set doubt_generation = gap_generation() where key = 'in-gap';
+        update entry set doubt_since = now() - interval '3 hours' where key = 'restored';
+        insert into gap (since, until, sends_end, noticed_at, sign, done)
+            select at, at, at, at, 'declared', true from (select now() - interval '2 hours' as at) earlier;
+        update entry set sends = 2, possible_duplicates = 1 where key in ('moved', 'unrecorded');
+        insert into provider_request (notification_id, sends, provider, send_key, requested_at, ended_at, recorded_at, outcome)
+            select id, 1, 'spare', id, accepted_at, accepted_at, accepted_at, 'unknown' from entry where key = 'moved';
+        update entry set sends = 20 where key = 'exhausted';
+        update entry set owner = gen_random_uuid() where key = 'no-scope'";
+    execute(&campaign.world, changes).await;
+    assert_eq!(campaign.resolve().await, ["lost"]);
+    execute(&campaign.world, "delete from gap").await;
+    assert_eq!(campaign.resolve().await, ["lost", "restored"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_a_cancel_and_an_opt_out_stop_the_resend() {
+    let campaign = Campaign::with_lost(&["lost", "cancelled", "opted-out"]).await;
+    campaign.settle("control").await;
+    for target in ["--channel sms", "--provider sms"] {
+        campaign.operate(&format!("pause {target}")).await;
+        assert_eq!(campaign.resolve().await, NONE, "{target}");
+        campaign.operate(&format!("resume {target}")).await;
+    }
+    campaign
+        .operate("resolve cancelled --channel sms --cancel")
+        .await;
+    campaign
+        .operate(&format!("suppress add {}", recipient("opted-out")))
+        .await;
+    assert_eq!(campaign.resolve().await, ["lost"]);
+    campaign.send(&[]).await;
+    assert_eq!(campaign.outcome("lost").await, (Sent, 1, 1));
+    for key in ["cancelled", "opted-out"] {
+        assert_eq!(campaign.outcome(key).await, (Unconfirmed, 0, 0), "{key}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_with_references_decides_a_parked_message_once_a_later_one_is_listed() {
+    let world = World::with_short_intervals().await;
+    let mut channel =
+        Channel::new("sms", AtMostOnce, Supports::Lookup).setting("resolve_within = '1m'");
+    channel.provider_extra = "resend_absent = true".into();
+    let (config, lost) = (
+        world.config().channel(channel),
+        World::reference("sms", "lost"),
+    );
+    world.sandbox.script([(lost, vec![Fail500])]).await;
+    send(&world, &config, &["lost"]).await;
+    age_ledger(&world, 30).await;
+    let worker = world.start(&config).await;
+    world
+        .wait_for_row("parked", "sms", "lost", |row| row.phase == Parked)
+        .await;
+    world.publisher(&config).await.send("sms", "control").await;
+    let row = world
+        .wait_for_row("sent", "sms", "lost", |row| row.phase == Sent)
+        .await;
+    assert_eq!((row.sends, row.possible_duplicates), (2, 1));
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operators_listing_records_the_absence_of_open_and_of_resent_texts() {
+    let campaign = Campaign::with_lost(&["open", "resent"]).await;
+    let park =
+        "update entry set phase = 'parked', parked_at = now(), due_at = null where key = 'resent'";
+    execute(&campaign.world, park).await;
+    campaign
+        .operate("resolve resent --channel sms --resend")
+        .await;
+    campaign.settle("control").await;
+    let decide = "resolve --channel sms --proof-listing --rest resend --expect 1";
+    campaign.operate(&format!("{decide} --dry-run")).await;
+    assert_eq!(campaign.absent_keys().await, NONE);
+    campaign.operate(decide).await;
+    assert_eq!(campaign.absent_keys().await, ["open", "resent"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn continuous_runs_begin_at_the_first_request_and_accept_a_shared_sender() {
+    let mut campaign = Campaign::with_lost(&[]).await;
+    campaign.log("before", "Replaced", "Hello", "delivered", None);
+    campaign.advance(5).await;
+    campaign.settle("first").await;
+    campaign.log("after", FROM, "Hello", "delivered", None);
+    campaign.advance(16).await;
+    campaign.settings += &format!("\nreconcile_every = '1h'\nshared_senders = '{FROM}'");
+    let worker = campaign.world.start(&campaign.config()).await;
+    let report: String = wait_until("a result", async || {
+        let query = sqlx::query_scalar("select report::text from reconciliation");
+        query
+            .fetch_optional(&campaign.world.database.pool)
+            .await
+            .unwrap()
+    })
+    .await;
+    let report: Value = serde_json::from_str(&report).unwrap();
+    let counts = ["matched", "other_senders", "only_in_log"].map(|name| &report["counts"][name]);
+    assert_eq!(counts, [1, 1, 0], "{report}");
+    worker.stop().await;
+}
