@@ -237,7 +237,7 @@ impl ProofFile {
                     line.unresolved_to = reader.columns.to.as_ref().and_then(cell).map(Into::into);
                 }
                 let is_other = line.key.is_none()
-                    && line.failure.is_some()
+                    && line.failure.as_ref().is_some_and(|it| !it.opted_out)
                     && line
                         .to
                         .as_ref()

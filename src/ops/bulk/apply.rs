@@ -129,10 +129,11 @@ impl Applier<'_> {
             if page.is_empty() {
                 return Ok(());
             }
+            failures::record_opt_outs(self.ledger, &self.provider, &page).await?;
             let results = self.apply_page(&page).await?;
             let applied = results.iter().filter(|it| it.1 == ItemResult::Done);
             let applied: HashSet<u32> = applied.map(|it| it.0).collect();
-            failures::record(self.ledger, &self.provider, &page, &applied).await?;
+            failures::record_deliveries(self.ledger, &self.provider, &page, &applied).await?;
             self.ledger
                 .record_item_results(decision.id, &results)
                 .await?;
@@ -338,7 +339,10 @@ impl Applier<'_> {
         let decision = Decision::new(item.action, item.proof.clone(), item.provider_id.clone());
         let change = decide_checked(self.names, row, &decision, &self.decision.by, &self.reason)?;
         Ok(match &item.failure {
-            Some(failure) if item.action == Action::Close && failure.meaning().forbids_resend() => {
+            Some(failure)
+                if matches!(item.action, Action::Close | Action::Cancel)
+                    && failure.meaning().forbids_resend() =>
+            {
                 change.refused_in_log(&failure.clone().into())
             }
             Some(_) | None => change,

@@ -83,35 +83,42 @@ pub(super) fn own_senders(
         .collect()
 }
 
-/// Records the items' opt-outs, and the delivery states of those at the positions that are `done`. Idempotent.
-pub(super) async fn record(
+/// Suppresses the recipients who have opted out, whatever becomes of their items. Idempotent.
+pub(super) async fn record_opt_outs(
+    ledger: &Ledger,
+    provider: &str,
+    items: &[DecisionItem],
+) -> Result<(), LedgerError> {
+    let opt_outs = Vec::from_iter(items.iter().filter_map(|item| {
+        Some(ReceiptSuppression {
+            notification: item.id,
+            reason: SuppressionReason::OptedOut,
+            provider,
+            at: Some(item.failure.as_ref().filter(|it| it.opted_out)?.at),
+        })
+    }));
+    if !opt_outs.is_empty() {
+        ledger.suppress_recipients(&opt_outs).await?;
+    }
+    Ok(())
+}
+
+/// Records the failed deliveries of the items at the positions that are `done`. Idempotent.
+pub(super) async fn record_deliveries(
     ledger: &Ledger,
     provider: &str,
     items: &[DecisionItem],
     done: &HashSet<u32>,
 ) -> Result<(), LedgerError> {
-    let (mut receipts, mut opt_outs) = (Vec::new(), Vec::new());
-    for item in items {
-        let Some(failure) = &item.failure else {
-            continue;
-        };
-        if item.action == Action::Sent && done.contains(&item.position) {
-            receipts.push(IncomingReceipt {
-                provider: provider.into(),
-                receipt: as_receipt(&failure.clone().into(), failure.reference),
-            });
-        } else if failure.opted_out {
-            opt_outs.push(ReceiptSuppression {
-                notification: item.id,
-                reason: SuppressionReason::OptedOut,
-                provider,
-                at: Some(failure.at),
-            });
-        }
-    }
-    if !opt_outs.is_empty() {
-        ledger.suppress_recipients(&opt_outs).await?;
-    }
+    let receipts: Vec<IncomingReceipt> = items
+        .iter()
+        .filter(|item| item.action == Action::Sent && done.contains(&item.position))
+        .filter_map(|item| item.failure.as_ref())
+        .map(|failure| IncomingReceipt {
+            provider: provider.into(),
+            receipt: as_receipt(&failure.clone().into(), failure.reference),
+        })
+        .collect();
     if !receipts.is_empty() {
         let (ledger, metrics) = (ledger.clone(), Arc::new(Metrics::new()));
         ReceiptRecorder { ledger, metrics }

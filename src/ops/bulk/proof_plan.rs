@@ -96,11 +96,18 @@ impl FilePlan {
                 if action == Some(Action::Sent) && index < in_doubt {
                     plan.report.undelivered += 1;
                     verdict = file.line(line).map(|line| ExportVerdict::sent(file, line));
-                } else if matches!(row.phase, Phase::Sending | Phase::Parked)
-                    && action == Some(Action::Close)
+                } else if action == Some(Action::Close)
+                    && row.phase != Phase::Unconfirmed
+                    && row.in_doubt_since().is_some()
                 {
                     plan.report.blocked += 1;
-                    plan.decisions.push((row, Ok(Decision::Close)));
+                    // Cancelling a queued resend closes it too.
+                    let decision = if row.phase == Phase::Queued {
+                        Decision::Cancel
+                    } else {
+                        Decision::Close
+                    };
+                    plan.decisions.push((row, Ok(decision)));
                     continue;
                 }
             }
@@ -296,6 +303,8 @@ pub(crate) struct ProofReport {
     pub blocked: usize,
     /// Marked as sent, with a failed delivery.
     pub undelivered: usize,
+    /// Failed lines with an opt-out that the decision does not record.
+    pub other_opt_outs: usize,
     /// What the decision records besides the phase.
     #[serde(skip)]
     pub failures: BTreeMap<Uuid, LogRecord>,

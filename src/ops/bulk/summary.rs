@@ -283,6 +283,12 @@ impl ProofReport {
                  skips them, and the channel's `resend` setting applies.\n"
             );
         }
+        if let count @ 1.. = self.other_opt_outs {
+            text += &format!(
+                "It has {count} opt-outs that this decision does not record. Before you resend or resume, compare the \
+                 same log with `nuncio reconcile --full`, which records those of all your messages.\n"
+            );
+        }
         if !self.sent_twice.is_empty() {
             text += &format!(
                 "It lists {} notifications more than once: they were sent twice.\n",

@@ -317,6 +317,26 @@ async fn a_failed_line_is_judged_by_its_code_and_no_resend_bypasses_an_opt_out()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_opt_out_in_an_export_stops_the_resend_of_another_text_to_that_person() {
+    let to = "+442079460011";
+    let (page, export) = twilio_log(&[
+        (to, "First", "failed", 20500, 0),
+        (to, "Second", "failed", 21610, 0),
+        ("+442079460012", "Other", "failed", 21610, 0),
+    ]);
+    let account = Account::open("sms", TWILIO, page).await;
+    account.insert(Uuid::new_v4(), to, "First", None).await;
+    let rename = sqlx::query("update entry set key = 'first'");
+    rename.execute(&account.world.database.pool).await.unwrap();
+    account.insert(Uuid::new_v4(), to, "Second", None).await;
+    let output = account
+        .resolve(&export, "--rest resend --yes --expect 2")
+        .await;
+    assert_eq!(output["file"]["other_opt_outs"], 1);
+    assert_eq!(account.world.row("c", "first").await.phase, Phase::Parked);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sendgrids_export_is_matched_by_id_and_has_its_events() {
     let day = noon().format("%F").to_string();
     let export = include_str!("../ops/exports/sendgrid-sparse-first-lines.csv");
