@@ -786,11 +786,11 @@ CREATE FUNCTION public.notification_error(of_id uuid, of_attempt integer, phase 
     left join lateral (
         select reason, code from error_detail
         -- Spares the lookup for nearly all notifications.
-        where (is_delivery or phase in ('failed', 'suppressed'))
+        where (is_delivery or phase in ('failed', 'suppressed', 'unconfirmed'))
             and notification_id = of_id and status = s.status and at = s.at and attempt <= of_attempt
         order by attempt desc, code limit 1
     ) d on true
-    -- Only a deferred email has a detail for `forwarded`.
+    -- Only a deferred email has a detail for `forwarded`, and only a logged refusal for `unconfirmed`.
     where s.status in ('undelivered', 'bounced', 'complained', 'failed', 'suppressed', 'expired') or d.reason is not null
 $$;
 
@@ -1627,12 +1627,22 @@ CREATE TABLE public.credentials_test (
     tested_at timestamp with time zone DEFAULT '-infinity'::timestamp with time zone NOT NULL,
     rejected_since timestamp with time zone,
     restriction text,
-    restricted_since timestamp with time zone
+    restricted_since timestamp with time zone,
+    api_test_due_at timestamp with time zone,
+    api_known_until timestamp with time zone,
+    api_passes_needed integer,
+    api_up_since timestamp with time zone
 );
 
 ALTER TABLE ONLY public.credentials_test REPLICA IDENTITY FULL;
 
 COMMENT ON TABLE public.credentials_test IS 'The last test of each provider''s credentials. It never affects routing.';
+
+COMMENT ON COLUMN public.credentials_test.api_known_until IS 'The last test of the API says nothing after this time.';
+
+COMMENT ON COLUMN public.credentials_test.api_passes_needed IS 'The API counts as down until this many more tests pass in a row.';
+
+COMMENT ON COLUMN public.credentials_test.api_up_since IS 'When the first test passed after the last failed one.';
 
 CREATE TABLE public.decided (
     decision_id bigint NOT NULL,
@@ -1646,7 +1656,9 @@ CREATE TABLE public.decided (
     provider_id text,
     outcome text,
     why text,
-    last_request_at timestamp with time zone
+    last_request_at timestamp with time zone,
+    logged_failure text,
+    absent_at timestamp with time zone
 )
 WITH (fillfactor='80');
 
@@ -1655,6 +1667,8 @@ ALTER TABLE ONLY public.decided REPLICA IDENTITY FULL;
 COMMENT ON TABLE public.decided IS 'The notifications of each bulk decision: their previewed state and the outcome.';
 
 COMMENT ON COLUMN public.decided.outcome IS 'done, moved (changed since the preview) or refused. Null until processed.';
+
+COMMENT ON COLUMN public.decided.logged_failure IS 'The failure that the provider''s export or listing reports, as JSON: its status, code and time. No recipient or content.';
 
 CREATE TABLE public.decision (
     id bigint NOT NULL,
@@ -2445,6 +2459,7 @@ CREATE TABLE public.provider_request (
     wait text,
     waiting_since timestamp with time zone,
     absent_at timestamp with time zone,
+    resent_absent_at timestamp with time zone,
     CONSTRAINT pending_request_is_due CHECK (((outcome <> 'pending'::text) OR (due_at IS NOT NULL))),
     CONSTRAINT reason_exactly_for_a_delivery_resend CHECK (((resend_reason IS NOT NULL) = (sends = 0))),
     CONSTRAINT request_is_whole CHECK (((num_nulls(provider, send_key, requested_at, ended_at) = 0) OR ((num_nulls(provider, send_key, requested_at, ended_at) = 4) AND (outcome = ANY (ARRAY['pending'::text, 'not_sent'::text])))))
@@ -2785,10 +2800,20 @@ CREATE TABLE public.recovery_wait (
     attempt integer NOT NULL,
     checks integer NOT NULL,
     spares text[] NOT NULL,
-    delay interval NOT NULL
+    delay interval NOT NULL,
+    deadline timestamp with time zone,
+    has_resend boolean,
+    awaits_api boolean,
+    api_up_since timestamp with time zone
 );
 
-COMMENT ON TABLE public.recovery_wait IS 'Notifications in doubt whose next resend comes sooner if a provider accepts messages again.';
+COMMENT ON TABLE public.recovery_wait IS 'Notifications in doubt that wait for a resend: its deadline, and what brings it forward.';
+
+COMMENT ON COLUMN public.recovery_wait.deadline IS 'Infinity if the resend has no deadline. Null if an earlier release wrote the row.';
+
+COMMENT ON COLUMN public.recovery_wait.awaits_api IS 'The return of the provider''s API ends the wait.';
+
+COMMENT ON COLUMN public.recovery_wait.api_up_since IS 'The last return of the API that the resolver has considered.';
 
 CREATE TABLE public.refusal (
     notification_id uuid NOT NULL,
@@ -2902,7 +2927,9 @@ CREATE TABLE public.resolver_progress (
     seconds double precision NOT NULL,
     updated_at timestamp with time zone DEFAULT now() NOT NULL,
     listed_due_by timestamp with time zone,
-    lookups_held_until timestamp with time zone
+    lookups_held_until timestamp with time zone,
+    absence_listed_at timestamp with time zone,
+    absence_paused_until timestamp with time zone
 );
 
 COMMENT ON TABLE public.resolver_progress IS 'How fast resolvers check the notifications in doubt at each provider.';
