@@ -422,6 +422,8 @@ impl<'p> Assignment<'p> {
                 _ => rest.extend(group.records),
             }
         }
+        // Grouping leaves them in a random order, which findings would show.
+        rest.sort_by_key(|index| (records[*index].at, &records[*index].provider_id));
         let unverifiable = self.periods_without_text(&slots);
         let mut awaited: HashMap<String, Vec<&Slot>> = HashMap::new();
         for slot in open.iter().filter(|slot| {
