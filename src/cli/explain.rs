@@ -207,6 +207,7 @@ fn render(explanation: &Explanation) -> String {
         explanation.details(),
         &explanation.history,
         explanation.content.as_ref(),
+        Some(explanation.log_may_decide),
     );
     for remark in explanation.remarks() {
         text += &format!("\n{remark}\n");
@@ -230,6 +231,7 @@ pub(super) fn render_details(
     details: Vec<(&str, RichText)>,
     lines: &[HistoryEntry],
     content: Option<&Content>,
+    log_may_decide: Option<bool>,
 ) -> String {
     let (key, channel) = (format::key(&row.key), format::name(&row.channel));
     let mut text = format!("{key} on {channel}\n");
@@ -284,7 +286,7 @@ pub(super) fn render_details(
     }
     text += "\nStatus\n";
     text.extend(
-        status_lines(row, requests)
+        status_lines(row, requests, log_may_decide)
             .iter()
             .map(|line| format!("  {line}\n")),
     );

@@ -536,14 +536,23 @@ fn resends(
     }
     if let Some(times) = pauses.optional("again_at", resend_times) {
         (resends.again_at, resends.max) = (times, 1 + times.len() as u32);
-        if resends.within.is_none_or(|within| within >= times[0]) {
+        if policy != Some(Policy::AtMostOnce)
+            && resends.within.is_none_or(|within| within >= times[0])
+        {
+            let within = resends.within.map_or("not set".to_owned(), format_duration);
             pauses.error(
                 "again_at",
-                "needs a shorter resend.within, which is the time of the first resend",
+                format!("needs a shorter resend.within for the first resend, and that is {within}"),
             );
         }
         if max.is_some_and(|max| max != resends.max) {
-            pauses.error("again_at", format!("makes {} resends with the first: remove max_possible_duplicates, which differs", resends.max));
+            pauses.error(
+                "again_at",
+                format!(
+                    "already sets the number of resends to {}: remove max_possible_duplicates",
+                    resends.max
+                ),
+            );
         }
     }
     resends.undelivered = pauses.optional("undelivered", boolean).unwrap_or_default();
@@ -564,6 +573,7 @@ fn resends(
     };
     for (key, is_set) in [
         ("within", resends.within.is_some()),
+        ("again_at", !resends.again_at.is_empty()),
         ("after_error", resends.after_error.is_some()),
         ("undelivered", resends.undelivered),
         ("undelivered_after", resends.undelivered_after.is_some()),

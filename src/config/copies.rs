@@ -94,7 +94,7 @@ fn describe_counted_copies(channel: &Channel, heading: &str) -> Vec<String> {
     }
     lines.extend(channel.resends.after_error.map(|after| {
         format!(
-            "after an error response, the first counted copy is sent after {}",
+            "after an error response, one more resend comes first, after {}",
             format_duration(after)
         )
     }));

@@ -247,7 +247,7 @@ impl Resolver {
                 Some(_) => return Ok(None),
             };
         let description = format!(
-            "listed the log of {name}, which shows later messages but not this one, {decision}"
+            "listed the log of {name}, which shows later messages but no send of this one, {decision}"
         );
         let from = if row.history.is_parked {
             Phase::Parked

@@ -290,7 +290,9 @@ async fn decide_one(
             let history = ledger.history(row.id).await?;
             let requests = RequestList::read(ledger, &row).await?;
             let details = details(&row, &requests, &history);
-            terminal.print(&render_details(&row, &requests, details, &history, None))?;
+            terminal.print(&render_details(
+                &row, &requests, details, &history, None, None,
+            ))?;
             for warning in warnings {
                 terminal.print(&format!("\n{warning}\n"))?;
             }

@@ -16,6 +16,8 @@ use super::status::OVERDUE_AFTER;
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::suppress::{SUPPRESSED, blocks};
 use crate::config::ConfiguredNames;
+use crate::domain::evidence::absent_resend::AbsenceCase;
+use crate::domain::evidence::capability::Capability;
 use crate::domain::message::notification::{Content, Kind, RenderedBy};
 use crate::domain::phase::Phase;
 use crate::domain::recipient::mailbox;
@@ -70,12 +72,47 @@ fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
         .collect()
 }
 
+/// Whether `resend_absent` may still send a parked row. A command may lack the provider's secrets, so this assumes that
+/// its account has not changed.
+async fn log_may_decide(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    row: &Row,
+) -> Result<bool, LedgerError> {
+    let provider = names
+        .providers
+        .get(&row.provider)
+        .filter(|it| it.resends_absent() && row.phase == Phase::Parked);
+    let Some((provider, channel)) = provider.zip(names.channels.get(&row.channel)) else {
+        return Ok(false);
+    };
+    let candidate = ledger
+        .absence_candidates(&row.provider, &[], &[row.id])
+        .await?
+        .pop();
+    Ok(candidate.is_some_and(|candidate| {
+        let case = AbsenceCase {
+            history: candidate.history,
+            policy: channel.policy,
+            max_sends: channel.max_sends,
+            max_possible_duplicates: channel.resends.max,
+            capability: provider.capability.unwrap_or(Capability::NONE),
+            trust_absence: provider.trust_absence,
+            listing_settle: std::time::Duration::ZERO,
+            is_in_scope: candidate.scope.is_some(),
+        };
+        case.decides_in().is_ok()
+    }))
+}
+
 /// A notification, its history, and the circumstances that affect it.
 pub(crate) struct Explanation {
     pub row: Row,
     pub requests: RequestList,
     pub history: Vec<HistoryEntry>,
     pub has_channel: bool,
+    /// See [`log_may_decide`].
+    pub log_may_decide: bool,
     /// Present only if an operator asked to see it. The recipient is then shown unmasked.
     pub content: Option<Content>,
     circumstances: Circumstances,
@@ -210,6 +247,7 @@ impl Explanation {
             },
         };
         Ok(Self {
+            log_may_decide: log_may_decide(ledger, names, &row).await?,
             requests,
             history: ledger.history(row.id).await?,
             has_channel: names.channels.contains_key(&row.channel),
@@ -281,7 +319,7 @@ impl Explanation {
             row: row_json,
             circumstances: &self.circumstances,
             send_keys: (1..=row.generation).map(|n| row.send_key(n)).collect(),
-            standing: status::status_lines(row, &self.requests),
+            standing: status::status_lines(row, &self.requests, Some(self.log_may_decide)),
             history: (self.history.iter().map(|line| HistoryJson::new(line, row))).collect(),
             commands: actions.iter().filter_map(|one| one.command(row)).collect(),
             content: self.content.as_ref(),

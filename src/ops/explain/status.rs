@@ -13,8 +13,13 @@ use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 use crate::output::terminal::shell_quote;
 
-/// The status and its reasons, as lines of one or two sentences.
-pub(crate) fn status_lines(row: &Row, requests: &RequestList) -> Vec<RichText> {
+/// The status and its reasons, as lines of one or two sentences. `log_may_decide`: whether `resend_absent` may still
+/// send it, if the caller knows.
+pub(crate) fn status_lines(
+    row: &Row,
+    requests: &RequestList,
+    log_may_decide: Option<bool>,
+) -> Vec<RichText> {
     let settled = |what: &str, rest: &str| {
         let at = row.settled_at.map(|at| RichText::ago(at, row.now));
         text![what, " at ", at.unwrap_or_default(), rest]
@@ -22,7 +27,7 @@ pub(crate) fn status_lines(row: &Row, requests: &RequestList) -> Vec<RichText> {
     let mut lines = match row.phase {
         Phase::Queued => queued(row),
         Phase::Sending => sending(row),
-        Phase::Parked => parked(row, requests),
+        Phase::Parked => parked(row, requests, log_may_decide),
         Phase::Sent
             if row.has_failed_delivery()
                 || matches!(
@@ -179,8 +184,13 @@ fn sending(row: &Row) -> Vec<RichText> {
     lines
 }
 
-fn parked(row: &Row, requests: &RequestList) -> Vec<RichText> {
-    let decide = if requests.absence(row).is_some() {
+fn parked(row: &Row, requests: &RequestList, log_may_decide: Option<bool>) -> Vec<RichText> {
+    let decide = if log_may_decide.is_none() {
+        "It waits for an operator's decision, or for the provider's log to settle it. It may still be sent."
+    } else if log_may_decide == Some(true) {
+        "nuncio may still resend it within a day of its request, once the provider's log shows a later message \
+         (`resend_absent`). You can decide sooner. Close it before you publish it under another key."
+    } else if requests.absence(row).is_some() {
         "nuncio does not resend on that evidence alone. An operator must decide."
     } else {
         "nuncio cannot find out whether it was sent. An operator must decide."
@@ -329,6 +339,12 @@ pub(crate) fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
             let wait = "You can wait: the resolver settles it, or parks it for you if it cannot.";
             vec![advice(wait), sent, close]
         }
+        Phase::Unconfirmed if row.is_refused_in_log() => vec![
+            action("sent", "If you now have proof that it was sent:"),
+            advice(
+                "Publish it under a new key only if the reason for the refusal no longer applies.",
+            ),
+        ],
         Phase::Unconfirmed => vec![
             action("sent", "If you now have proof that it was sent:"),
             advice("To send it after all, publish it under a new key."),

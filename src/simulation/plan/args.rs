@@ -231,7 +231,12 @@ impl PlanArgs {
             provider: provider.name.to_string(),
             trust_absence: provider.trust_absence,
             resends: channel.resends,
-            resends_absent: provider.resends_absent(),
+            // A message that expires before the log has settled is never resent.
+            resends_absent: provider.resends_absent()
+                && self
+                    .expires_after
+                    .zip(capability.look_up.times())
+                    .is_none_or(|(lifetime, (settle, _))| settle < lifetime),
         });
     }
 

@@ -203,6 +203,14 @@ async fn a_parked_text_waits_for_a_later_message_and_is_resent_only_once() {
         assert_eq!(campaign.resolve().await, NONE);
     }
     assert_eq!(campaign.outcome("lost").await, (Parked, 0, 0));
+    let explained = campaign
+        .world
+        .nuncio(&campaign.config(), &["explain", "lost"])
+        .await;
+    assert!(
+        explained.stdout.contains("may still resend it"),
+        "{explained:?}"
+    );
     campaign.send(&["control"]).await;
     campaign.fake.state().log_lag = 1;
     assert_eq!(campaign.resolve().await, NONE, "the log is behind");
