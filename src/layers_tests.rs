@@ -56,7 +56,7 @@ fn a_module_imports_only_those_after_it_in_the_list_of_layers() {
     {
         let text = std::fs::read_to_string(&file).expect("a text");
         let file = file
-            .strip_prefix(&root)
+            .strip_prefix(root)
             .expect("in the package")
             .display()
             .to_string();

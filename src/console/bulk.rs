@@ -135,12 +135,12 @@ async fn plan_page(
     let request = BulkRequest {
         filter,
         action: match form.get("decision") {
-            Some("proof_file") => BulkAction::ByFile(proof_file(form)?),
-            Some("proof_listing") => BulkAction::ByFile(ProofRequest::listing(
+            Some("proof_file") => BulkAction::ByFile(Box::new(proof_file(form)?)),
+            Some("proof_listing") => BulkAction::ByFile(Box::new(ProofRequest::listing(
                 console.logs.clone(),
                 form.get("proof_complete") == Some("yes"),
                 optional(form, "rest", RestAction::parse)?.unwrap_or_default(),
-            )),
+            ))),
             _ => BulkAction::All(decision(form, None)?),
         },
         again: form.get("again").is_some(),

@@ -366,7 +366,7 @@ impl Scenario {
             within: self.deadline.map(ticks),
             after_error: self.after_error.map(ticks),
             again_at: ResendTimes::new(self.again_at.map(ticks).as_slice())
-                .expect("one time ascends"),
+                .unwrap_or(ResendTimes::NONE),
             ..Resends::DEFAULT
         }
     }

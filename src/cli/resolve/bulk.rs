@@ -269,13 +269,13 @@ async fn request(
     let request = BulkRequest {
         filter,
         action: match &args.action.proof_file {
-            Some(paths) => BulkAction::ByFile(args.file.read(paths, terminal)?),
+            Some(paths) => BulkAction::ByFile(Box::new(args.file.read(paths, terminal)?)),
             None if args.action.proof_listing => {
                 let client =
                     Client::new().map_err(|error| OpsError::Unreachable(error.to_string()))?;
-                BulkAction::ByFile(args.file.listing(
+                BulkAction::ByFile(Box::new(args.file.listing(
                     ProviderLogs::new(&config()?, ledger, client).with_dry_run(args.shared.dry_run),
-                ))
+                )))
             }
             None => BulkAction::All(args.decision()),
         },

@@ -48,7 +48,7 @@ pub(crate) enum BulkAction {
     /// The same decision for every notification.
     All(Decision),
     /// A provider's export or listing decides which were sent.
-    ByFile(ProofRequest),
+    ByFile(Box<ProofRequest>),
 }
 
 pub(crate) struct BulkPlan {

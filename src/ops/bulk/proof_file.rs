@@ -46,7 +46,7 @@ pub(crate) struct ProofRequest {
 pub(crate) enum ProofSource {
     /// Several only for a relay's log. Reading consumes them, which frees an upload's memory.
     Files(Mutex<Vec<ProofContent>>),
-    Listing(ProviderLogs),
+    Listing(Box<ProviderLogs>),
 }
 
 pub(crate) type ProofContent = Box<dyn BufRead + Send>;
@@ -56,7 +56,7 @@ impl ProofRequest {
     pub(crate) fn listing(logs: ProviderLogs, is_complete: bool, rest: RestAction) -> Self {
         Self {
             name: "the provider's log".to_owned(),
-            source: ProofSource::Listing(logs),
+            source: ProofSource::Listing(Box::new(logs)),
             hints: ProofOptions {
                 is_complete,
                 ..ProofOptions::default()

@@ -243,7 +243,13 @@ async fn plan_takes_the_settings_of_a_channel_unless_options_override_them() {
         "{limits} --margin 24s --act-after 44s --dedupe replay:24h --look-up by-reference:5m,30d \
          --resend-within 20s --resend-after-error 4s --expires-after 10m"
     );
-    assert_eq!(plan("--channel sms-codes").await, plan(&codes).await);
+    let listed = plan("--channel sms-codes").await.to_string();
+    assert!(listed.contains("after 20s, 80s, 5m, 455s"), "{listed}");
+    // Another number of resends replaces the purpose's list.
+    assert_eq!(
+        plan("--channel sms-codes --max-possible-duplicates 3").await,
+        plan(&codes).await
+    );
     assert_eq!(
         plan("--channel sms-no-dedupe --look-up none").await,
         plan(&format!("{limits} --margin 10s --act-after 16s")).await

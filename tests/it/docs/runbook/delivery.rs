@@ -176,11 +176,10 @@ pub async fn the_budget_is_nearly_used(system: &mut System) {
 }
 
 pub async fn no_resolver_reconciles(system: &mut System) {
-    let section = "[providers.gateway]\n";
     edit_config(
         system,
-        section,
-        &format!("{section}reconcile_every = \"10m\"\n"),
+        "reconcile_every = false",
+        "reconcile_every = \"10m\"",
     );
     record_reconciliation(&system.ledger, "gateway", 90, json!({})).await;
 }
