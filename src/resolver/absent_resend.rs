@@ -261,7 +261,9 @@ impl Resolver {
             .unless_expired()
             .note("resolver", "decision", description.clone());
         let is_applied = if change.possible_duplicate {
-            ledger.resend_absent(&decided, listed_at).await?
+            ledger
+                .resend_absent(&decided, row.requests.1, listed_at)
+                .await?
         } else {
             ledger.apply(&[decided]).await?.contains(&id)
         };

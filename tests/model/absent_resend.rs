@@ -18,6 +18,8 @@ const WHO: &str = "listing";
 pub struct AbsentResend {
     attempt: u8,
     from: Phase,
+    /// A lower bound of the age of the last request. A late outcome resets that age.
+    last_request: i8,
     change: Change,
 }
 
@@ -25,7 +27,10 @@ pub struct AbsentResend {
 pub fn is_fenced_out(state: &State) -> bool {
     let pending = state.absent_resend.zip(state.row);
     pending.is_some_and(|(resend, row)| {
-        state.expired || row.proved || (row.attempt, row.phase) != (resend.attempt, resend.from)
+        state.expired
+            || row.proved
+            || row.last_request < resend.last_request
+            || (row.attempt, row.phase) != (resend.attempt, resend.from)
     })
 }
 
@@ -60,6 +65,7 @@ fn prove(steps: &mut Steps<'_>, row: Row) {
     next.absent_resend = Some(AbsentResend {
         attempt: row.attempt,
         from: row.phase,
+        last_request: row.last_request.min(1),
         change: case.resend(),
     });
     steps.add(WHO, "lacks the message", is_shown.into(), next);

@@ -156,11 +156,22 @@ impl Ledger {
     pub async fn resend_absent(
         &self,
         resend: &Move,
+        last_request_at: DateTime<Utc>,
         listed_at: DateTime<Utc>,
     ) -> Result<bool, LedgerError> {
         let moves = serde_json::json!([resend.row()]).to_string();
         self.run(async |connection| {
             let mut transaction = connection.begin().await?;
+            // A late worker records its outcome under the same attempt, so the move's own fence misses it.
+            let unchanged = sqlx::query_scalar!(
+                "select id from entry where id = $1 and last_request_at = $2 for no key update",
+                resend.id(),
+                last_request_at,
+            );
+            if unchanged.fetch_optional(&mut *transaction).await?.is_none() {
+                transaction.rollback().await?;
+                return Ok(false);
+            }
             let moved = sqlx::query_file!("src/ledger/transition/apply.sql", moves, None::<String>, false);
             let is_moved = moved.fetch_optional(&mut *transaction).await?.is_some();
             if is_moved {

@@ -203,6 +203,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
                 "entry_pkey",
                 "history_of_notification",
                 "last_acceptance_pkey",
+                "lost_claim_at",
                 "pinned_resend_pkey",
                 "process_scope_pkey",
                 "provider_request_pkey",
@@ -215,8 +216,8 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
             "taking over, {mode}"
         );
         assert_eq!(
-            indexes(&mut session, &statement("with candidate as not"), 1).await,
-            set(&["entry_tried", "last_acceptance_pkey"]),
+            indexes(&mut session, &statement("/* rank the backlog */"), 1).await,
+            set(&["entry_tried", "recovery_wait_pkey"]),
             "ranking the backlog, {mode}"
         );
         assert_eq!(
@@ -370,7 +371,7 @@ async fn due_row_queries_avoid_the_phase_index_despite_stale_statistics() {
     for part in [
         "/* poll */",
         "/* take due rows */",
-        "due as not materialized",
+        "), due as not materialized",
         "where sends = 0 and (send_at",
         "as \"expire!\"",
         "w.minutes, w.counts",

@@ -1,8 +1,12 @@
 //! `resend_absent` at a Twilio mock, whose listing omits its queue, and at a log with references.
 
 use chrono::{DateTime, TimeDelta};
+use nuncio::domain::change::Change;
+use nuncio::domain::evidence::resolve::Verdict;
 use nuncio::domain::phase::Phase::{self, Parked, Queued, Sending, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::send::outcome::Doubt;
+use nuncio::ledger::transition::Move;
 use nuncio::simulation::sandbox::Fault::Fail500;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
@@ -393,4 +397,28 @@ async fn continuous_runs_begin_at_the_first_request_and_accept_a_shared_sender()
     let counts = ["matched", "other_senders", "only_in_log"].map(|name| &report["counts"][name]);
     assert_eq!(counts, [1, 1, 0], "{report}");
     worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outcome_that_a_late_worker_records_after_the_proof_prevents_the_resend() {
+    let campaign = Campaign::with_lost(&["lost"]).await;
+    let ledger = crate::ledger::open(&campaign.world, 1);
+    let row = ledger
+        .absence_candidates("sms", &["sms"], &[])
+        .await
+        .unwrap()
+        .remove(0);
+    let change = Change::resolved(
+        &Verdict::SendAgain { new_key: false },
+        Doubt::ServerError,
+        false,
+    );
+    let resend = Move::of(row.id, row.attempt, Sending, change).unwrap();
+    let ended = row.requests.1;
+    for (seen, applies) in [(ended - TimeDelta::seconds(1), false), (ended, true)] {
+        assert_eq!(
+            ledger.resend_absent(&resend, seen, ended).await.unwrap(),
+            applies
+        );
+    }
 }
