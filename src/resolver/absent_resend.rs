@@ -1,7 +1,7 @@
 //! `resend_absent`: resends a notification in doubt, once, if the provider's settled log lacks it.
 //!
 //! This also acts under at-most-once, so it takes three proofs, none of which a setting can waive: the notification's
-//! [history](AbsenceCase), a complete [listing](Absences::prove), and then a lookup. No row is held meanwhile. The write is
+//! [history](AbsenceCase), a complete listing (`Absences::prove`), and then a lookup. No row is held meanwhile. The write is
 //! fenced, and the worker that sends the resend applies the gate again.
 
 use std::sync::Arc;
