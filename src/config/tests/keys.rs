@@ -64,7 +64,7 @@ fn reference_rows() -> BTreeMap<String, &'static str> {
     let mut rows = BTreeMap::new();
     for section in crate::manual::page(REFERENCE).split("\n## ") {
         let prefix = match section.lines().next() {
-            Some("Global keys") => "",
+            Some("Global settings") => "",
             Some("`[channels.NAME]`") => "channels.NAME.",
             Some("`[providers.NAME]`") => "providers.NAME.",
             _ => continue,

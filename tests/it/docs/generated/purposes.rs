@@ -9,7 +9,7 @@ fn the_purposes_page_is_current() {
     let mut page = String::new();
     for (name, purpose) in Purpose::NAMES {
         page += &format!("\n### {name}\n");
-        page += &table_header(&["key", "value", "only if"]);
+        page += &table_header(&["setting", "value", "only if"]);
         for it in purpose.values() {
             let value = match it.preset {
                 Preset::Text(text) => format!("`{text:?}`"),
