@@ -11,19 +11,9 @@ use crate::provider::email::EmailFeature;
 use crate::provider::facts::SuppressionScope;
 use crate::section::values::format_duration;
 
-/// What an earlier `nuncio init` wrote, as TOML, and the effect of removing it.
-#[rustfmt::skip]
-const REPLACED_VALUES: [(Purpose, &str, &str, &str); 4] = [
-    (Purpose::Codes, "policy", r#""at-most-once""#, "a code in doubt is then resent, and may arrive twice"),
-    (Purpose::Codes, "per_recipient", r#""5/h""#, "fewer people are then locked out, and one recipient can cost three times as much"),
-    (Purpose::Codes, "resend.latest_only", "true", "`latest_only` includes it, and also drops older messages that were never sent"),
-    (Purpose::Transactional, "per_recipient", r#""20/h""#, "no message is then dropped, not even in a producer's loop"),
-];
-
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let of_file = [
         missing_purposes,
-        replaced_values,
         missing_protections,
         unused_listings,
         short_timeouts,
@@ -40,6 +30,8 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         .iter()
         .filter_map(|advise| advise(config))
         .chain(of_channels)
+        .chain(config.channels.iter().filter_map(|it| visible_copies(it)))
+        .chain(config.channels.iter().filter_map(|it| lost_schedule(it)))
         .collect()
 }
 
@@ -70,25 +62,8 @@ fn missing_purposes(config: &Config) -> Option<String> {
     Some(format!(
         "no `purpose` on {names}: set \"codes\", \"transactional\" or \"marketing\" to get its protections, or \
          `purpose = false`. A purpose may send counted duplicates, erase content, drop reset links or messages over a \
-         limit, and change the bytes of a waiting request: see docs/reference/purposes.md"
-    ))
-}
-
-fn replaced_values(config: &Config) -> Option<String> {
-    let found = REPLACED_VALUES
-        .iter()
-        .filter_map(|(purpose, key, value, effect)| {
-            let channels = config.channels.iter().filter(|it| {
-                it.purpose == Some(*purpose)
-                    && (*key != "resend.latest_only" || it.latest_only)
-                    && it.effective.get(key).to_string().as_str() == *value
-            });
-            let names = list(channels.map(|it| it.name.to_string()), ", ")?;
-            Some(format!("`{key} = {value}` from {names} ({effect})"))
-        });
-    let found = list(found, "; ")?;
-    Some(format!(
-        "values that an earlier `nuncio init` wrote override those of the purpose: remove {found}"
+         limit, and change the bytes of a waiting request. Your own settings override it, so also review `policy`, \
+         `per_recipient` and `resend.latest_only`: see docs/reference/purposes.md"
     ))
 }
 
@@ -184,6 +159,39 @@ fn short_timeouts(config: &Config) -> Option<String> {
     ))
 }
 
+/// The setting only permits private copies where a provider cannot do otherwise, but its name suggests more.
+fn visible_copies(channel: &Channel) -> Option<String> {
+    let shows_all = channel.providers.iter().all(|it| it.facts.sends_mime);
+    (shows_all && channel.effective.get("private_copies") == true).then(|| {
+        format!(
+            "`private_copies = true` hides nobody on channel {}: all of its providers can show To and Cc, so recipients \
+             see each other. To hide them, put them in `bcc` or send separate messages, and remove the setting",
+            channel.name
+        )
+    })
+}
+
+/// A file that limits the number of resends has chosen to do without the purpose's list. One that sets a time has not.
+fn lost_schedule(channel: &Channel) -> Option<String> {
+    let settings = &channel.effective;
+    let is_lost = settings.left_out.get("resend.again_at") == Some(&Condition::NoOwnSchedule);
+    let is_chosen = [
+        "max_possible_duplicates",
+        "max_sends",
+        "resend.first",
+        "resend.longest",
+    ]
+    .iter()
+    .any(|name| settings.is_explicit(name));
+    (is_lost && !is_chosen).then(|| {
+        format!(
+            "channel {} sets the time of its first resend, so its purpose's later times do not apply, and a second resend \
+             can wait for an hour: list the times in `resend.again_at`, or set it to `false`",
+            channel.name
+        )
+    })
+}
+
 fn for_codes(channel: &Channel) -> Vec<String> {
     let (name, settings) = (&channel.name, &channel.effective);
     let mut warnings = Vec::new();
@@ -216,6 +224,12 @@ fn for_codes(channel: &Channel) -> Vec<String> {
 fn for_marketing(channel: &Channel) -> Vec<String> {
     let name = &channel.name;
     let mut warnings = Vec::new();
+    if channel.ignores_suppression {
+        warnings.push(format!(
+            "channel {name} is for marketing and has `ignores_suppression = true`, so its campaigns also go to people who \
+             have opted out: remove that setting"
+        ));
+    }
     let unmet = channel.effective.left_out.get("one_click_unsubscribe");
     // A vendor's stream for campaigns adds its own unsubscribe headers.
     let has_vendor_links = channel.providers.iter().all(|provider| {

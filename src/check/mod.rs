@@ -199,7 +199,11 @@ pub(crate) async fn test_alerts(config: &Config, should_post: bool, report: &mut
 fn guarantees(channel: &Channel) -> ChannelGuarantees {
     let providers = channel.providers.iter().map(|provider| ProviderGuarantees {
         name: provider.name.to_string(),
-        in_doubt: describe_capability(&provider.adapter.capability(), channel.policy),
+        in_doubt: describe_capability(
+            &provider.adapter.capability(),
+            channel.policy,
+            provider.resends_absent(),
+        ),
         request_timeout: timeout::effective(provider),
     });
     // Keys for email or for rules are not missing from a channel without them.

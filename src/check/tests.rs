@@ -188,20 +188,25 @@ fn a_free_listing_is_advised_until_the_file_decides_about_it() {
 fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_value() {
     let old = "policy = 'at-most-once'\nper_recipient = '5/h'\nignores_suppression = true";
     #[rustfmt::skip]
-    let table: [(_, _, &[&str]); 21] = [
+    let table: [(_, _, &[&str]); 26] = [
         ("sms - twilio", old, &["no `purpose` on c", "`request_timeout = \"24s\"` on twilio."]),
         ("sms false twilio vonage", old, &[]),
         ("email false timed", old, &[]),
         ("sms 'transactional' twilio", "lease = '20s'", &["`lease` must exceed 29s"]),
-        ("sms 'codes' twilio", old, &["may arrive twice); `per_recipient = \"5/h\"` from c"]),
+        ("sms 'codes' twilio", old, &[]),
         ("sms 'transactional' twilio", old, &[]),
-        ("sms 'transactional' twilio", "per_recipient = '20/h'", &["remove `per_recipient"]),
+        ("sms 'transactional' twilio", "per_recipient = '20/h'", &[]),
         ("sms 'codes' twilio", "ignores_suppression = false\nper_recipient = '6/h'", &[]),
         ("sms 'codes' twilio", "resend.undelivered_after = '1h'", &["ignores_suppression", "stale codes"]),
         ("email 'codes' postmark ses", "", &["ignores_suppression", "allow ses:ApplyTracking"]),
         ("email 'codes' ses", "ignores_suppression = true\ntracking = true", &[]),
-        ("sms 'codes' twilio", "ignores_suppression = true\nresend.latest_only = true", &["remove `resend.latest_only"]),
-        ("sms 'codes' twilio", "ignores_suppression = true\nresend.latest_only = true\nlatest_only = false", &[]),
+        ("sms 'codes' twilio", "ignores_suppression = true\nresend.latest_only = true", &[]),
+        ("sms 'marketing' twilio", "ignores_suppression = true", &["people who have opted out"]),
+        ("email 'transactional' ses", "private_copies = true", &["hides nobody"]),
+        ("email 'transactional' ses postmark", "private_copies = true", &[]),
+        ("sms 'transactional' twilio", "resend.within = '2m'", &["list the times in `resend.again_at`"]),
+        ("sms 'transactional' twilio", "resend.within = '2m'\nresend.again_at = ['5m']", &[]),
+        ("sms 'transactional' twilio", "resend.within = '2m'\nresend.again_at = false", &[]),
         ("email 'marketing' gateway", "", &["lacks `{{ headers }}`"]),
         ("email 'marketing' ses", "", &[]),
         ("sms 'marketing' twilio", "", &[]),

@@ -89,8 +89,15 @@ impl From<&Service> for ServiceSummary {
 
 /// Two lines: the capability, and what happens to a message in doubt.
 #[must_use]
-pub fn describe_capability(capability: &Capability, policy: Policy) -> Vec<String> {
+pub fn describe_capability(
+    capability: &Capability,
+    policy: Policy,
+    resends_absent: bool,
+) -> Vec<String> {
     let left = match policy {
+        Policy::AtMostOnce if resends_absent => {
+            "parks it until the provider's log or an operator decides"
+        }
         Policy::AtMostOnce => "parks it for an operator",
         Policy::AtLeastOnce => "resends it and counts a possible duplicate",
     };

@@ -339,14 +339,14 @@ fn a_capability_is_described() {
     let config = parse_valid(include_str!("../../../examples/nuncio.toml"));
     let capability = config.channels[1].providers[0].adapter.capability();
     assert_eq!(
-        describe_capability(&capability, Policy::AtMostOnce),
+        describe_capability(&capability, Policy::AtMostOnce, false),
         [
             "replay for 1d, exact lookup (settle 5m, kept 30d), no receipts",
             "in doubt: replays, then looks up, then at-most-once parks it for an operator"
         ]
     );
     assert_eq!(
-        describe_capability(&Capability::NONE, Policy::AtLeastOnce),
+        describe_capability(&Capability::NONE, Policy::AtLeastOnce, false),
         [
             "no dedupe, no lookup, no receipts",
             "in doubt: at-least-once resends it and counts a possible duplicate"
