@@ -1,10 +1,13 @@
 //! Finds the columns that may say who opted out, in words that nuncio does not know.
 //!
-//! Structure decides: a status or a flag has few values, which repeat. Known words only clear a column or a row.
+//! A status or a flag has few values, which repeat. Three signs count without that: a negated heading, words for an
+//! opt-out in only some rows, and words for yes and no.
 
 use std::collections::BTreeSet;
 
-use super::consent::{BLANK, RowFilter, contains_date, kind_of};
+use super::consent::{
+    BLANK, RowFilter, contains_date, has_opt_out_word, is_yes_or_no_word, kind_of,
+};
 use crate::domain::message::notification::Kind;
 use crate::import::sheet::columns::Column;
 use crate::import::sheet::headings::squash;
@@ -71,6 +74,9 @@ struct SurveyedColumn {
     values: BTreeSet<CellValue>,
     /// Whether it could change the result for some row.
     matters: bool,
+    has_opt_out_words: bool,
+    /// Some row would be treated differently if those words decided.
+    words_differ: bool,
 }
 
 impl<'f> AmbiguitySurvey<'f> {
@@ -99,35 +105,44 @@ impl<'f> AmbiguitySurvey<'f> {
         let has_status = self.filter.has_status();
         let is_explained = !has_status && self.columns.iter().any(|it| it.explains_entry(cell(it)));
         kinds.retain(|kind| !is_explained && !self.filter.is_certain(row, *kind));
-        for column in self
-            .columns
-            .iter_mut()
-            .filter(|it| it.values.len() <= MAX_VALUES)
-        {
+        for column in &mut self.columns {
             let text = cell(column);
             let value = CellValue::read(text);
             // A blank does not contradict a status. Without one, it may be all that marks an opt-in.
-            column.matters |= kinds
+            let matters = kinds
                 .iter()
                 .any(|kind| column.kind.is_none_or(|only| only == *kind))
                 && !(has_status && value == CellValue::Blank)
                 // Reasons may repeat, but say nothing about the other columns.
                 && (has_status || value == CellValue::Blank || !["reason", "error"].contains(&&*column.heading))
                 && !self.filter.understands(column.column.index, text);
-            column.values.insert(value);
+            let is_opt_out = has_opt_out_word(text);
+            column.matters |= matters;
+            column.has_opt_out_words |= is_opt_out;
+            // A row that matters is skipped if the file has a status, and imported otherwise.
+            column.words_differ |= matters && is_opt_out == has_status;
+            if column.values.len() <= MAX_VALUES {
+                column.values.insert(value);
+            }
         }
     }
 
     /// Names the ambiguous columns with their values, and the remedy.
     pub fn finish(self) -> Option<String> {
         let has_status = self.filter.has_status();
-        let ambiguous = self
-            .columns
-            .iter()
-            .filter(|it| it.is_ambiguous(self.rows, has_status));
-        let named = Vec::from_iter(ambiguous.map(|it| {
-            let values = Vec::from_iter(it.values.iter().map(CellValue::describe));
-            format!("{} ({})", it.column, values.join(", "))
+        let named = Vec::from_iter(self.columns.iter().filter_map(|it| {
+            let detail = if self.filter.is_negated(&it.column) {
+                "its heading is negated".to_owned()
+            } else if DESCRIPTIONS.contains(&it.heading.as_str()) {
+                return None;
+            } else if it.is_unknown_flag(self.rows, has_status) {
+                Vec::from_iter(it.values.iter().map(CellValue::describe)).join(", ")
+            } else if it.has_opt_out_words && it.words_differ {
+                "only some rows mention an opt-out; --where compares whole cells, so you may have to filter the file first".to_owned()
+            } else {
+                return None;
+            };
+            Some(format!("{} ({detail})", it.column))
         }));
         (!named.is_empty()).then(|| {
             format!(
@@ -148,6 +163,8 @@ impl SurveyedColumn {
             heading,
             values: BTreeSet::new(),
             matters: false,
+            has_opt_out_words: false,
+            words_differ: false,
         }
     }
 
@@ -165,10 +182,15 @@ impl SurveyedColumn {
         }
     }
 
-    fn is_ambiguous(&self, rows: usize, has_status: bool) -> bool {
+    fn is_unknown_flag(&self, rows: usize, has_status: bool) -> bool {
         let count = self.values.len();
         // A short file cannot repeat much.
         let is_flag = count < rows
+            || self.values.iter().all(|it| match it {
+                CellValue::Text(text) => is_yes_or_no_word(text),
+                CellValue::Date => false,
+                CellValue::Blank => true,
+            })
             || self.heading == "state"
             || CAUSES
                 .iter()
@@ -177,11 +199,7 @@ impl SurveyedColumn {
         // If no known status decides, `active` in every row matters too.
         let is_informative =
             count > 1 || !has_status && matches!(self.values.first(), Some(CellValue::Text(_)));
-        self.matters
-            && count <= MAX_VALUES
-            && is_flag
-            && is_informative
-            && !DESCRIPTIONS.contains(&self.heading.as_str())
+        self.matters && count <= MAX_VALUES && is_flag && is_informative
     }
 }
 

@@ -50,6 +50,11 @@ const YES: [&str; 8] = ["true", "t", "yes", "y", "1", "x", "ja", "wahr"];
 
 const NO: [&str; 7] = ["false", "f", "no", "n", "0", "nein", "falsch"];
 
+/// Words that reverse the meaning of a heading.
+const NEGATIONS: [&str; 9] = [
+    "no", "not", "non", "never", "without", "dont", "nicht", "keine", "ohne",
+];
+
 /// How exports write an empty cell, once squashed.
 pub(super) const BLANK: [&str; 5] = ["", "null", "none", "nil", "na"];
 
@@ -237,6 +242,13 @@ impl RowFilter {
         self.consent_columns().iter().any(|it| it.is_status)
     }
 
+    /// Whether the column's heading decides what its values mean, and has a negation, as in `no_consent`.
+    pub(super) fn is_negated(&self, column: &Column) -> bool {
+        let mut columns = self.consent_columns().iter();
+        columns.any(|it| it.index == column.index && it.yes_is_opt_in.is_some())
+            && has_negation(column)
+    }
+
     /// Whether this is a known value of a consent column.
     pub(super) fn understands(&self, index: usize, cell: &str) -> bool {
         self.consent_columns()
@@ -324,6 +336,69 @@ fn names_opt_out(heading: &str) -> bool {
         .iter()
         .chain(&OPT_OUT_TIMES)
         .any(|word| heading.contains(word))
+}
+
+/// A negation is a word of the heading, as in `hasNoConsent`, or the start of one, as in `noconsent`.
+fn has_negation(column: &Column) -> bool {
+    let (mut spaced, mut is_after_lowercase) = (String::new(), false);
+    for letter in column.name.as_deref().unwrap_or_default().chars() {
+        if is_after_lowercase && letter.is_uppercase() {
+            spaced.push(' ');
+        }
+        spaced.push(letter);
+        is_after_lowercase = letter.is_lowercase();
+    }
+    let starts_consent = |rest: &str| OPT_IN.iter().chain(&OPT_OUT).any(|it| rest.starts_with(it));
+    let is_negation = |word: String| {
+        let mut rests = NEGATIONS.iter().filter_map(|it| word.strip_prefix(it));
+        rests.any(|rest| rest.is_empty() || starts_consent(rest))
+    };
+    // A known opt-out such as `not_subscribed` includes its negation.
+    let heading = squash(&spaced);
+    let is_known = OPT_OUT
+        .iter()
+        .any(|it| it.contains("not") && heading.contains(it));
+    !is_known
+        && spaced
+            .split([' ', '_', '-', '.'])
+            .map(squash)
+            .any(is_negation)
+}
+
+/// Whether a cell has a word for an opt-out, perhaps among other tags.
+pub(super) fn has_opt_out_word(cell: &str) -> bool {
+    cell.split([';', ',', '|', '/', ':'])
+        .flat_map(|tag| tag.split(' ').chain([tag]))
+        .any(|word| OPT_OUT.contains(&&*squash(word)))
+}
+
+/// Whether a cell says yes or no, also in the languages whose headings nuncio does not know.
+pub(super) fn is_yes_or_no_word(cell: &str) -> bool {
+    const OTHERS: [&str; 20] = [
+        "oui",
+        "non",
+        "vrai",
+        "faux",
+        "si",
+        "sí",
+        "sì",
+        "sim",
+        "não",
+        "verdadero",
+        "falso",
+        "nee",
+        "nej",
+        "nei",
+        "tak",
+        "nie",
+        "да",
+        "нет",
+        "はい",
+        "いいえ",
+    ];
+    let word = squash(cell);
+    // A single digit or letter may be a count or an initial.
+    word.len() > 1 && YES.iter().chain(&NO).chain(&OTHERS).any(|it| *it == word)
 }
 
 /// Why a column whose heading suggests consent does not say who has opted out.
