@@ -745,6 +745,32 @@ fn a_marker_inside_another_url_makes_no_link() {
 }
 
 #[test]
+fn a_marker_after_a_scheme_becomes_the_link_and_is_stored_as_in_0_7_0() {
+    let (link, body) = ("https://example.org/u", format!("https://{MARKER}"));
+    let email = finished(json!({"text": body, "unsubscribe": link})).unwrap();
+    assert_eq!(email.content.text.as_ref(), Some(&body));
+    let mut stored_earlier = email.clone();
+    stored_earlier.content.extended = None;
+    assert_eq!(stored_earlier.content.compared(), email.content.compared());
+    assert_eq!(request(stored_earlier)["TextBody"], body);
+    assert_eq!(request(email)["TextBody"], link);
+    assert_eq!(
+        request(finished(json!({"text": body})).unwrap())["TextBody"],
+        body
+    );
+
+    let settings = rule(&[
+        ("text", "{{ event.x }} https://{{ unsubscribe_url }}"),
+        ("unsubscribe", link),
+    ]);
+    let rendered = apply(&channel("email", &settings), &event(json!(MARKER))).unwrap();
+    assert_eq!(
+        request(rendered)["TextBody"],
+        format!("{} {link}", MARKER.to_lowercase())
+    );
+}
+
+#[test]
 fn a_marker_without_a_link_stays_text_over_smtp_unless_the_channel_has_a_category() {
     let message =
         json!({"key": "k", "to": "ann@example.org", "subject": "s", "text": MARKER}).to_string();

@@ -17,6 +17,8 @@ const BUTTON: &str = r#"<form method="post"><button name="List-Unsubscribe" valu
 pub(super) fn routes(ledger: Ledger) -> Router {
     Router::new()
         .route("/unsubscribe/{token}", get(serve).post(serve))
+        // Link editors append a slash to `https://` and the marker.
+        .route("/unsubscribe/{token}/", get(serve).post(serve))
         .with_state(ledger)
 }
 
@@ -49,6 +51,8 @@ async fn respond(
     method: &Method,
     token: &str,
 ) -> Result<(StatusCode, String), LedgerError> {
+    // In text without spaces, a mail program may take the following words for part of the link.
+    let token = token.split(|c: char| !c.is_ascii()).next().unwrap_or(token);
     let key = ledger.key_for_rows().await?;
     let Some(token) = key.and_then(|key| UnsubscribeToken::decode(&key, token)) else {
         let content = "<p>This link is not valid. Check that it was copied completely.</p>";

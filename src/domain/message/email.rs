@@ -41,6 +41,10 @@ pub struct ExtendedEmail {
     /// field, so they never send the marker.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_unsubscribe_marker: bool,
+    /// Requests first [repair](super::unsubscribe::repair_markers) the markers. The stored bodies stay as 0.7.0 wrote them,
+    /// so that their hashes match. Never compared. Releases up to 0.7.0 reject this field, and so send no dead link.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub repairs_markers: bool,
     /// Holds the content's `headers` in the ledger. Empty in memory.
     #[serde(rename = "headers", skip_serializing_if = "BTreeMap::is_empty")]
     pub stored_headers: BTreeMap<String, String>,

@@ -18,8 +18,13 @@ pub const MARKER: &str = "NUNCIO_UNSUBSCRIBE_URL";
 /// A link has up to 1 kB, so this bounds what the markers add to a request.
 pub const MAX_MARKERS: usize = 100;
 
+const SCHEMES: [&str; 2] = ["https://", "http://"];
+
 /// What a mail program may turn into a link, from its scheme or host to the end of the word.
 const URL: &str = r"(?i:https?:|mailto:|www\.|//|\w\.\w+(?::[0-9]+)?[/\\?#])[^\s<>]*";
+
+/// Chinese and Japanese have no spaces, so these end a URL in their text.
+const CJK_PUNCTUATION: &str = "、。，．：；！？（）「」『』【】〈〉《》・";
 
 /// The value of an HTML attribute. Between quotes, a URL may have spaces.
 const VALUE: &str = r#"=\s*(?:"[^"]*"|'[^']*'|[^\s>]*)"#;
@@ -53,13 +58,51 @@ pub fn neutralize(text: &str) -> String {
 /// Neutralizes the markers inside another URL, whose owner would otherwise get the recipient's link.
 #[must_use]
 pub fn neutralize_in_urls(body: &str, is_html: bool) -> String {
+    rewrite_urls(body, is_html, false)
+}
+
+/// Like [`neutralize_in_urls`], but keeps the markers that only seem to be in another URL: directly after a scheme, which
+/// link editors add, and after CJK punctuation. A rule's output has only markers that its template has placed.
+#[must_use]
+pub fn repair_markers(body: &str, is_html: bool, is_from_rule: bool) -> String {
+    if is_from_rule {
+        let remove = |body: String, scheme| body.replace(&format!("{scheme}{MARKER}"), MARKER);
+        return SCHEMES.into_iter().fold(body.to_owned(), remove);
+    }
+    rewrite_urls(body, is_html, true)
+}
+
+/// Removes the scheme from a URL that has nothing else but the marker and closing punctuation.
+fn strip_scheme(url: &str) -> Option<&str> {
+    let rest = SCHEMES.iter().find_map(|it| url.strip_prefix(it))?;
+    (!rest.strip_prefix(MARKER)?.contains(char::is_alphanumeric)).then_some(rest)
+}
+
+fn rewrite_urls(body: &str, is_html: bool, repairs: bool) -> String {
     let Some([url, part, value]) = &*PATTERNS else {
         return neutralize(body);
     };
-    let in_text = |text: &str| {
-        url.replace_all(text, |it: &Captures<'_>| neutralize(&it[0]))
-            .into_owned()
+    // The stored body may have these markers in lower case.
+    let restore = |text: &str| text.replace(&neutralize(MARKER), MARKER);
+    let in_clause = |text: &str| {
+        let rewrite = |it: &Captures<'_>| {
+            strip_scheme(&it[0]).map_or_else(|| neutralize(&it[0]), str::to_owned)
+        };
+        url.replace_all(text, rewrite).into_owned()
     };
+    let in_url = |it: &Captures<'_>| {
+        if !repairs {
+            return neutralize(&it[0]);
+        }
+        let restored = restore(&it[0]);
+        let mut clauses = restored
+            .split_inclusive(|c| CJK_PUNCTUATION.contains(c))
+            .map(in_clause);
+        // The space keeps a mail program from joining the link to the URL before it.
+        clauses.next().unwrap_or_default()
+            + &String::from_iter(clauses).replace(MARKER, &format!(" {MARKER}"))
+    };
+    let in_text = |text: &str| url.replace_all(text, in_url).into_owned();
     if !is_html {
         return in_text(body);
     }
@@ -69,11 +112,14 @@ pub fn neutralize_in_urls(body: &str, is_html: bool) -> String {
             .trim_start()
             .trim_start_matches(['"', '\''])
             .trim_start();
+        if repairs && let Some(marker) = strip_scheme(&restore(content)) {
+            return it[0][..it[0].len() - content.len()].to_owned() + marker;
+        }
         let rest = content.strip_prefix(MARKER).unwrap_or(content);
         it[0][..it[0].len() - rest.len()].to_owned() + &neutralize(rest)
     };
     let in_part = |it: &Captures<'_>| {
-        if !it[0].contains(MARKER) {
+        if !restore(&it[0]).contains(MARKER) {
             it[0].to_owned()
         } else if it[0].starts_with('<') {
             value.replace_all(&it[0], in_value).into_owned()
@@ -105,9 +151,15 @@ pub fn insert_link(mut content: Cow<'_, Content>) -> Cow<'_, Content> {
     if extended.is_some_and(|it| it.has_unsubscribe_marker)
         && let Some(link) = link(&content.headers).map(str::to_owned)
     {
+        let repairs = extended.is_some_and(|it| it.repairs_markers);
+        let is_from_rule = content.rendered_by.is_some();
         let Content { text, html, .. } = content.to_mut();
-        for (body, link) in [(html, html::escape(&link)), (text, link)] {
-            *body = body.as_ref().map(|body| body.replace(MARKER, &link));
+        for (body, is_html, link) in [(html, true, html::escape(&link)), (text, false, link)] {
+            let Some(body) = body else { continue };
+            if repairs {
+                *body = repair_markers(body, is_html, is_from_rule);
+            }
+            *body = body.replace(MARKER, &link);
         }
     }
     content
@@ -158,6 +210,30 @@ mod tests {
                 neutralize_in_urls(&body.replace("INERT", MARKER), is_html),
                 body.replace("INERT", &neutralize(MARKER))
             );
+        }
+    }
+
+    #[test]
+    fn a_marker_after_a_bare_scheme_or_cjk_punctuation_is_repaired() {
+        #[rustfmt::skip]
+        let table = [
+            (true, r#"<a href="https://LINK">http://LINK</a>"#, r#"<a href="LINK">LINK</a>"#),
+            (true, "INERT <a href=INERT>LINK", "INERT <a href=INERT>LINK"),
+            (false, "[Stop](https://LINK).", "[Stop](LINK)."),
+            (false, "https://example.org/へ。配信停止：LINK", "https://example.org/へ。配信停止： LINK"),
+            (false, "https://example.org/。https://example.net/LINK", "https://example.org/。https://example.net/INERT"),
+            (false, "https://LINK.example.net", "https://INERT.example.net"),
+            (false, "https://example.net/?u=https://LINK", "https://example.net/?u=https://INERT"),
+            (true, "<img src='https://example.net/。LINK'>", "<img src='https://example.net/。INERT'>"),
+        ];
+        let expand = |text: &str| {
+            text.replace("LINK", MARKER)
+                .replace("INERT", &neutralize(MARKER))
+        };
+        for (is_html, body, expected) in table {
+            for stored in [expand(body), neutralize_in_urls(&expand(body), is_html)] {
+                assert_eq!(repair_markers(&stored, is_html, false), expand(expected));
+            }
         }
     }
 

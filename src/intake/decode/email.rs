@@ -113,13 +113,21 @@ pub(super) fn read_unsubscribe_marker(
             .map(|body| unsubscribe::neutralize_in_urls(body, is_html))
     });
     let markers = unsubscribe::count_markers([&text, &html]);
-    if markers == 0 {
-        return Ok(());
-    }
     let has_link = match email_headers::find(&content.headers, email_headers::UNSUBSCRIBE) {
         Some(_) => unsubscribe::link(&content.headers).is_some(),
         None => channel.consent.unsubscribe_url.is_some(),
     };
+    let repaired = [(&text, false), (&html, true)].map(|(body, is_html)| {
+        body.as_ref()
+            .map(|body| unsubscribe::repair_markers(body, is_html, channel.rules.is_some()))
+    });
+    let repaired = repaired.each_ref();
+    let repairs = has_link
+        && repaired != [&text, &html]
+        && unsubscribe::count_markers(repaired) <= MAX_MARKERS;
+    if markers == 0 && !repairs {
+        return Ok(());
+    }
     if !has_link {
         // Such an email comes from software that knows nothing of the marker, and quotes a user.
         if !envelope.smtp_recipients.is_empty() && channel.consent.category.is_none() {
@@ -135,11 +143,11 @@ pub(super) fn read_unsubscribe_marker(
             format!("`unsubscribe_url` ({MARKER}) is used {markers} times; at most {MAX_MARKERS}");
         return reject_field("bad_content", "unsubscribe", detail);
     }
-    (content.text, content.html) = (text, html);
-    content
-        .extended
-        .get_or_insert_default()
-        .has_unsubscribe_marker = true;
+    if markers > 0 {
+        (content.text, content.html) = (text, html);
+    }
+    let extended = content.extended.get_or_insert_default();
+    (extended.has_unsubscribe_marker, extended.repairs_markers) = (true, repairs);
     Ok(())
 }
 

@@ -241,7 +241,10 @@ async fn an_unsubscribe_link_outlives_its_notification_and_stops_only_its_catego
             .status
     };
     assert_eq!(click(&link[..link.len() - 4]).await, 404);
-    assert_eq!([click(&link).await, click(&link).await], [200, 200]);
+    // A link editor's slash, and Japanese text that follows the link.
+    for ending in ["", "", "/", "%E3%81%BE%E3%81%A7"] {
+        assert_eq!(click(&format!("{link}{ending}")).await, 200);
+    }
     let added = shop.next_event("suppression.added").await;
     assert_eq!(
         (&added["to"], &added["category"]),
