@@ -306,17 +306,18 @@ fn only_each_takes_recipients_from_a_list() {
             json!([["a@example.org"]]),
             Err("has no valid address: cc[0] is not a string"),
         ),
-        (
-            each,
-            json!(["", null]),
-            Err("has no valid address: cc[1] is null"),
-        ),
+        (each, json!(["", null]), Ok(1)),
         (
             each,
             Value::from_iter([Some("a@example.org")].into_iter().chain([None; 101])),
             Err("has over 100 invalid entries"),
         ),
-        (each, json!(["a@example.org, b@example.org"]), Err("cc")),
+        (each, json!(["a@example.org, b@example.org"]), Ok(1)),
+        (
+            "{ each = \"event.x | map(attribute='mail')\" }",
+            json!([{"mail": "oops"}]),
+            Ok(1),
+        ),
         ("'{{ event.x }}'", two, Err("cc = { each =")),
     ] {
         let channel = channel("email", &email(&format!("text = 't'\ncc = {cc}")));
@@ -351,6 +352,7 @@ fn a_list_drops_its_invalid_entries_unless_it_has_no_valid_one() {
         (each, json!([ann, "jörg@example.org", "a@example.org, b@example.org"]), Ok((1, "to[1] to[2]"))),
         (mapped, json!([{"mail": ann}, {"mail": null}, {}, null]), Ok((1, "to[1] to[2] to[3]"))),
         (mixed, json!([ann, null]), Ok((2, "to[2]"))),
+        (mixed, json!(["oops"]), Ok((1, "to[1]"))),
         (mixed, json!([]), Ok((1, ""))),
         ("['{{ event.id }}', { each = 'event.x' }]", json!([ann]), Err("bad_recipient")),
         (each, json!([]), Err("skipped")),
@@ -375,6 +377,7 @@ fn a_list_drops_its_invalid_entries_unless_it_has_no_valid_one() {
         (each, json!([null]), Err("render_failed")),
         (each, json!([""]), Err("bad_recipient")),
         (each, json!(["dan.@example.org"]), Err("bad_recipient")),
+        ("{ each = 'event.x' }\nbcc = 'archive@example.org'", json!(["oops"]), Err("bad_recipient")),
         (each, flood, Err("bad_recipient")),
     ];
     for (to, x, expected) in table {

@@ -172,7 +172,7 @@ impl Rules {
         let (mut message, mut dropped) = (Map::new(), Vec::new());
         for (name, template) in rule.fields.iter().chain(files) {
             let value = self
-                .field(name, template, &variables, smtputf8, &mut dropped)
+                .field(rule, name, template, &variables, smtputf8, &mut dropped)
                 .map_err(|error| error.in_field(name))?;
             message.insert(name.clone(), with_type(name, value));
         }
@@ -224,7 +224,8 @@ impl Rules {
             let variables = Value::from_object(variables);
             for (name, template) in &rule.fields {
                 if IDENTIFYING_FIELDS.contains(&name.as_str())
-                    && let Ok(value) = self.field(name, template, &variables, true, &mut Vec::new())
+                    && let Ok(value) =
+                        self.field(rule, name, template, &variables, true, &mut Vec::new())
                 {
                     message.insert(name.clone(), value);
                 }

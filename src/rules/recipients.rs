@@ -27,27 +27,53 @@ impl FieldTemplate {
     }
 }
 
+impl Rule {
+    fn recipient_fields(&self) -> impl Iterator<Item = &FieldTemplate> {
+        self.fields
+            .iter()
+            .filter(|(name, _)| RECIPIENT_FIELDS.contains(&name.as_str()))
+            .map(|(_, template)| template)
+    }
+}
+
 impl Rules {
     /// Whether the rule's lists are empty, and it has no other recipient.
     pub(super) fn has_no_recipients(&self, rule: &Rule, variables: &Value) -> bool {
-        let fields = rule
-            .fields
-            .iter()
-            .filter(|(name, _)| RECIPIENT_FIELDS.contains(&name.as_str()));
         let is_empty = |item: &FieldTemplate| {
             if let FieldTemplate::Each(list) = item {
                 return list.is_empty_list(variables);
             }
             self.value(item, variables).is_ok_and(|it| it == "")
         };
-        fields.clone().any(|(_, it)| it.has_each())
-            && fields.flat_map(|(_, it)| it.items()).all(is_empty)
+        rule.recipient_fields().any(FieldTemplate::has_each)
+            && rule
+                .recipient_fields()
+                .flat_map(FieldTemplate::items)
+                .all(is_empty)
     }
 
-    /// Renders a field, and moves the invalid entries of `each` to `dropped`. A list without a valid entry suggests a
-    /// wrong expression, so it is rendered whole, and refused.
+    /// A fixed `bcc`, such as an archive, is no reason to send an email that reaches nobody else.
+    fn has_valid_to(&self, rule: &Rule, variables: &Value, smtputf8: bool) -> bool {
+        let is_valid = |entry: Value| matches!(read_entry(&entry, smtputf8), Ok(Some(_)));
+        rule.fields
+            .iter()
+            .filter(|(name, _)| name.as_str() == "to")
+            .flat_map(|(_, it)| it.items())
+            .any(|item| {
+                if let FieldTemplate::Each(list) = item {
+                    return list
+                        .evaluate_list(variables)
+                        .is_ok_and(|it| it.into_iter().any(is_valid));
+                }
+                self.value(item, variables).is_ok_and(|it| it != "")
+            })
+    }
+
+    /// Renders a field, and moves the invalid entries of `each` to `dropped`. A list without a valid entry is rendered
+    /// whole, and refused, if the email has no valid `to` or the entries' types suggest a wrong expression.
     pub(super) fn field(
         &self,
+        rule: &Rule,
         name: &str,
         template: &FieldTemplate,
         variables: &Value,
@@ -65,14 +91,18 @@ impl Rules {
                 continue;
             };
             let (mut valid, mut invalid) = (Vec::new(), Vec::new());
+            let mut has_address_type = false;
             for entry in list.evaluate_list(variables)? {
+                has_address_type |= entry.is_none() || entry.as_str().is_some();
                 match read_entry(&entry, smtputf8) {
                     Ok(text) => valid.extend(text.map(Json::from)),
                     Err(why) => invalid.push((index, why)),
                 }
                 index += 1;
             }
-            if valid.is_empty() || invalid.len() > MAX_DROPPED {
+            let can_send = !valid.is_empty()
+                || has_address_type && self.has_valid_to(rule, variables, smtputf8);
+            if !can_send || invalid.len() > MAX_DROPPED {
                 let strings = list.evaluate_strings(variables).map_err(|error| {
                     let Some((index, why)) = invalid.first() else {
                         return error;
