@@ -187,11 +187,15 @@ fn assert_stable_request(channel: &Channel, read: &Notification) {
 
 /// Every rejection uses one of these fixed sentences, so it cannot contain content.
 fn assert_no_content(channel: &Channel, rejection: &Rejection) {
-    text::is_clean(&rejection.detail, 200);
+    text::is_clean(&rejection.detail, 300);
+    let detail = match rejection.detail.split_once(": expected one of ") {
+        Some((start, valid)) if valid.split(", ").all(|name| FIELDS.contains(&name)) => start,
+        Some(_) | None => &rejection.detail,
+    };
     // The name alone may be a word of the sentence, such as "email".
     let named = format!("than {},", channel.name);
-    let mut said = mask_digits(&rejection.detail).replace(&named, "than CHANNEL,");
-    if let Some(told) = mask_field_name(&rejection.detail) {
+    let mut said = mask_digits(detail).replace(&named, "than CHANNEL,");
+    if let Some(told) = mask_field_name(detail) {
         assert_eq!(rejection.reason, "wrong_shape");
         said = told;
     }
@@ -256,6 +260,8 @@ const FIELDS: &[&str] = &[
     "calendar",
     "unsubscribe",
     "headers",
+    "attachments",
+    "traceparent",
     "send_at",
     "expires_at",
     "time_zone",

@@ -55,27 +55,32 @@ fn describe(error: &serde_path_to_error::Error<serde_json::Error>) -> String {
         return message;
     }
     if message.starts_with("unknown field") {
+        let valid = expected(&message).unwrap_or_default().replace('`', "");
         return match field {
-            // serde's message lists the valid names.
             Some(field) => match snake_case(&field) {
                 ours if ours != field && message.contains(&format!("`{ours}`")) => {
                     format!("unknown field {field}: did you mean {ours}?")
                 }
-                _ => format!("unknown field {field}"),
+                _ => format!("unknown field {field}: expected {valid}"),
             },
-            None => format!("a field that version {VERSION} does not have, at {position}"),
+            None => format!(
+                "a field that version {VERSION} does not have, at {position}: expected {valid}"
+            ),
         };
     }
-    match field.zip(expected(&message)) {
+    match field.zip(expected(&message).and_then(type_name)) {
         Some((field, expected)) => format!("{field} must be {expected}"),
         None => format!("a value of the wrong type or format at {position}"),
     }
 }
 
-/// The type that serde expected. The rest of its message quotes content.
-fn expected(message: &str) -> Option<&'static str> {
+/// The type or the fields that serde expected. The rest of its message quotes content.
+fn expected(message: &str) -> Option<&str> {
     let (_, expected) = message.rsplit_once(", expected ")?;
-    let (expected, _) = expected.split_once(" at line ")?;
+    Some(expected.split_once(" at line ")?.0)
+}
+
+fn type_name(expected: &str) -> Option<&'static str> {
     match expected {
         "a string" => Some("a string"),
         SCALAR => Some(SCALAR),

@@ -93,7 +93,7 @@ fn reason_in(name: &str, body: &[u8], envelope: &Envelope) -> &'static str {
                 assert!(!detail.contains(mark), "{reason}: {detail}");
             }
             assert!(!detail.chars().any(char::is_control), "{detail:?}");
-            assert!(!detail.is_empty() && detail.len() < 200, "{detail:?}");
+            assert!(!detail.is_empty() && detail.len() <= 300, "{detail:?}");
             reason
         }
     }

@@ -152,7 +152,12 @@ fn a_duplicate_or_unknown_field_is_refused() {
 #[test]
 fn a_field_error_names_the_field() {
     for (change, expected) in [
-        (json!({"customer_id": 17}), "unknown field customer_id"),
+        (
+            json!({"body": TEXT}),
+            "unknown field body: expected one of version, key, channel, to, cc, bcc, text, subject, html, from, reply_to, \
+             calendar, unsubscribe, headers, attachments, send_at, expires_at, time_zone, occurred_at, stream, seq, \
+             reschedule, traceparent, metadata",
+        ),
         (
             json!({"sendAt": TEXT}),
             "unknown field sendAt: did you mean send_at?",

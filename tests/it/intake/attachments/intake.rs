@@ -113,7 +113,7 @@ async fn invalid_attachments_are_refused_with_their_cause_and_leave_no_file() {
     422 no_form attachments[0]: provider resend: attachments[0]: Resend needs a file extension that matches the content type
     422 bad_content attachments[0].content_id: attachments[0]: content_id must have 1 to 250 characters as in an email address, without cid: or <>
     422 bad_content attachments[0].content: attachments[0]: content is not base64: use the standard alphabet, without a data: prefix
-    422 wrong_shape attachments[0].path: attachments[0]: unknown field path
+    422 wrong_shape attachments[0].path: attachments[0]: unknown field path: expected one of filename, content_type, content_id, content
     "#);
     assert!(world.rows().await.is_empty());
 
