@@ -90,8 +90,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// The last request of each notification that `provider` accepted. A delivery resend or a diverted message is none of
-    /// these: it goes to those who are hard to reach, and would make its spare look bad. Its delivery is a rescue.
+    /// Each notification's last request to `provider`, once its acceptance is recorded. A worker samples a request before
+    /// that, and an earlier request's failure must not count for it. A delivery resend or a diverted message is left
+    /// out: it goes to those who are hard to reach, and would make its spare look bad. Its delivery is a rescue.
     pub async fn request_progress(
         &self,
         provider: &str,
@@ -106,7 +107,7 @@ impl Ledger {
                    from unnest((select $2::uuid[])) as u(id)
                    cross join lateral (
                     select * from notification_requests(u.id)
-                    where provider = $1 and outcome = 'accepted' and resend_reason is null
+                    where provider = $1 and resend_reason is null
                         and not exists (select from recipient_message where notification_id = u.id and diverted_to = $1)
                     order by sends desc limit 1) r
                    left join lateral (
@@ -117,7 +118,8 @@ impl Ledger {
                         select * from notification_requests(m.notification_id) offset 0) d
                     where diverted_after = u.id and diverted_to <> $1 and d.provider = diverted_to and d.delivery = 'delivered'
                         and counts_as_rescue is not false
-                    limit 1) s on true"#,
+                    limit 1) s on true
+                   where r.outcome = 'accepted'"#,
                 provider,
                 ids,
             );

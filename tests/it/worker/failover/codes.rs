@@ -414,3 +414,40 @@ async fn a_repeat_that_replaces_its_original_keeps_its_own_resend() {
         assert_eq!((row.sends, row.possible_duplicates), (2, counted), "{key}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_that_is_not_recorded_yet_is_not_sampled_as_the_failure_before_it() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    let worker = world.start(&config).await;
+    ask(&world, &world.publisher(&config).await, "k", 0, 0).await;
+    worker.stop().await;
+    report(&world, "k", Undelivered, Some(Route)).await;
+    let (ledger, ids) = (ledger(&world), [World::reference("sms", "k")]);
+    assert_eq!(ledger.request_progress("sms", &ids).await.unwrap().len(), 1);
+
+    operate(
+        &world,
+        &config,
+        &[
+            "resolve",
+            "--channel",
+            "sms",
+            "--delivery",
+            "undelivered",
+            "--resend",
+            "--expect",
+            "1",
+        ],
+    )
+    .await;
+    world
+        .sandbox
+        .plan(super::breaker::always(Fault::Hang))
+        .await;
+    let _worker = world.start_with_roles(&config, "worker").await;
+    wait_for(&world, "k", Phase::Sending).await;
+    assert_eq!(ledger.request_progress("sms", &ids).await.unwrap().len(), 0);
+}
