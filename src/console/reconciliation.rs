@@ -142,7 +142,11 @@ fn view<'a>(
         count: report.counts.of(kind),
         next_step: kind.next_step(&report.counts),
     });
-    let is_earlier = |one: &&Reconciliation| one.provider == report.provider && *one != report;
+    // The report itself is among the unresolved ones, with a period that extends over those of earlier runs.
+    let is_earlier = |one: &&Reconciliation| {
+        one.provider == report.provider
+            && (one.finished_at != report.finished_at || one.since < report.since)
+    };
     ReportView {
         report,
         verdict: verdict(report, now),
@@ -178,6 +182,28 @@ fn verdict(report: &Reconciliation, now: DateTime<Utc>) -> (&'static str, String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_report_is_not_its_own_earlier_run() {
+        let report = Reconciliation::default();
+        let (now, hour) = (report.finished_at, TimeDelta::hours(1));
+        for (since, finished_at, is_earlier) in [
+            (now, now, false),
+            (now - hour, now, true),
+            (now, now - hour, true),
+        ] {
+            let unresolved = [Reconciliation {
+                since,
+                finished_at,
+                discrepancy_period: Some((since, now)),
+                ..Reconciliation::default()
+            }];
+            assert_eq!(
+                view(&report, &[], &unresolved, now).unresolved.is_some(),
+                is_earlier
+            );
+        }
+    }
 
     #[test]
     fn only_a_complete_and_recent_match_is_green() {
