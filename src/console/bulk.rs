@@ -144,6 +144,7 @@ async fn plan_page(
             _ => BulkAction::All(decision(form, None)?),
         },
         again: form.get("again").is_some(),
+        other_providers: form.get("other_providers").is_some(),
         suppressed_by: optional(form, "suppressed_by", resend::parse_cause)?,
         by: form.user.name.clone(),
         reason: text(form, "reason", "The reason")?,

@@ -93,6 +93,7 @@ pub(super) fn label(remedy: Remedy) -> &'static str {
         Remedy::Close => "“Close it”",
         Remedy::Cancel => "“Stop it”",
         Remedy::Again => "“Include those that were resent before”",
+        Remedy::OtherProviders => "“Include other providers”",
         Remedy::AsNew => "“As new”",
         Remedy::LiftBounces => "“Lift their bounces”",
         Remedy::SuppressedBy => "“Suppressed by”",

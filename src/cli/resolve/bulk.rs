@@ -280,6 +280,7 @@ async fn request(
             None => BulkAction::All(args.decision()),
         },
         again: args.again,
+        other_providers: args.other_providers,
         suppressed_by: args.suppressed_by.clone(),
         by: args.operator.by.clone(),
         reason: args.reason.clone(),

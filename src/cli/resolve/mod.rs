@@ -65,6 +65,15 @@ pub struct ResolveArgs {
     /// With --resend or --rest resend: include notifications that may already have been sent more than once.
     #[arg(long, conflicts_with = "key", help_heading = "Without a key")]
     again: bool,
+    /// With --resend for the incident of a route: include what other providers failed to deliver to that destination in the
+    /// same period.
+    #[arg(
+        long,
+        requires = "incident",
+        conflicts_with = "key",
+        help_heading = "Without a key"
+    )]
+    other_providers: bool,
     /// With --resend: select the suppressed notifications with this cause, such as bounced or over_recipient_limit.
     /// With --phase suppressed instead, the plan lists the causes.
     #[arg(long, value_name = "CAUSE", value_parser = resend::parse_cause, help_heading = "Without a key")]

@@ -17,7 +17,7 @@ use crate::console::render::page::ConsoleError;
 use crate::section::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 49] = [
+const FIELDS: [&str; 50] = [
     "after",
     "again",
     "as_new",
@@ -41,6 +41,7 @@ const FIELDS: [&str; 49] = [
     "key",
     "key_prefix",
     "metadata",
+    "other_providers",
     "phase",
     "proof",
     "proof_column",

@@ -7,13 +7,13 @@ use uuid::Uuid;
 use super::plan::{MAX_NOTIFICATIONS, rows};
 use super::{BulkPlan, BulkRequest};
 use crate::config::ConfiguredNames;
-use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::effect::{AffectedMessage, Effect};
 use crate::domain::health::incident::fault::Fault;
+use crate::domain::health::incident::{ChannelState, Incident};
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ops::OpsError;
-use crate::ops::decision::{Decision, Declined};
+use crate::ops::decision::{Decision, Declined, Remedy};
 
 const RESENDABLE: [Phase; 2] = [Phase::Failed, Phase::Sent];
 
@@ -30,7 +30,16 @@ impl BulkPlan {
         let incident = incident.ok_or_else(|| {
             OpsError::Usage("there is no such incident: `nuncio findings` lists them".into())
         })?;
-        let messages = ledger.affected_messages(&incident).await?;
+        let mut messages = ledger.affected_messages(&incident).await?;
+        let mut at_others =
+            failures_at_other_providers(ledger, names, &incident, &messages).await?;
+        if request.other_providers {
+            if !matches!(incident.route(), Some((_, Some(_)))) {
+                let why = "other providers can be included only in an incident about one country or mail domain";
+                return Err(OpsError::Usage(why.into()));
+            }
+            messages.append(&mut at_others);
+        }
         self.route_warning = route_warning(ledger, &incident).await?;
         for effect in Effect::ALL
             .into_iter()
@@ -55,13 +64,27 @@ impl BulkPlan {
                 }
             }
         }
-        let mut others = failures_elsewhere(ledger, &incident, &messages).await?;
-        others.retain(|it| only.is_none_or(|only| it.has(only)));
-        let filter = request.filter.among(others.iter().map(|it| it.id));
-        self.leave_out(
-            "They failed to other destinations, which this incident does not cover.",
-            ledger.count_rows(&filter, MAX_NOTIFICATIONS).await?,
-        );
+        let elsewhere = failures_elsewhere(ledger, &incident, &messages).await?;
+        for (mut others, why) in [
+            (
+                elsewhere,
+                Declined::new(
+                    "They failed to other destinations, which this incident does not cover.",
+                    &[],
+                ),
+            ),
+            (
+                at_others,
+                Declined::new(
+                    "They failed to the same destination in this period, at other providers.",
+                    &[Remedy::OtherProviders],
+                ),
+            ),
+        ] {
+            others.retain(|it| only.is_none_or(|only| it.has(only)));
+            let filter = request.filter.among(others.iter().map(|it| it.id));
+            self.leave_out(why, ledger.count_rows(&filter, MAX_NOTIFICATIONS).await?);
+        }
         Ok(())
     }
 
@@ -77,12 +100,12 @@ impl BulkPlan {
             Effect::Overtaken => "A newer message has overtaken them.",
             Effect::Late | Effect::Duplicate | Effect::Failed | Effect::Undelivered => return,
         };
-        self.leave_out(why, count);
+        self.leave_out(Declined::new(why, &[]), count);
     }
 
-    fn leave_out(&mut self, why: &'static str, count: usize) {
+    fn leave_out(&mut self, why: Declined, count: usize) {
         if count > 0 {
-            *self.refused.entry(Declined::new(why, &[])).or_default() += count;
+            *self.refused.entry(why).or_default() += count;
         }
     }
 }
@@ -101,10 +124,56 @@ async fn failures_elsewhere(
         provider: provider.to_owned(),
         destination: None,
     });
-    let own: HashSet<Uuid> = own.iter().map(|it| it.id).collect();
-    let mut messages = ledger.affected_messages(&wide).await?;
-    messages.retain(|it| !own.contains(&it.id) && it.effect().is_some_and(Effect::is_resendable));
-    Ok(messages)
+    Ok(further_failures(
+        ledger.affected_messages(&wide).await?,
+        own,
+    ))
+}
+
+/// The same for the route's destination at the other providers, such as a second stream of the same account.
+async fn failures_at_other_providers(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    incident: &Incident,
+    own: &[AffectedMessage],
+) -> Result<Vec<AffectedMessage>, OpsError> {
+    let Some((provider, Some(destination))) = incident.route() else {
+        return Ok(Vec::new());
+    };
+    // The route to "other destinations" has one name for SMS and email.
+    let kinds = Vec::from_iter(
+        incident
+            .channels
+            .keys()
+            .filter_map(|name| Some(names.channels.get(name)?.kind)),
+    );
+    let (mut shifted, mut messages) = (incident.clone(), Vec::new());
+    for other in names.providers.keys().filter(|name| *name != provider) {
+        shifted.fault = Some(Fault::Route {
+            provider: other.clone(),
+            destination: Some(destination.to_owned()),
+        });
+        shifted.channels = names
+            .channels
+            .iter()
+            .filter(|(_, it)| it.provider_names.contains(other) && kinds.contains(&it.kind))
+            .map(|(name, _)| (name.clone(), ChannelState::default()))
+            .collect();
+        if !shifted.channels.is_empty() {
+            messages.extend(ledger.affected_messages(&shifted).await?);
+        }
+    }
+    Ok(further_failures(messages, own))
+}
+
+/// The resendable messages that are not among `own`, each once.
+fn further_failures(
+    mut messages: Vec<AffectedMessage>,
+    own: &[AffectedMessage],
+) -> Vec<AffectedMessage> {
+    let mut seen: HashSet<Uuid> = own.iter().map(|it| it.id).collect();
+    messages.retain(|it| seen.insert(it.id) && it.effect().is_some_and(Effect::is_resendable));
+    messages
 }
 
 /// Warns until an incident's route has recovered, or its latest result is a success.

@@ -38,6 +38,8 @@ pub(crate) struct BulkRequest {
     pub action: BulkAction,
     /// Also resend notifications that were resent before.
     pub again: bool,
+    /// For a route's incident: also resend what other providers failed to deliver to its destination.
+    pub other_providers: bool,
     /// Resend the suppressed notifications with this cause: see [`super::resend::parse_cause`].
     pub suppressed_by: Option<String>,
     pub by: String,

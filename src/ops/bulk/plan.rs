@@ -58,6 +58,10 @@ pub(crate) async fn plan(
         (BulkAction::All(Decision::Resend), Some(incident)) => {
             Box::pin(plan.add_incident(ledger, names, request, incident)).await?;
         }
+        _ if request.other_providers => {
+            let why = "other providers can be included only when you resend an incident's failures";
+            return Err(OpsError::Usage(why.into()));
+        }
         (BulkAction::All(Decision::LiftBounces), _) => plan.add_bounces(ledger, request).await?,
         (BulkAction::All(decision), _) => {
             let filter = &request.filter;

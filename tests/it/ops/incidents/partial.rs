@@ -87,16 +87,27 @@ async fn a_failing_mail_domain_counts_and_resends_its_own_messages_on_all_channe
         "resolve --incident {} --resend --reason fixed --by ann",
         open_incidents(&shop).await[0]["id"].as_str().unwrap()
     );
+    for to in ["reader@gmail.com", "reader@example.com"] {
+        shop.email("letters", to, "Bounce").await;
+    }
     let preview = shop.nuncio(&format!("{resend} --dry-run --json")).await;
     assert_eq!(
         serde_json::from_str::<Value>(&preview).unwrap()["refused"],
-        json!({ "They failed to other destinations, which this incident does not cover.": 1 })
+        json!({
+            "They failed to other destinations, which this incident does not cover.": 1,
+            "They failed to the same destination in this period, at other providers. To include them, use --other-providers.": 1,
+        })
     );
     shop.nuncio(&format!("{resend} --yes --expect 25")).await;
-    shop.world.wait_until_terminal(30).await;
-    let mut resent = shop.received().split_off(30);
+    shop.world.wait_until_terminal(32).await;
+    let mut resent = shop.received().split_off(32);
     resent.sort();
     assert_eq!(resent, blocked);
+
+    shop.nuncio(&format!("{resend} --other-providers --yes --expect 1"))
+        .await;
+    shop.world.wait_until_terminal(32).await;
+    assert_eq!(shop.received()[57..], ["reader@gmail.com"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -115,11 +115,15 @@ impl Shop {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let postmark = listener.local_addr().unwrap();
         tokio::spawn(axum::serve(listener, router).into_future());
-        let channel = "kind = 'email'\nproviders = ['postmark']\nfrom = 'shop@example.com'\npolicy = 'at-most-once'";
+        let channel = "kind = 'email'\nfrom = 'shop@example.com'\npolicy = 'at-most-once'";
+        let provider = format!(
+            "kind = 'postmark'\nserver_token = 'SWORDFISH'\ntest_url = 'http://{postmark}'\n\
+             receipts = {{ user = 'nuncio', password = 'SWORDFISH-SWORDFISH' }}"
+        );
         *self.config.whole.as_mut().unwrap() += &format!(
-            "[channels.logins]\n{channel}\n[channels.invoices]\n{channel}\n\
-             [providers.postmark]\nkind = 'postmark'\nserver_token = 'SWORDFISH'\ntest_url = 'http://{postmark}'\n\
-             receipts = {{ user = 'nuncio', password = 'SWORDFISH-SWORDFISH' }}\n"
+            "[channels.logins]\n{channel}\nproviders = ['postmark']\n[channels.invoices]\n{channel}\nproviders = ['postmark']\n\
+             [channels.letters]\n{channel}\nproviders = ['broadcast']\n[providers.postmark]\n{provider}\n\
+             [providers.broadcast]\n{provider}\nmessage_stream = 'broadcast'\n"
         );
         self.pass(0, "").await;
     }
@@ -136,7 +140,7 @@ impl Shop {
         let event =
             json!({ "RecordType": record_type, "Type": bounce, "MessageID": row.provider_id });
         let request = crate::harness::reqwest_client()
-            .post(self.url("listening for receipts").await + "/receipts/postmark")
+            .post(self.url("listening for receipts").await + "/receipts/" + &row.provider)
             .basic_auth("nuncio", Some("SWORDFISH-SWORDFISH"))
             .body(event.to_string());
         assert!(request.send().await.unwrap().status().is_success());
