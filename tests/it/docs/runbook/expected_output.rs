@@ -2,7 +2,7 @@
 
 /// By task: a fragment of the command (`$` anchors it at the end) and a fragment of its output, empty if it prints nothing.
 const EXPECTED: &[(&str, &[(&str, &str)])] = &[
-    ("Triage", &[("list", "1 notification.")]),
+    ("Triage", &[("status", "1 notification.")]),
     (
         "a provider is unavailable",
         &[("check", "provider gateway (http): log ok")],
@@ -26,7 +26,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
         )],
     ),
     (
-        "messages in quarantine",
+        "messages are in quarantine",
         &[
             ("list$", "6 messages."),
             ("show 17$", "unknown_version, held"),
@@ -68,7 +68,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     (
-        "many notifications are in doubt",
+        "messages are stuck in `sending`",
         &[
             ("--rest resend", "799 notifications changed"),
             ("none arrived", "Send 1 notification"),
@@ -76,7 +76,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     (
-        "settle a parked notification",
+        "a message is parked",
         &[
             ("explain", "An operator must decide."),
             ("--sent", "changed from parked to sent by ann"),
@@ -125,7 +125,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     (
-        "stop a campaign",
+        "a wrong campaign is going out",
         &[
             ("metadata", "12 notifications changed"),
             ("--send-at", "2 notifications changed"),

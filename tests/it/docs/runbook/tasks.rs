@@ -21,7 +21,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 pub async fn prepare(task: &str, system: &mut System) {
     let ledger = &system.ledger;
     match task {
-        "settle a parked notification" => {
+        "a message is parked" => {
             for key in ["login/7", "login/8", "login/9"] {
                 let id = ledger.accept(notification("sms-otp", key)).await;
                 ledger.park(id, 1, Doubt::Timeout).await;
@@ -32,13 +32,13 @@ pub async fn prepare(task: &str, system: &mut System) {
         "Triage" => {
             ledger.parked("order/42", Doubt::Timeout).await;
         }
-        "many notifications are in doubt" => {
+        "messages are stuck in `sending`" => {
             incidents::hundreds_in_doubt(system).await;
         }
         "remove messages from a queue" => {
             incidents::campaign_in_queue(system).await;
         }
-        "stop a campaign" => {
+        "a wrong campaign is going out" => {
             incidents::campaign(ledger, 12).await;
             for key in ["soon/1", "soon/2"] {
                 let mut soon = notification("sms", key);
@@ -115,7 +115,7 @@ pub async fn prepare(task: &str, system: &mut System) {
             let database = &system.world.database;
             database.restore(&database.dump().await).await;
         }
-        "after an outage" => {
+        "messages failed during an outage" => {
             crate::ops::alerts::record_outage(ledger).await;
             for (count, phase) in [(11, "expired"), (3, "failed")] {
                 let ended = crate::ops::health::Sent {
@@ -146,7 +146,7 @@ pub async fn prepare(task: &str, system: &mut System) {
             collect(ledger).await;
             system.keys = vec!["order/42"];
         }
-        "messages in quarantine" => fill_quarantine(system).await,
+        "messages are in quarantine" => fill_quarantine(system).await,
         "messages in a dead-letter queue" => {
             dead(
                 &system.world,
