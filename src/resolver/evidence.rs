@@ -282,6 +282,7 @@ fn case(
         },
         older_key_in_doubt: row.older_key_in_doubt,
         in_gap: row.in_gap,
+        after_short_gap: row.after_short_gap,
         other_scope: (row.scope.as_ref().zip(provider))
             .is_some_and(|(then, provider)| *then != channel.log_scope(provider)),
         hidden_by: provider.and_then(|p| hiding_header(p, &row.notification.content)),

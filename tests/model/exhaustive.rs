@@ -347,6 +347,23 @@ fn every_property_holds_with_latest_only_and_a_spare() {
 }
 
 #[test]
+fn every_property_holds_with_a_deadline_after_a_short_gap() {
+    let cases = [
+        (AtLeastOnce, Deduplication::Nothing, Log::ByRecipient),
+        (AtLeastOnce, Deduplication::Replay, Log::ByReference),
+        (AtMostOnce, Deduplication::Nothing, Log::ByReference),
+    ];
+    assert_all_hold(cases.map(|(policy, dedupe, log)| Scenario {
+        may_restore: true,
+        has_short_gap: true,
+        deadline: Some(1),
+        fails_over: true,
+        redeliveries: 0,
+        ..Scenario::new(policy, dedupe, log)
+    }));
+}
+
+#[test]
 fn every_property_holds_when_the_ledger_may_be_restored() {
     assert_all_hold(scenarios(|scenario| {
         let is_extreme = matches!(

@@ -237,6 +237,7 @@ fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change)
         && (scenario.fails_over || scenario.dedupe == Deduplication::Nothing)
         && takeover.possible_duplicates < scenario.max_possible_duplicates
         && takeover.sends < scenario.max_sends
+        && (!takeover.in_gap || (scenario.has_short_gap && is_first))
         && !next.overtaken
         && !(takeover.is_released || next.expired || next.paused > 0 || change.requested);
     let is_hastened = has_deadline && (is_first || next.recovered);
@@ -359,6 +360,7 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         paused: state.paused > 0 && !scenario.mutated(Mutation::ReplaySkipsTheGate),
         request_unchanged: takeover.request == Some(rendered(scenario, state, takeover)),
         in_gap: takeover.in_gap,
+        after_short_gap: takeover.in_gap && scenario.has_short_gap,
         other_scope: is_other_scope(scenario, state, takeover)
             && !scenario.mutated(Mutation::ScopeIsIgnored),
         hidden_by: None,

@@ -183,6 +183,8 @@ pub struct Scenario {
     pub may_pause: bool,
     /// The ledger may be replaced by an earlier backup, once.
     pub may_restore: bool,
+    /// The resolver treats the row as scheduled for after a short gap, whatever really happened in the gap.
+    pub has_short_gap: bool,
     /// The configuration may change, and with it the bytes of the request.
     pub may_change: bool,
     /// The channel may move to another provider of the same kind.
@@ -245,6 +247,7 @@ impl Scenario {
             may_opt_out: false,
             may_pause: false,
             may_restore: false,
+            has_short_gap: false,
             may_change: false,
             may_move: false,
             fails_over: false,
@@ -470,6 +473,7 @@ impl fmt::Display for Scenario {
             (", opt-out", self.may_opt_out),
             (", pause", self.may_pause),
             (", restore", self.may_restore),
+            (", short gap", self.has_short_gap),
             (", configuration may change", self.may_change),
             (", provider may change", self.may_move),
             (", two providers", self.fails_over),

@@ -67,6 +67,9 @@ pub struct Case {
     /// It may have been sent in a [gap](super::gap), through any provider and under any send key. A replay could be a
     /// second message, and no log proves its absence.
     pub in_gap: bool,
+    /// It was scheduled for after that gap, which lasted under a minute and which a worker survived. So it was almost
+    /// certainly not sent, and waiting for evidence would only make it late.
+    pub after_short_gap: bool,
     /// A request was made to another account, stream or domain than the lookup searches, or without a reference.
     pub other_scope: bool,
     /// A header of the message may hide it from the lookup.
@@ -161,9 +164,11 @@ impl Case {
     }
 
     /// When the policy resends it. `None` if it will not, or if a restore caused the doubt, which has no schedule.
+    /// Only the first resend [after a short gap](Case::after_short_gap) keeps its deadline.
     #[must_use]
     pub fn next_resend(&self) -> Option<NextResend> {
-        if !self.may_be_doubled() || self.in_gap {
+        let has_schedule = !self.in_gap || (self.after_short_gap && self.possible_duplicates == 0);
+        if !self.may_be_doubled() || !has_schedule {
             return None;
         }
         // Replays must not postpone it. Where they are possible, each resend starts a send key.

@@ -101,6 +101,34 @@ fn only_a_first_resend_that_the_policy_and_the_gate_allow_is_hastened() {
 }
 
 #[test]
+fn after_a_short_gap_only_the_first_resend_of_at_least_once_has_a_deadline() {
+    for dedupe in [Dedupe::None, REPLAY] {
+        let scheduled = |seconds, evidence| Case {
+            in_gap: true,
+            after_short_gap: true,
+            cause: Doubt::LedgerRestored,
+            ..aged(seconds, dedupe, EXACT, evidence)
+        };
+        assert_eq!(decide(&scheduled(5, ABSENT)), wait(15));
+        assert_eq!(decide(&scheduled(20, Evidence::None)), Verdict::LookUp);
+        assert_eq!(decide(&scheduled(20, ABSENT)), COUNTED);
+        let verdict = decide(&scheduled(20, found(&["id"])));
+        assert!(matches!(verdict, Verdict::Sent { .. }));
+        for mutate in [
+            |c: &mut Case| c.after_short_gap = false,
+            |c: &mut Case| c.policy = Policy::AtMostOnce,
+            |c: &mut Case| c.possible_duplicates = 1,
+            |c: &mut Case| c.cancelled = true,
+            |c: &mut Case| c.paused = true,
+        ] {
+            let mut case = scheduled(20, ABSENT);
+            mutate(&mut case);
+            assert_eq!(decide(&case), wait(40), "{case:?}");
+        }
+    }
+}
+
+#[test]
 fn without_a_spare_the_second_resend_is_no_earlier_than_without_a_deadline() {
     for (has_spare, expected) in [(false, wait(3580)), (true, COUNTED)] {
         let case = Case {

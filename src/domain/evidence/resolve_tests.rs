@@ -54,6 +54,7 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         request_unchanged: true,
         older_key_in_doubt: false,
         in_gap: false,
+        after_short_gap: false,
         other_scope: false,
         hidden_by: None,
         trust_absence: AbsenceTrust::Checked,

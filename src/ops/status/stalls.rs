@@ -212,7 +212,10 @@ fn held_by_gap(channel: &str, count: usize) -> HealthFinding {
     let text = [
         format!("{}{more} held by a gap in the ledger on {channel}", number(count)),
         "The database was restored, moved or failed over while they waited, so they may have been sent. When they are due, \
-         they are parked or count as possible duplicates. If no write was lost, release them with `nuncio restored --nothing-lost`."
+         at-most-once parks them, and at-least-once sends them as possible duplicates. First repeat the cancellations and \
+         opt-outs that were made during the gap. Then, if no producer uses `reschedule` in the gap or the hour after it, \
+         release the scheduled messages with `nuncio restored --nothing-rescheduled`. If no write was lost at all, use \
+         `nuncio restored --nothing-lost`."
             .to_owned(),
         "nuncio restored --dry-run".to_owned(),
     ];

@@ -92,8 +92,8 @@ impl Judge<'_> {
             .any(|sent| self.is_past_grace(sent, resent))
     }
 
-    /// Whether a message that waited for evidence at `at` was resent only later. There is no deadline in a gap, or
-    /// while a guard suppresses the message.
+    /// Whether a message that waited for evidence at `at` was resent only later. Most messages have no deadline
+    /// after a gap, and none has one while a guard suppresses it.
     pub(super) fn misses_deadline(self, at: Millis) -> bool {
         let timeline = &self.own.timeline;
         let exceptions =

@@ -5,6 +5,7 @@ mod command;
 mod early_worker;
 mod lost_changes;
 mod release;
+mod short_gap;
 mod strict_order;
 mod switchover;
 

@@ -79,7 +79,7 @@ impl Pair {
 }
 
 /// Waits for two more heartbeats, so that a worker has received the result of the first.
-async fn wait_for_heartbeats(world: &World) {
+pub(super) async fn wait_for_heartbeats(world: &World) {
     let mut seen = std::collections::HashSet::<String>::new();
     wait_until("workers write heartbeats", async || {
         let at =
