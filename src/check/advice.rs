@@ -45,7 +45,7 @@ pub(super) fn guessable_codes(config: &Config) -> Option<String> {
         .warnings
         .iter()
         .any(|text| text.starts_with("suppression.key:"));
-    (erases_content(config) && config.suppression_key.is_none() && !is_reported).then(|| {
+    (erases_content(config) && config.suppression_key.is_empty() && !is_reported).then(|| {
         "`keep_content` is set without `suppression.key`, so anyone with a copy of the database can find an erased code \
          by hashing every possible one. `purpose = \"codes\"` sets it too. Add the key, which `suppression.key_optional` \
          does not replace: see docs/guides/suppression.md"
@@ -88,7 +88,7 @@ fn missing_protections(config: &Config) -> Option<String> {
             is_unset("suppression.key")
                 && is_unset("suppression.key_optional")
                 && !erases_content(config),
-            "`suppression.key` (a backup then hides who opted out, but the key can never be changed, and no process \
+            "`suppression.key` (a backup then hides who opted out, but no process \
              starts without it; set `suppression.key_optional = true` to do without)",
         ),
         (

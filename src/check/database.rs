@@ -47,10 +47,8 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
             }
             return Ok(());
         }
-        Err(LedgerError::WrongSuppressionSecret) => {
-            return Err(LedgerError::WrongSuppressionSecret.to_string());
-        }
-        Ok(()) | Err(_) => {}
+        Err(error) => return Err(error.to_string()),
+        Ok(()) => {}
     }
     match ledger.availability_snapshot().await {
         Ok(snapshot) => report.pauses = snapshot.pauses,

@@ -9,8 +9,8 @@ use crate::section::Section;
 /// The settings that are available without provider and broker secrets.
 pub struct Outline {
     pub database: Database,
-    /// Encrypts the key of the suppression list. Also `None` if the secret is unavailable.
-    pub suppression_key: Option<SecretString>,
+    /// Encrypts the key of the suppression list. Also empty if a secret is unavailable.
+    pub suppression_key: Vec<SecretString>,
     /// How long notifications are kept.
     pub retention: Retention,
     pub log: LogConfig,

@@ -286,7 +286,7 @@ pub(super) fn resolver(file: &mut Section<'_, '_>) -> ResolverConfig {
 /// The section `[suppression]`.
 #[derive(Default)]
 pub(super) struct SuppressionSection {
-    pub key: Option<SecretString>,
+    pub key: Vec<SecretString>,
     pub stop_keywords: Vec<String>,
     pub strict_import: bool,
 }
@@ -304,7 +304,7 @@ pub(super) fn suppression(file: &mut Section<'_, '_>) -> SuppressionSection {
     suppression
 }
 
-fn suppression_key(section: &mut Section<'_, '_>) -> Option<SecretString> {
+fn suppression_key(section: &mut Section<'_, '_>) -> Vec<SecretString> {
     let is_optional = section.optional("key_optional", boolean) == Some(true);
     let unset = section.unset_variable("key").filter(|_| is_optional);
     if let Some(name) = unset {
@@ -316,18 +316,19 @@ fn suppression_key(section: &mut Section<'_, '_>) -> Option<SecretString> {
     }
     if unset.is_some() || !section.has("key") {
         section.take("key");
-        return None;
+        return Vec::new();
     }
-    let key = section.secret("key");
-    if (key.as_ref())
-        .is_some_and(|key| !is_stand_in(key) && key.expose_secret().len() < MIN_KEY_LENGTH)
+    let secrets = section.secrets("key").unwrap_or_default();
+    if secrets
+        .iter()
+        .any(|key| !is_stand_in(key) && key.expose_secret().len() < MIN_KEY_LENGTH)
     {
         let message = format!(
             "must have at least {MIN_KEY_LENGTH} characters: generate one with `openssl rand -hex 32`"
         );
         section.error("key", message);
     }
-    key
+    secrets
 }
 
 pub(super) fn log(file: &mut Section<'_, '_>) -> LogConfig {

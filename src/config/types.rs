@@ -55,7 +55,7 @@ pub struct Config {
     /// How long a process with listeners keeps working after a stop signal, while it reports that it is not ready.
     pub shutdown_delay: Duration,
     /// Encrypts the key of the suppression list.
-    pub suppression_key: Option<SecretString>,
+    pub suppression_key: Vec<SecretString>,
     /// Further keywords that opt out, normalized.
     pub stop_keywords: Vec<String>,
     /// How long notifications are kept.

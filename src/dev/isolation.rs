@@ -102,7 +102,7 @@ impl LocalServices {
             }),
             outboxes: Vec::new(),
             alerts: Vec::new(),
-            suppression_key: None,
+            suppression_key: Vec::new(),
             log: LogConfig {
                 format: LogFormat::Text,
             },

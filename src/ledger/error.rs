@@ -26,7 +26,7 @@ pub enum LedgerError {
     WrongSuppressionSecret,
     /// The suppression list has entries, but its key matches none of them.
     #[error(
-        "the suppression list does not match its key, so suppressed recipients would receive messages again: one was restored without the other; see \"the ledger was restored\" in runbook.md"
+        "the suppression list does not match its key, so suppressed recipients would receive messages again: one was restored or replaced without the other; see \"the ledger was restored\" or \"the suppression list's secret is lost\" in runbook.md"
     )]
     SuppressionKeyMismatch,
     /// A newer, incompatible version migrated the schema.

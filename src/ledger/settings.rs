@@ -24,8 +24,8 @@ pub struct LedgerSettings {
     pub synchronous_replication: bool,
     /// Each connection leaves a marker, by which a promotion that lost nothing is recognized.
     pub marks_sessions: bool,
-    /// Seals the suppression list's key. All processes of a ledger need the same one.
-    pub suppression_key: Option<SecretString>,
+    /// Any of these secrets opens the suppression list's key, and the first seals it.
+    pub suppression_key: Vec<SecretString>,
     /// Selects the suppression list for a provider's report. By default, it applies to all messages.
     pub consent: ConsentRules,
     /// Some receipts depend on their channel. By default, they mean what they do at a first provider.

@@ -33,7 +33,7 @@ amqp_message_id_last = true     # some clients set a random message-id on each p
 ";
 
 const SUPPRESSION: &str = "\
-# Without this secret, a copy of the database reveals erased codes. Back it up: it can never be changed.
+# Without this secret, a copy of the database reveals erased codes. Back it up: no worker starts without it.
 [suppression]
 key = \"env:NUNCIO_SUPPRESSION_KEY\"
 key_optional = true             # start without it, until the ledger has been sealed with it

@@ -147,10 +147,10 @@ fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel(
         assert!(text.contains("\ndecode_ce_headers = true"));
         assert_eq!(config.broker.is_enabled(), !no_broker, "{text}");
         assert!(matches!(config.channels.len(), 3 | 6 | 7), "{text}");
-        assert!(config.suppression_key.is_some(), "{text}");
+        assert!(config.suppression_key.len() == 1, "{text}");
         let without_key = |name: &str| env(name).filter(|_| name != "NUNCIO_SUPPRESSION_KEY");
         let keyless = config::parse("nuncio.toml", &text, &without_key).expect("valid");
-        assert!(keyless.suppression_key.is_none() && keyless.warnings.len() == 1);
+        assert!(keyless.suppression_key.is_empty() && keyless.warnings.len() == 1);
         let email = config.channels.iter().filter(|it| it.kind == Kind::Email);
         let senders: BTreeSet<_> = email.map(|channel| &channel.from).collect();
         assert_eq!(senders.len() == 3, text.contains("\"brevo\""), "{text}");

@@ -422,7 +422,7 @@ fn ledger_commands_need_no_other_secret_but_report_every_other_error() {
         ["otp codes bird+gateway", "sms nuncio.sms gateway"]
     );
     assert_eq!(names.provider_names(), ["bird", "gateway"]);
-    assert!(outline.suppression_key.is_none());
+    assert!(outline.suppression_key.is_empty());
 
     let error = read(&text.replace("queue =", "quene =")).err();
     let error = error.expect("a mistake").to_string();

@@ -38,7 +38,7 @@ fn missing_secrets_are_listed_and_no_section_is_omitted() {
         "env:BIRD env:BIRD_WEBHOOK env:GRID env:GRID_PUBLIC env:KEY env:NUNCIO_AMQP_URL env:NUNCIO_DATABASE_URL \
          env:WEBHOOK file:/absent/shop"
     );
-    assert!(config.suppression_key.is_some() && config.broker.is_enabled());
+    assert!(config.suppression_key.len() == 1 && config.broker.is_enabled());
     assert!(config.outboxes.len() == 1 && config.events.is_some_and(|it| it.webhooks.len() == 1));
     for provider in config.providers {
         assert!(

@@ -3,6 +3,7 @@
 //! It is generated on first use and never changes, since another key would invalidate every entry. Until then the ledger
 //! holds nothing that would conflict with restoring a backup. Anyone with the whole database has the key, and can try
 //! every phone number. If the configuration has a secret, the first `nuncio run` with it seals (encrypts) the key.
+//! The secret can change: any configured secret opens the key, and each `nuncio run` seals it with its first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,12 +96,17 @@ impl StoredKey {
         })
     }
 
-    /// Unseals the key; `None` if it was sealed with another secret.
-    fn open(&self, secret: Option<&SecretString>) -> Option<Vec<u8>> {
-        let Some(nonce) = &self.nonce else {
+    /// Unseals the key; `None` if it was sealed with none of these secrets.
+    fn open(&self, secrets: &[SecretString]) -> Option<Vec<u8>> {
+        if self.nonce.is_none() {
             return Some(self.key.clone());
-        };
-        let secret = secret?.expose_secret();
+        }
+        secrets.iter().find_map(|secret| self.decrypt(secret))
+    }
+
+    /// `None` unless the key is sealed with this secret.
+    fn decrypt(&self, secret: &SecretString) -> Option<Vec<u8>> {
+        let (nonce, secret) = (self.nonce.as_ref()?, secret.expose_secret());
         LINE_ENDS.iter().find_map(|end| {
             let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
             let mut key = self.key.clone();
@@ -117,17 +123,17 @@ fn cipher(secret: &SecretString) -> Option<LessSafeKey> {
     Some(LessSafeKey::new(key))
 }
 
-/// The cached key, and the secret that seals it.
+/// The cached key, and the secrets that open it.
 #[derive(Debug)]
 pub(crate) struct KeyRing {
-    secret: Option<SecretString>,
+    secrets: Vec<SecretString>,
     key: Mutex<Option<Arc<ListKey>>>,
 }
 
 impl KeyRing {
-    pub(crate) fn new(secret: Option<SecretString>) -> Self {
+    pub(crate) fn new(secrets: Vec<SecretString>) -> Self {
         let key = Mutex::default();
-        Self { secret, key }
+        Self { secrets, key }
     }
 
     /// Clears the cache, because the ledger may have another key now.
@@ -148,8 +154,7 @@ impl Ledger {
         }
     }
 
-    /// Seals the key if there is a secret and it is not sealed yet. From then on the list cannot be read without the
-    /// secret.
+    /// Seals the key with the first secret, if there is one. From then on the list cannot be read without that secret.
     ///
     /// # Errors
     /// As [`Ledger::open_suppression_list`].
@@ -157,14 +162,21 @@ impl Ledger {
         let Some(stored) = self.stored_key().await? else {
             return Ok(());
         };
-        let secret = self.key_ring.secret.as_ref();
+        let secrets = &self.key_ring.secrets;
         let key = stored
-            .open(secret)
+            .open(secrets)
             .ok_or(LedgerError::WrongSuppressionSecret)?;
-        if let (Some(secret), None) = (secret, &stored.nonce) {
+        if let Some(secret) = secrets.first()
+            && stored.decrypt(secret).is_none()
+        {
             let sealed =
                 StoredKey::sealed(&key, secret).ok_or(LedgerError::WrongSuppressionSecret)?;
-            self.replace_plain_key(&sealed).await?;
+            self.replace_key(&stored, &sealed).await?;
+            if stored.nonce.is_some() {
+                tracing::info!(
+                    "sealed the suppression list's key with the first secret of suppression.key"
+                );
+            }
         }
         Ok(())
     }
@@ -206,10 +218,10 @@ impl Ledger {
 
     /// Unseals the key, and checks that the list was written with it.
     async fn unsealed(&self, stored: &StoredKey) -> Result<ListKey, LedgerError> {
-        let secret = self.key_ring.secret.as_ref();
+        let secrets = &self.key_ring.secrets;
         let key = ListKey::new(
             &stored
-                .open(secret)
+                .open(secrets)
                 .ok_or(LedgerError::WrongSuppressionSecret)?,
         );
         let query = sqlx::query_scalar!(
@@ -274,11 +286,12 @@ impl Ledger {
     }
 
     /// Does nothing if another process sealed it first.
-    async fn replace_plain_key(&self, sealed: &StoredKey) -> Result<(), LedgerError> {
+    async fn replace_key(&self, stored: &StoredKey, sealed: &StoredKey) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "update suppression_key set key = $1, nonce = $2 where one and nonce is null",
+            "update suppression_key set key = $1, nonce = $2 where one and key = $3",
             sealed.key,
             sealed.nonce,
+            stored.key,
         );
         self.execute(query).await?;
         Ok(())
@@ -295,10 +308,10 @@ mod tests {
         for end in LINE_ENDS {
             let mounted = format!("{}{end}", secret.expose_secret()).into();
             let stored = StoredKey::sealed(b"the list's key", &mounted).expect("sealed");
-            let unsealed = stored.open(Some(&secret));
+            let unsealed = stored.open(&["another".into(), secret.clone()]);
             assert_eq!(unsealed.as_deref(), Some(&b"the list's key"[..]), "{end:?}");
-            assert_eq!(stored.open(Some(&"another".into())), None);
-            assert_eq!(stored.open(None), None);
+            assert_eq!(stored.open(&["another".into()]), None);
+            assert_eq!(stored.open(&[]), None);
         }
     }
 }

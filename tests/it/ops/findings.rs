@@ -371,6 +371,7 @@ async fn check_warns_about_abandoned_opt_outs_and_erasure_without_a_key() {
     let opt_outs = "insert into category_suppression (kind, category, recipient, reason, told_by, detail)
         values ('sms', 'offers', 'a', 'opted_out', 'ann', ''), ('sms', 'news', 'a', 'opted_out', 'ann', ''),
             ('sms', 'news', 'b', 'opted_out', 'ann', '')";
+    execute(&h, "insert into suppression_key default values").await;
     execute(&h, opt_outs).await;
     let report = world.nuncio(&config, &["check"]).await.stdout;
     assert!(

@@ -163,7 +163,7 @@ async fn the_manifest_is_valid_for_kubernetes_and_nuncio() {
         Some(url.to_owned())
     };
     let config = nuncio::config::load(&file, &secret).unwrap_or_else(|errors| panic!("{errors}"));
-    assert!(config.suppression_key.is_some());
+    assert!(config.suppression_key.len() == 1);
     let grace = MANIFEST
         .split("terminationGracePeriodSeconds: ")
         .nth(1)
