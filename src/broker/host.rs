@@ -12,9 +12,9 @@ use super::connection::{BrokerError, with_timeout};
 use super::socket::{self, ShutdownGuard, Tls};
 use crate::config::Broker;
 
-/// The default heartbeat with several hosts, in seconds. A node that hangs is given up after two of them. RabbitMQ's
-/// default of 60 would stop a channel for two minutes although other nodes work.
-const FAILOVER_HEARTBEAT: u16 = 10;
+/// The default heartbeat in seconds. A connection is given up after two of them. With RabbitMQ's default of 60, a hung
+/// node, or a load balancer that silently drops the connection, would stop a channel for over two minutes.
+const DEFAULT_HEARTBEAT: u16 = 10;
 
 /// One node of the broker.
 pub(crate) struct BrokerHost {
@@ -28,11 +28,7 @@ impl BrokerHost {
         let first = broker.urls.first().ok_or(BrokerError::Disabled)?;
         let mut uris = Vec::new();
         for url in &broker.urls {
-            let mut uri = parse_uri(url.expose_secret()).map_err(io::Error::other)?;
-            if broker.urls.len() > 1 {
-                uri.query.heartbeat.get_or_insert(FAILOVER_HEARTBEAT);
-            }
-            uris.push(uri);
+            uris.push(parse_uri(url.expose_secret()).map_err(io::Error::other)?);
         }
         let tls = match uris[0].scheme {
             AMQPScheme::AMQP => None,
@@ -85,12 +81,27 @@ fn parse_uri(url: &str) -> Result<AMQPUri, String> {
     if uri.vhost.is_empty() {
         "/".clone_into(&mut uri.vhost);
     }
+    uri.query.heartbeat.get_or_insert(DEFAULT_HEARTBEAT);
     Ok(uri)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_heartbeat_is_ten_seconds_unless_the_url_sets_it() {
+        for (url, seconds) in [
+            ("amqp://rabbit", 10),
+            ("amqp://rabbit/shop?heartbeat=60", 60),
+        ] {
+            assert_eq!(
+                parse_uri(url).unwrap().query.heartbeat,
+                Some(seconds),
+                "{url}"
+            );
+        }
+    }
 
     #[test]
     fn ipv6_hosts_and_empty_virtual_hosts_are_parsed_as_intended() {
