@@ -247,13 +247,16 @@ async fn submit(
     let submitted = by_channel
         .into_iter()
         .map(async |(channel, (indexes, messages))| {
-            let submissions = api.channels.get(&channel).ok_or(SubmitError)?;
+            let submissions = api
+                .channels
+                .get(&channel)
+                .ok_or(SubmitError::LedgerUnavailable)?;
             let claims = submissions.submit_timed(messages, Some(start)).await?;
             Ok::<_, SubmitError>((submissions, indexes, claims))
         });
     // Each channel commits by itself. If one fails the client retries the whole request, which is idempotent.
     let submitted: Result<Vec<_>, SubmitError> = join_all(submitted).await.into_iter().collect();
-    let submitted = submitted.map_err(|SubmitError| Problem::ledger_unavailable())?;
+    let submitted = submitted.map_err(Problem::unavailable)?;
     let statuses = statuses(api, submitted.iter().flat_map(|(.., claims)| claims)).await;
     for (submissions, indexes, claims) in submitted {
         let channel = Some(&submissions.channel);

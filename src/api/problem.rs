@@ -11,6 +11,7 @@ use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
 use super::refusals::Problems;
 use crate::intake::decode::Rejection;
+use crate::intake::submit::SubmitError;
 
 /// An error response, or the error of one message in an array.
 #[derive(Clone, Debug)]
@@ -85,7 +86,11 @@ impl Problem {
     }
 
     pub(super) fn ledger_unavailable() -> Self {
-        let detail = "the database is unavailable; it is safe to retry this request";
+        Self::unavailable(SubmitError::LedgerUnavailable)
+    }
+
+    pub(super) fn unavailable(cause: SubmitError) -> Self {
+        let detail = format!("{cause}; it is safe to retry this request");
         let status = StatusCode::SERVICE_UNAVAILABLE;
         Self::new(status, "ledger", detail).retry_after(Duration::from_secs(1))
     }

@@ -101,8 +101,12 @@ impl RunningProcess {
     ) -> Vec<Submissions> {
         let intake = || self.ingester(true);
         let all = workers.lanes.iter().map(|lane| {
-            let (submissions, claimers) =
-                Submissions::new(lane, is_worker.then_some(&self.stop), intake);
+            let (submissions, claimers) = Submissions::new(
+                lane,
+                is_worker.then_some(&self.stop),
+                &self.submissions_stop,
+                intake,
+            );
             for claimer in claimers {
                 let claiming = claimer.run(self.submissions_stop.clone());
                 self.supervisor.spawn(&workers.submitting, claiming);

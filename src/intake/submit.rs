@@ -30,8 +30,12 @@ const SLOT_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The messages may not have been stored. It is safe to submit them again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the database is temporarily not writable")]
-pub struct SubmitError;
+pub enum SubmitError {
+    #[error("the database is unavailable")]
+    LedgerUnavailable,
+    #[error("nuncio is shutting down")]
+    ShuttingDown,
+}
 
 struct Submission {
     messages: Vec<RawMessage>,
@@ -62,6 +66,8 @@ pub struct Submissions {
     pub rules: Option<Arc<Rules>>,
     pub(crate) progress: Arc<SliceProgress>,
     inbox: async_channel::Sender<Submission>,
+    /// Stops the claimers.
+    stop: CancellationToken,
 }
 
 /// Claims submitted messages.
@@ -75,10 +81,11 @@ pub struct Claimer {
 }
 
 impl Submissions {
-    /// Creates the handle for a channel, and its [`CLAIMS`] claimers.
+    /// Creates the handle for a channel, and its [`CLAIMS`] claimers, which the caller runs until `stop`.
     pub fn new(
         lane: &Arc<Lane>,
         sends_until: Option<&CancellationToken>,
+        stop: &CancellationToken,
         intake: impl Fn() -> Ingester,
     ) -> (Self, [Claimer; CLAIMS]) {
         let (outbox, inbox) = async_channel::bounded(MAX_BATCH);
@@ -98,6 +105,7 @@ impl Submissions {
             rules: lane.channel.rules.clone(),
             progress,
             inbox: outbox,
+            stop: stop.clone(),
         };
         (submissions, claimers)
     }
@@ -124,8 +132,20 @@ impl Submissions {
             has_deadline: since.is_some(),
             reply,
         };
-        self.inbox.send(submission).await.map_err(|_| SubmitError)?;
-        receiver.await.map_err(|_| SubmitError)
+        self.inbox
+            .send(submission)
+            .await
+            .map_err(|_| self.failure())?;
+        receiver.await.map_err(|_| self.failure())
+    }
+
+    /// Why a submission got no result.
+    fn failure(&self) -> SubmitError {
+        if self.stop.is_cancelled() {
+            SubmitError::ShuttingDown
+        } else {
+            SubmitError::LedgerUnavailable
+        }
     }
 }
 
@@ -255,4 +275,33 @@ fn fitting(messages: &[RawMessage]) -> usize {
         bytes <= MAX_BATCH_BYTES
     });
     fitting.count().max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_submission_that_shutdown_drops_does_not_blame_the_database() {
+        let (inbox, claimer) = async_channel::bounded(1);
+        let submissions = Submissions {
+            channel: "sms".into(),
+            provider: "gateway".into(),
+            retention: Duration::ZERO,
+            max_body_bytes: 0,
+            rules: None,
+            progress: Arc::default(),
+            inbox,
+            stop: CancellationToken::new(),
+        };
+        for expected in [SubmitError::LedgerUnavailable, SubmitError::ShuttingDown] {
+            let discard = async { drop(claimer.recv().await) };
+            let (result, ()) = tokio::join!(submissions.submit(Vec::new()), discard);
+            assert_eq!(result.err(), Some(expected));
+            submissions.stop.cancel();
+        }
+        claimer.close();
+        let refused = submissions.submit(Vec::new()).await;
+        assert_eq!(refused.err(), Some(SubmitError::ShuttingDown));
+    }
 }

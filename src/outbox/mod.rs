@@ -246,7 +246,7 @@ impl OutboxRelay {
         let kept = kept.map(|(row, why)| quarantined(&lane.channel, &message(row), why.clone()));
         let kept: Vec<_> = kept.collect();
         if !self.intake.quarantine(lane, &kept, stop).await {
-            return Err(SubmitError.into());
+            return Err(SubmitError::LedgerUnavailable.into());
         }
         Ok(self.table.set_aside(&rejected).await?)
     }

@@ -17,6 +17,7 @@ use crate::intake::batch::Ingested;
 use crate::intake::copies::max_smtp_recipients;
 use crate::intake::decode::Rejection;
 use crate::intake::raw::Ticket;
+use crate::intake::submit::SubmitError::{self, LedgerUnavailable};
 use crate::ledger::claim::Claim;
 
 /// How long an email waits for its write to begin. Rails waits 5 s for a reply.
@@ -28,7 +29,6 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the reply to a retry waits for the id that the first reply had.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-const NOT_STORED: &str = "the database is unavailable; nothing was stored, so retry later";
 const MAYBE_STORED: &str =
     "the database did not confirm the email; retry with the same Idempotency-Key or Message-ID";
 
@@ -82,9 +82,8 @@ impl SmtpServer {
         transaction: Transaction,
         Email { mut data, permit }: Email,
     ) -> Result<Ingested, Reply> {
-        let unavailable = |text: &'static str| Reply::new(451, "4.3.0", text);
         let submissions = self.api.channels.get(channel).cloned();
-        let submissions = submissions.ok_or_else(|| unavailable(NOT_STORED))?;
+        let submissions = submissions.ok_or_else(|| not_stored(LedgerUnavailable))?;
         let retention = submissions.retention;
         let max_recipients = max_smtp_recipients(data.len());
         let is_size_understated = transaction.recipients.len() > max_recipients;
@@ -101,26 +100,32 @@ impl SmtpServer {
         let mut task = tokio::spawn(async move {
             let results = submissions.submit(vec![message]).await;
             drop(permit);
-            results.ok()?.pop()
+            results.and_then(|mut all| all.pop().ok_or(LedgerUnavailable))
         });
         let finished = match timeout(START_TIMEOUT, &mut task).await {
             Ok(finished) => Some(finished),
-            Err(_) if ticket.take() => return Err(unavailable(NOT_STORED)),
+            Err(_) if ticket.take() => return Err(not_stored(LedgerUnavailable)),
             Err(_) => timeout(WRITE_TIMEOUT, task).await.ok(),
         };
-        let first = match finished {
-            Some(Ok(Some(Err(rejection))))
-                if is_size_understated && rejection.reason == "too_large" =>
-            {
+        let result = finished
+            .and_then(Result::ok)
+            .unwrap_or(Err(LedgerUnavailable));
+        let first = match result {
+            Ok(Err(rejection)) if is_size_understated && rejection.reason == "too_large" => {
                 return Err(Reply::too_many_recipients(max_recipients));
             }
-            Some(Ok(Some(result))) => result?,
-            _ if ticket.take() => return Err(unavailable(NOT_STORED)),
-            _ => return Err(unavailable(MAYBE_STORED)),
+            Ok(result) => result?,
+            Err(cause) if ticket.take() => return Err(not_stored(cause)),
+            Err(_) => return Err(Reply::new(451, "4.3.0", MAYBE_STORED)),
         };
         match first.rejection(retention) {
             Some(rejection) => Err(rejection.into()),
             None => Ok(first),
         }
     }
+}
+
+fn not_stored(cause: SubmitError) -> Reply {
+    let text = format!("{cause}; nothing was stored, so retry later");
+    Reply::new(451, "4.3.0", text)
 }
