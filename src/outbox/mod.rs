@@ -2,11 +2,13 @@
 //! notification reports. Committed rows are claimed in the ledger, then deleted. A crash in between produces duplicates,
 //! which the ledger drops.
 //!
-//! One process reads an outbox, in order. The others stand by, and take over when it fails, hangs or stops.
+//! One process reads an outbox, and keeps the order of each channel. The others stand by, and take over when it fails,
+//! hangs or stops.
 
 mod backlog;
 mod inspect;
 mod monitor;
+mod priority;
 mod table;
 
 use std::collections::BTreeMap;
@@ -21,9 +23,11 @@ use self::backlog::OutboxBacklog;
 pub use self::inspect::count_waiting;
 pub use self::monitor::OutboxMonitor;
 use self::monitor::RelayMode;
+use self::priority::PriorityReader;
 use self::table::OutboxRow;
 pub use self::table::{OutboxTable, install, quote_if_needed, sql};
 use crate::config::outbox::Outbox;
+use crate::domain::limit::Priority;
 use crate::intake::batch::Ingester;
 use crate::intake::decode::Rejection;
 use crate::intake::envelope::Envelope;
@@ -96,6 +100,7 @@ impl OutboxRelay {
 
     async fn poll(&self, channels: &[&str], mut backlog: OutboxBacklog, stop: &CancellationToken) {
         let mut reconnect = Reconnect::default();
+        let mut priority = PriorityReader::new(self.priority_channels());
         let mut cleaned: Option<Instant> = None;
         while !stop.is_cancelled() {
             let pass = async {
@@ -106,7 +111,7 @@ impl OutboxRelay {
                             self.clean_up(channels).await?;
                             cleaned = Some(Instant::now());
                         }
-                        return self.pass(&mut backlog, stop).await;
+                        return self.pass(&mut backlog, &mut priority, stop).await;
                     }
                     RelayMode::StandBy => self.follow(channels, &mut backlog).await?,
                     RelayMode::Blocked => backlog.abandon(),
@@ -167,11 +172,14 @@ impl OutboxRelay {
     async fn pass(
         &self,
         backlog: &mut OutboxBacklog,
+        priority: &mut PriorityReader<'_>,
         stop: &CancellationToken,
     ) -> Result<usize, RelayError> {
+        let mut is_priority_delayed = false;
         let (mut rows, mut last_ids) = (Vec::new(), Vec::new());
         for group in self.channel_groups() {
             let oldest = self.table.oldest(&group, MAX_BATCH).await?;
+            is_priority_delayed |= priority.is_delayed_by(&group, &oldest);
             last_ids.extend(oldest.last().map(|row| row.id));
             rows.extend(oldest);
         }
@@ -179,6 +187,35 @@ impl OutboxRelay {
         let is_late = rows.iter().any(|row| row.is_late);
         backlog.begin_batch(is_late, &self.table).await?;
         let (count, last_id) = (rows.len(), last_ids.into_iter().min());
+        self.relay_batch(rows, stop).await?;
+        backlog.end_batch(last_id);
+        if is_priority_delayed {
+            self.relay_priority_rows(priority, stop).await?;
+        }
+        Ok(count)
+    }
+
+    /// These rows do not advance the [`OutboxBacklog`], because a row that they overtake may be a `reschedule`.
+    async fn relay_priority_rows(
+        &self,
+        priority: &mut PriorityReader<'_>,
+        stop: &CancellationToken,
+    ) -> Result<(), RelayError> {
+        // The scan can time out on a huge backlog, which must still be relayed in order.
+        let rows = priority.read_if_due(&self.table).await.unwrap_or_else(|error| {
+            let error = self.table.describe_error(&error);
+            tracing::warn!(outbox = %self.config.name, %error, "cannot read ahead for channels with high priority");
+            Vec::new()
+        });
+        self.monitor.count_rows(rows.len());
+        self.relay_batch(rows, stop).await
+    }
+
+    async fn relay_batch(
+        &self,
+        rows: Vec<OutboxRow>,
+        stop: &CancellationToken,
+    ) -> Result<(), RelayError> {
         let mut by_channel: BTreeMap<String, Vec<OutboxRow>> = BTreeMap::new();
         for row in rows {
             by_channel.entry(row.channel.clone()).or_default().push(row);
@@ -186,10 +223,19 @@ impl OutboxRelay {
         let taken = by_channel.into_iter();
         let taken = taken.map(|(channel, rows)| self.relay(channel, rows, stop));
         // Channels do not wait for each other.
-        let done: Result<Vec<()>, RelayError> = join_all(taken).await.into_iter().collect();
-        done?;
-        backlog.end_batch(last_id);
-        Ok(count)
+        join_all(taken).await.into_iter().collect()
+    }
+
+    /// The channels with high priority that have no [batch of their own](Self::channel_groups).
+    fn priority_channels(&self) -> Vec<&str> {
+        self.channels
+            .values()
+            .map(|(lane, _)| &lane.channel)
+            .filter(|channel| {
+                channel.priority == Priority::High && channel.max_attachments.is_none()
+            })
+            .map(|channel| &*channel.name)
+            .collect()
     }
 
     /// The channels that share a batch. Each channel with attachments has its own, because a few of its rows fill one.

@@ -171,6 +171,12 @@ impl OutboxTable {
             .collect()
     }
 
+    /// Whether [`Self::oldest`] stopped at one of its limits, so that more rows may be waiting.
+    pub(super) fn is_full_batch(rows: &[OutboxRow], limit: usize) -> bool {
+        let bytes: usize = rows.iter().map(|row| row.message.len()).sum();
+        rows.len() >= limit || i64::try_from(bytes).unwrap_or(i64::MAX) >= MAX_BATCH_BYTES
+    }
+
     /// The id of the oldest pending row of these channels, and whether it is [late](OutboxRow::is_late).
     pub(super) async fn peek(&self, channels: &[&str]) -> Result<Option<(i64, bool)>, sqlx::Error> {
         let query = format!(

@@ -1,6 +1,7 @@
 //! Notifications that applications write into a table, in their own transactions.
 
 mod health;
+mod priority;
 mod relays;
 
 use nuncio::domain::phase::Phase::{Queued, Sent};
