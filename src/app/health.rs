@@ -16,7 +16,7 @@ use crate::ledger::query::filter::Filter;
 use crate::ops::status::queues::{QueueDepths, measure};
 use crate::ops::status::{StatusSection, StatusSnapshot};
 use crate::periodic::repeat;
-use crate::periodic::schedule::{GAUGES, HEALTH, HEARTBEAT, QUEUES};
+use crate::periodic::schedule::{GAUGES, HEALTH, HEARTBEAT, QUEUES, REPEATED_MESSAGES};
 use crate::telemetry::metrics;
 
 /// How soon the first count follows the first heartbeat.
@@ -47,6 +47,18 @@ impl RunningProcess {
         self.spawn_background(repeat(stop, Duration::ZERO, state, |(this, pool)| {
             this.measure_queues(pool).boxed()
         }));
+    }
+
+    /// Searches for repeated messages while this process holds the task's lease.
+    pub(super) fn start_repeat_detection(&self) {
+        self.spawn_housekeeping(&REPEATED_MESSAGES, "", (), |(ledger, ())| {
+            Box::pin(async move {
+                if let Err(error) = ledger.detect_repeated_messages().await {
+                    tracing::warn!(%error, "cannot search for repeated messages");
+                }
+                REPEATED_MESSAGES.period
+            })
+        });
     }
 
     async fn beat(&self) -> Duration {
@@ -178,10 +190,16 @@ impl RunningProcess {
         self.queues.send_replace(depths.clone());
         let dead = depths.queues.iter().flat_map(|queue| &queue.dead);
         let dead = Vec::from_iter(dead.map(|one| (&*one.channel, one.messages)));
-        if self.health.ledger.load(Ordering::Relaxed)
-            && let Err(error) = self.ledger.record_dead_letters(&dead).await
-        {
+        if !self.health.ledger.load(Ordering::Relaxed) {
+            return QUEUES.period;
+        }
+        if let Err(error) = self.ledger.record_dead_letters(&dead).await {
             tracing::warn!(%error, "cannot record when messages were dead-lettered");
+        }
+        let own = depths.queues.iter().map(|queue| &queue.own);
+        let consumers = Vec::from_iter(own.map(|one| (&*one.channel, one.consumers)));
+        if let Err(error) = self.ledger.record_consumers(&consumers).await {
+            tracing::warn!(%error, "cannot record the queues' consumers");
         }
         QUEUES.period
     }

@@ -172,6 +172,7 @@ impl RunningProcess {
         }
         if is_worker {
             self.start_retention().await;
+            self.start_repeat_detection();
         }
         self.start_presence(roles);
         self.start_stats().await;

@@ -77,6 +77,8 @@ schedule! {
     ALERTS: 5_000 ms, First;
     /// Evaluates the health rules. Up to a minute if that is slow.
     HEALTH: 15_000 ms, Each, background;
+    /// Searches recent notifications for identical messages to one recipient.
+    REPEATED_MESSAGES: 20_000 ms, Holder, background;
     /// Counts open notifications and pending events for the metrics. Less often if that is slow.
     GAUGES: 5_000 ms, Each, background;
     /// Measures the broker's queues, and probes for its alarms.

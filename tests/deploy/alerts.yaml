@@ -412,6 +412,19 @@ tests:
           - { labels: '{alertname="NuncioPruneOverdue",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioQuarantined",severity="ticket"}', value: 1 }
 
+  - name: a producer repeats a message, and another program reads a queue
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="repeated_messages",level="warning",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="foreign_consumers",level="warning",channel="sms"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="NuncioRepeatedMessages",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioForeignConsumers",severity="ticket"}', value: 1 }
+
   - name: the broker has an alarm, and queues were deleted
     interval: 1m
     input_series:

@@ -23,6 +23,7 @@ pub fn checks(has_broker: bool) -> Vec<&'static str> {
         "unreadable or delayed outboxes",
         "delivery, deferral, refusal, bounce and complaint rates",
         "SMS to consecutive numbers",
+        "identical messages to one person",
         "missing or rejected receipts, and failing lookups",
         "budgets, and backlogs that will expire",
         "messages that were lost or dropped within the last day",
@@ -143,7 +144,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         FindingCode::Undelivered => ended(&[("delivery", "undelivered")]),
         FindingCode::ResendsWaiting => ("View", filtered(&[("phase", "resend_waiting")])),
         FindingCode::Deferred => list(("delivery", "forwarded")),
-        FindingCode::Pumping => list(("phase", "any")),
+        FindingCode::Pumping | FindingCode::RepeatedMessages => list(("phase", "any")),
         FindingCode::Refusals => ended(&[("phase", "refused")]),
         FindingCode::Bounces => ended(&[("delivery", "bounced")]),
         FindingCode::Complaints => ended(&[("delivery", "complained")]),
@@ -185,6 +186,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         | FindingCode::NoWorker
         | FindingCode::CrashLoop
         | FindingCode::ApiExposed
+        | FindingCode::ForeignConsumers
         | FindingCode::OutboxUnreadable
         | FindingCode::OutboxDelayed => ("View workers", "/workers".into()),
         FindingCode::BrokenGuarantee

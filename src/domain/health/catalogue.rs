@@ -139,6 +139,10 @@ catalogue! {
     /// A channel sends to a range of consecutive numbers.
     Pumping = "pumping" => define(ByRule, "SMS pumping is likely", "runbook.md#task-sms-pumping")
         .reads(&[Statistics]).acknowledgeable().alert("NuncioSmsPumping", 0),
+    /// One recipient was sent the same message many times, under different keys.
+    RepeatedMessages = "repeated_messages" =>
+        define(Warning, "One person keeps getting the same message", "runbook.md#task-a-producer-repeats-a-message")
+        .acknowledgeable().alert("NuncioRepeatedMessages", 0),
     /// A provider refuses most messages.
     Refusals = "refusals" => define(ByRule, "A provider refuses messages", "runbook.md#task-most-messages-are-refused")
         .reads(&[Statistics]).acknowledgeable().alert("NuncioRefusals", 2).critical_alert("NuncioMostRefused", 2),
@@ -197,6 +201,10 @@ catalogue! {
     TopologyRecreated = "topology_recreated" =>
         define(Warning, "A queue or exchange was recreated", "runbook.md#task-a-queue-or-exchange-is-missing")
         .acknowledgeable().alert("NuncioTopologyRecreated", 0),
+    /// A queue has more consumers than this ledger has workers.
+    ForeignConsumers = "foreign_consumers" =>
+        define(Warning, "Another program reads a queue", "runbook.md#task-another-program-reads-a-queue")
+        .reads(&[Queues]).acknowledgeable().alert("NuncioForeignConsumers", 0),
     /// Messages wait, and no worker is running or consumes their queue.
     NoWorker = "no_worker" => define(Critical, "Messages wait for a worker", "runbook.md#task-a-worker-is-not-ready")
         .reads(&[Queues, Sending]).alert("NuncioOverdue", 5),

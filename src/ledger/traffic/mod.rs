@@ -6,4 +6,5 @@ pub mod intake_failures;
 pub mod intake_refusals;
 pub mod losses;
 pub mod ranges;
+pub mod repeats;
 pub mod silence;

@@ -7,6 +7,7 @@ use super::findings::HealthFinding;
 use crate::broker::queue_depth::QueueDepth;
 use crate::domain::health::FindingCode;
 use crate::ledger::incident::broker_incidents::BrokerIncident;
+use crate::ledger::process::consumers::ForeignConsumers;
 use crate::output::format::{self, number};
 use crate::output::rich_text::{RichText, text};
 
@@ -21,6 +22,12 @@ impl StatusSnapshot {
             self.health.now.unwrap_or_default(),
         );
         all.extend(incidents.iter().map(|(one, at)| incident(one, *at, now)));
+        for foreign in &self.health.foreign_consumers {
+            let (code, channel) = (FindingCode::ForeignConsumers, foreign.channel.as_str());
+            if self.health.acknowledged_at(code, Some(channel), None) < Some(foreign.since) {
+                all.push(foreign_consumers(foreign, now));
+            }
+        }
         all
     }
 }
@@ -49,6 +56,23 @@ fn incident(incident: &BrokerIncident, at: DateTime<Utc>, now: DateTime<Utc>) ->
     HealthFinding {
         channel: incident.channel.clone(),
         ..HealthFinding::with_times(code, headline, details, "nuncio check".to_owned())
+    }
+}
+
+fn foreign_consumers(foreign: &ForeignConsumers, now: DateTime<Utc>) -> HealthFinding {
+    let headline = format!("Another program reads the queue of {}", foreign.channel);
+    let details = text![
+        "The queue has had more consumers than this ledger has workers since ",
+        RichText::since(foreign.since, now),
+        ". RabbitMQ gives each message to only one consumer, so some messages never reach this ledger. Look for a \
+         staging system or an old consumer with `rabbitmqctl list_consumers`, and stop it or give it its own queue.",
+    ];
+    let command = "nuncio workers".to_owned();
+    let finding =
+        HealthFinding::with_times(FindingCode::ForeignConsumers, headline, details, command);
+    HealthFinding {
+        since: Some(foreign.since),
+        ..finding.on_channel(&foreign.channel, 0)
     }
 }
 

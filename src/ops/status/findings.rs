@@ -4,7 +4,9 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::{StatusSnapshot, database, evidence, losses, outboxes, pumping, resends, routes};
+use super::{
+    StatusSnapshot, database, evidence, losses, outboxes, pumping, repeats, resends, routes,
+};
 use crate::config::ConfiguredNames;
 use crate::domain::evidence::capability::ReceiptSupport;
 use crate::domain::evidence::reconciliation::Reconciliation;
@@ -210,6 +212,8 @@ impl StatusSnapshot {
         }
         let ranges = self.health.dense_ranges.iter();
         all.extend(ranges.map(|range| pumping::finding(range, now)));
+        let repeated = self.health.repeated_messages.iter();
+        all.extend(repeated.filter_map(|one| repeats::finding(one, &self.health, now)));
         all.extend(self.health.outboxes.iter().filter_map(outboxes::finding));
         all.extend(
             self.health

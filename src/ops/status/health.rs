@@ -26,6 +26,7 @@ use crate::ledger::claim::quota::BudgetUsage;
 use crate::ledger::doubt::evidence::EvidenceStatus;
 use crate::ledger::doubt::log_controls::MissingControl;
 use crate::ledger::incident::broker_incidents::BrokerIncident;
+use crate::ledger::process::consumers::ForeignConsumers;
 use crate::ledger::receipt::uptime::TimerRest;
 use crate::ledger::request::waiting::WaitingResends;
 use crate::ledger::restore::gaps::ByChannel;
@@ -33,6 +34,7 @@ use crate::ledger::traffic::intake_failures::IntakeFailures;
 use crate::ledger::traffic::intake_refusals::ChannelRefusals;
 use crate::ledger::traffic::losses::day_start;
 use crate::ledger::traffic::ranges::DenseRange;
+use crate::ledger::traffic::repeats::RepeatedMessage;
 use crate::ledger::unsent::expiry::ChannelExpiry;
 use crate::ledger::{Ledger, LedgerError};
 
@@ -65,6 +67,8 @@ pub(crate) struct HealthData {
     pub learned_rates: Vec<(String, f64)>,
     pub failed_requests: Vec<FailedRequests>,
     pub dense_ranges: Vec<DenseRange>,
+    pub repeated_messages: Vec<RepeatedMessage>,
+    pub foreign_consumers: Vec<ForeignConsumers>,
     pub broker_incidents: Vec<(BrokerIncident, DateTime<Utc>)>,
     pub outboxes: Vec<OutboxStatus>,
     pub missing_controls: Vec<MissingControl>,
@@ -128,6 +132,8 @@ impl HealthData {
                 )
                 .await?,
             dense_ranges: ledger.dense_ranges(&sms_channels).await?,
+            repeated_messages: ledger.repeated_messages(&channels).await?,
+            foreign_consumers: ledger.foreign_consumers(&channels).await?,
             broker_incidents: ledger.broker_incidents(&channels).await?,
             outboxes: ledger.outbox_statuses(&names.outboxes).await?,
             missing_controls: ledger.missing_controls(&providers).await?,

@@ -26,6 +26,7 @@ mod outboxes;
 pub(crate) mod overdue;
 mod pumping;
 pub mod queues;
+mod repeats;
 mod resends;
 mod routes;
 mod silence;

@@ -13,6 +13,7 @@ mod mime;
 mod outbox;
 mod quarantine;
 pub mod queue;
+pub mod repeated_messages;
 pub mod rules;
 mod slices;
 mod smtp;

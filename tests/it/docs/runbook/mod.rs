@@ -84,6 +84,7 @@ task_tests! {
     messages_are_not_being_delivered,
     bounces_or_complaints_are_high,
     a_mailbox_provider_defers_or_bounces_email,
+    a_producer_repeats_a_message,
     sms_pumping,
     the_log_or_the_bill_differs_from_the_ledger,
     settle_email_from_the_postfix_log,

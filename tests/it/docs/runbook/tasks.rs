@@ -84,6 +84,9 @@ pub async fn prepare(task: &str, system: &mut System) {
             destinations::add_email_channel(system);
             destinations::gmail_defers(system).await;
         }
+        "a producer repeats a message" => {
+            crate::intake::repeated_messages::record_loop(ledger).await;
+        }
         destinations::PUMPING => destinations::codes_are_pumped(system).await,
         "a backlog will expire" => delivery::codes_wait_on_a_paused_channel(system).await,
         "continuous reconciliation is failing" => delivery::no_resolver_reconciles(system).await,

@@ -3,6 +3,7 @@
 mod blocked;
 mod disabled;
 mod existing;
+mod foreign_consumers;
 pub mod hosts;
 mod message_size;
 mod passive;
@@ -106,7 +107,12 @@ fn assert_output(ended: &Exit, code: i32, parts: &[&str]) {
 }
 
 /// Waits until `list --stuck` has exactly `count` findings with this code.
-async fn wait_for_findings(world: &World, config: &Config, code: &str, count: usize) -> Vec<Value> {
+pub(super) async fn wait_for_findings(
+    world: &World,
+    config: &Config,
+    code: &str,
+    count: usize,
+) -> Vec<Value> {
     wait_until(&format!("there are {count} of {code}"), async || {
         let listed = stdout_json(&world.nuncio(config, &["list", "--stuck", "--json"]).await);
         let mut found = listed["health"].as_array().expect("a list").clone();
