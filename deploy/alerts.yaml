@@ -12,7 +12,7 @@
 #
 #   sed -i 's|(cluster, |(env, cluster, |g' alerts.yaml
 #
-# A rule fires only while its finding exists, if there is one, so alerts agree with `nuncio list --stuck` and the console,
+# A rule fires only while its finding exists, if there is one, so alerts agree with `nuncio status` and the console,
 # and end with `nuncio ack`: see docs/operations/health.md. Other metrics only add a label or a higher threshold. Findings
 # need a process and the database, so the first four rules do without them. All take one value per installation.
 

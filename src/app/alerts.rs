@@ -25,6 +25,7 @@ use crate::ledger::LedgerError;
 use crate::ledger::incident::alerts::DueAlert;
 use crate::ops::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
 use crate::ops::incident::cost::IncidentCost;
+use crate::ops::next_step;
 use crate::periodic::schedule;
 
 /// How soon a change is posted.
@@ -170,12 +171,25 @@ impl RunningProcess {
                     tracing::warn!(%error, "cannot count the messages of an incident");
                     None
                 });
+            let leading = next_step::leading_for_post(incident, &self.findings.borrow());
+            let step = next_step::of_incident(
+                &self.ledger,
+                &self.config.names,
+                incident,
+                leading.as_ref(),
+                cost.as_ref(),
+            )
+            .await
+            .unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot find the next step of an incident");
+                None
+            });
             let console = self
                 .config
                 .console
                 .as_ref()
                 .and_then(|console| console.url.as_ref());
-            let body = Post::of_incident(incident, change, cost.as_ref(), console)
+            let body = Post::of_incident(incident, change, cost.as_ref(), step.as_ref(), console)
                 .body(alerts)
                 .unwrap_or_default();
             retry_in = self

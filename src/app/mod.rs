@@ -35,6 +35,7 @@ use crate::config::Config;
 use crate::http::probes::Health;
 use crate::http::server::BindError;
 use crate::ledger::{Ledger, LedgerError, LedgerSettings};
+use crate::ops::status::findings::HealthFinding;
 use crate::ops::status::queues::QueueDepths;
 use crate::periodic::{Pass, repeat};
 use crate::provider::client::{Client, ClientBuildError};
@@ -112,6 +113,8 @@ struct RunningProcess {
     database_failed_at: watch::Sender<Option<DateTime<Utc>>>,
     /// The last evaluation saw a running process of 0.6.0 or earlier.
     has_older_process: watch::Sender<bool>,
+    /// Those of the last evaluation, from which a post takes its next step.
+    findings: watch::Sender<Vec<HealthFinding>>,
     /// The housekeeping that this process is configured for, and whether it holds each lease.
     leases: watch::Sender<BTreeMap<String, bool>>,
     wakeups: Wakeups,
@@ -187,6 +190,7 @@ pub async fn run(
         alarm: watch::Sender::default(),
         database_failed_at: watch::Sender::default(),
         has_older_process: watch::Sender::default(),
+        findings: watch::Sender::default(),
         config: Arc::new(config),
         metrics,
         queues: watch::Sender::default(),

@@ -21,7 +21,7 @@ use crate::ops::{OpsError, operator};
 /// finding matches.
 #[derive(Clone, Debug, Args)]
 pub struct AckArgs {
-    /// The finding's code, such as bounces. `nuncio list --stuck` shows the whole command.
+    /// The finding's code, such as bounces. `nuncio status` shows the whole command.
     code: String,
     /// The finding's channel.
     #[arg(long, value_name = "NAME")]
@@ -57,7 +57,7 @@ pub(super) async fn run(
         terminal.print_json(&json!({ "acknowledged": acknowledged }))?;
     } else if acknowledged.is_empty() {
         terminal.print("No current finding matches: it has ended, is already acknowledged, or takes other flags. \
-            `nuncio list --stuck` shows the command for each.\n")?;
+            `nuncio status` shows the command for each.\n")?;
     } else {
         terminal.print(&String::from_iter(acknowledged.iter().map(render)))?;
     }

@@ -8,7 +8,7 @@ pub const DONE: u8 = 0;
 pub const NOT_FOUND: u8 = 1;
 /// A provider does not behave as the configuration assumes.
 pub const CONTRADICTED: u8 = 1;
-/// `list --stuck --exit-code` found a reason for `/health` to fail.
+/// `status --exit-code` found a reason for `/health` to fail.
 pub const UNHEALTHY: u8 = 1;
 /// The database or the broker is unreachable, or the work is incomplete.
 pub const COULD_NOT_RUN: u8 = 2;

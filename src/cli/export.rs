@@ -19,7 +19,7 @@ use crate::output::progress::Progress;
 use crate::output::terminal::{ignore_broken_pipe, print_stderr};
 use crate::output::{format, plural};
 
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 #[command(group(ArgGroup::new("export").args(["csv", "xlsx"]).conflicts_with_all(["limit", "json"])))]
 #[command(mut_arg("by", |by| by.help_heading("Export")))]
 pub(super) struct ExportArgs {

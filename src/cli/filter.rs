@@ -34,6 +34,13 @@ impl<const SCOPE: u8> FilterArgs<SCOPE> {
         flags.chain(["keys"])
     }
 
+    pub(super) const fn new(typed: Filter) -> Self {
+        Self {
+            typed,
+            keys_file: None,
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.typed == Filter::default() && self.keys_file.is_none()
     }

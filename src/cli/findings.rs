@@ -5,20 +5,23 @@ use clap::Args;
 
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
+use crate::config::ConfiguredNames;
 use crate::domain::health::FindingCode;
+use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::cause::CauseKind;
 use crate::ledger::query::filter::Moment;
 use crate::ledger::{Ledger, LedgerError};
 use crate::ops::finding_history::{self, FindingHistory, PastFinding};
 use crate::ops::incident::IncidentView;
 use crate::ops::incident::cost::IncidentCost;
+use crate::ops::next_step::{self, NextStep};
 use crate::ops::{OpsError, time};
 use crate::output::format::number;
 
 /// Show when incidents and their findings began, changed level and ended.
 ///
 /// Open ones come first. An outage has the counts of its messages, and the command that resends what failed. The commands at the end list the notifications of that time which were resent, undelivered,
-/// lost or parked. For the details of current findings, use `nuncio list --stuck`.
+/// lost or parked. For the details of current findings, use `nuncio status`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct FindingsArgs {
     /// Only findings that were open at or after this time: a duration (7d) or a time in UTC (04:12).
@@ -37,6 +40,7 @@ pub(super) struct FindingsArgs {
 
 pub(super) async fn run(
     ledger: &Ledger,
+    names: &ConfiguredNames,
     args: &FindingsArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
@@ -44,7 +48,7 @@ pub(super) async fn run(
     let now = ledger.now().await?;
     let until = args.until.map_or(now, |until| until.at(now));
     let mut history = finding_history::read(ledger, args.since.at(now), until, args.limit).await?;
-    count_messages(ledger, &mut history.incidents).await?;
+    count_messages(ledger, names, &mut history.incidents).await?;
     if args.json {
         terminal.print_json(&history)?;
     } else {
@@ -56,6 +60,7 @@ pub(super) async fn run(
 /// Counts until the first timeout, since each further one would delay the report as long.
 async fn count_messages(
     ledger: &Ledger,
+    names: &ConfiguredNames,
     views: &mut [IncidentView<PastFinding>],
 ) -> Result<(), LedgerError> {
     let mut has_timed_out = false;
@@ -64,13 +69,26 @@ async fn count_messages(
             continue;
         };
         if !has_timed_out {
-            match IncidentCost::read(ledger, &incident).await {
+            match add_details(ledger, names, &incident, view).await {
                 Err(error) if is_timeout(&error) => has_timed_out = true,
-                counted => view.messages = counted?,
+                result => result?,
             }
         }
-        view.count_timed_out = has_timed_out && !incident.channels.is_empty();
+        view.count_timed_out =
+            has_timed_out && view.messages.is_none() && !incident.channels.is_empty();
     }
+    Ok(())
+}
+
+async fn add_details(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    incident: &Incident,
+    view: &mut IncidentView<PastFinding>,
+) -> Result<(), LedgerError> {
+    view.messages = IncidentCost::read(ledger, incident).await?;
+    view.next_step =
+        next_step::of_incident(ledger, names, incident, None, view.messages.as_ref()).await?;
     Ok(())
 }
 
@@ -115,6 +133,7 @@ fn render_incident(incident: &IncidentView<PastFinding>) -> String {
         messages.extend(
             cost.resend
                 .iter()
+                .filter(|_| incident.ended_at.is_none())
                 .map(|command| format!("  Resend what failed: {command}\n")),
         );
     } else if incident.count_timed_out {
@@ -127,6 +146,11 @@ fn render_incident(incident: &IncidentView<PastFinding>) -> String {
     {
         messages += &format!("  A template has {}.\n", cause.describe());
     }
+    match &incident.next_step {
+        Some(step) => messages += &render_step(step),
+        None if incident.ended_at.is_none() => messages += "  Next: nuncio status\n",
+        None => {}
+    }
     if !incident.is_group {
         return format!("{findings}{messages}\n");
     }
@@ -136,6 +160,13 @@ fn render_incident(incident: &IncidentView<PastFinding>) -> String {
         "{level}: {title}\n  {period}\n{messages}{}\n",
         indent(&findings)
     )
+}
+
+pub(super) fn render_step(step: &NextStep) -> String {
+    step.render()
+        .lines()
+        .flat_map(|line| ["  ", line, "\n"])
+        .collect()
 }
 
 /// Indents findings beneath their incident.

@@ -9,7 +9,8 @@ use serde::Serialize;
 use super::ack;
 use super::export::{self, ExportArgs};
 use super::filter::{NotificationFilterArgs, warn_if_json};
-use super::findings::indent;
+use super::findings::{indent, render_step};
+use super::status::{StatusArgs, summary};
 use crate::cli::exit::{DONE, UNHEALTHY};
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
@@ -17,11 +18,13 @@ use crate::domain::health::acknowledgement::Acknowledgement;
 use crate::domain::health::incident::fault::Fault;
 use crate::ledger::Ledger;
 use crate::ledger::doubt::backlog::Backlog;
+use crate::ledger::query::filter::Filter;
 use crate::ledger::unsent::missing_template::MissingTemplate;
 use crate::ledger::unsent::orphans::Orphans;
 use crate::ops::incident::IncidentView;
 use crate::ops::json::RowJson;
 use crate::ops::list::{self, Listing, NOT_CONFIGURED, RECENT_ONLY, row_table_with};
+use crate::ops::next_step::NextStep;
 use crate::ops::overdue::{CauseGroup, OverdueJson};
 use crate::ops::status::balance::Balance;
 use crate::ops::status::findings::HealthFinding;
@@ -32,6 +35,8 @@ use crate::ops::{OpsError, names};
 use crate::output::table::{align_right, indented, table};
 use crate::output::terminal::print_stderr;
 use crate::output::{format, json};
+
+const NOTHING_STUCK: &str = "Nothing is stuck.";
 
 /// List notifications, such as those that are stuck, without their content.
 #[derive(Clone, Debug, Args)]
@@ -57,6 +62,27 @@ pub struct ListArgs {
     pub which: NotificationFilterArgs,
     #[command(flatten)]
     export: ExportArgs,
+    /// The output begins with the summary of `nuncio status`.
+    #[arg(skip)]
+    has_summary: bool,
+}
+
+impl From<StatusArgs> for ListArgs {
+    fn from(args: StatusArgs) -> Self {
+        Self {
+            stuck: true,
+            exit_code: args.exit_code,
+            limit: args.limit,
+            json: args.json,
+            which: NotificationFilterArgs::new(Filter {
+                channel: args.channel,
+                provider: args.provider,
+                ..Filter::default()
+            }),
+            export: ExportArgs::default(),
+            has_summary: true,
+        }
+    }
 }
 
 /// Prints the list. Only `--exit-code` makes its content a failure. `queues` measures the named channels' queues.
@@ -93,6 +119,18 @@ pub async fn run(
             report: ListJson::new(&listing, names, args.stuck),
             warnings,
         }),
+        false if args.has_summary => {
+            let first = summary(
+                &listing,
+                health_problem(&listing, names, filter.channel.as_ref()),
+            );
+            let details = render(&listing, true);
+            if details.trim_end() == NOTHING_STUCK {
+                first
+            } else {
+                format!("{first}\n{details}")
+            }
+        }
         false => render(&listing, args.stuck),
     })?;
     if args.exit_code
@@ -132,7 +170,11 @@ fn render(listing: &Listing, stuck: bool) -> String {
     let mut out: Vec<_> = if stuck {
         listing.incidents.iter().map(render_incident).collect()
     } else {
-        listing.findings.iter().map(render_finding).collect()
+        listing
+            .findings
+            .iter()
+            .map(|it| render_finding(it) + &render_step(&NextStep::of_finding(it)))
+            .collect()
     };
     out.extend(render_balances(&listing.balances).filter(|_| !listing.findings.is_empty()));
     out.extend(status.health.acknowledgements.iter().map(ack::render));
@@ -171,7 +213,7 @@ fn render(listing: &Listing, stuck: bool) -> String {
     let more = listing.more || listing.overdue_rows.len() < listing.overdue.waiting.len();
     let mut footer = match rows.len() + listing.overdue_rows.len() {
         0 if stuck && !listing.incidents.is_empty() => "Nothing else is stuck.".to_owned(),
-        0 if stuck => "Nothing is stuck.".to_owned(),
+        0 if stuck => NOTHING_STUCK.to_owned(),
         0 => "No notifications.".to_owned(),
         1 if more => "The first notification; --limit shows more.".to_owned(),
         1 => "1 notification.".to_owned(),
@@ -200,30 +242,23 @@ fn render(listing: &Listing, stuck: bool) -> String {
 }
 
 fn render_incident(incident: &IncidentView<HealthFinding>) -> String {
-    let findings = Vec::from_iter(incident.findings.iter().map(render_finding));
+    let mut text = String::from_iter(incident.findings.iter().map(render_finding));
     // The finding of a database, a broker or an intake already names the cause.
     let is_intake = matches!(incident.fault, Some(Fault::Intake { .. }));
-    if !incident.is_group || is_intake || incident.cause.is_none() && findings.len() == 1 {
-        return findings.join("\n");
+    if incident.is_group && !is_intake && (incident.cause.is_some() || incident.findings.len() != 1)
+    {
+        let level = incident.level.as_str().to_uppercase();
+        text = format!("{level}: {}\n{}", incident.title, indent(&text));
     }
-    let (level, title) = (incident.level.as_str().to_uppercase(), &incident.title);
-    let counts = incident.id.map_or(
-        "",
-        |_| "  Its messages, and how to resend them: nuncio findings\n",
-    );
-    format!("{level}: {title}\n{counts}{}", indent(&findings.concat()))
+    text.extend(incident.next_step.iter().map(render_step));
+    let mut hints = Vec::from_iter(incident.findings.iter().filter_map(ack::hint));
+    hints.dedup();
+    text + &hints.concat()
 }
 
 fn render_finding(finding: &HealthFinding) -> String {
-    format!(
-        "{}: {}\n  {}\n  Next: {}\n  See {}\n{}",
-        finding.level.as_str().to_uppercase(),
-        finding.headline,
-        finding.details,
-        finding.command,
-        finding.runbook,
-        ack::hint(finding).unwrap_or_default()
-    )
+    let level = finding.level.as_str().to_uppercase();
+    format!("{level}: {}\n  {}\n", finding.headline, finding.details)
 }
 
 /// The channels that have lost or refused messages, or have some that wait too long.

@@ -30,6 +30,7 @@ mod redrive;
 pub mod resolve;
 mod restored;
 pub mod stats;
+mod status;
 pub mod suppress;
 pub mod terminal;
 mod token;
@@ -117,6 +118,8 @@ enum Command {
     Preview(preview::PreviewArgs),
     #[command(display_order = CommandGroup::TryOut as usize)]
     Publish(publish::PublishArgs),
+    #[command(display_order = CommandGroup::Inspect as usize)]
+    Status(status::StatusArgs),
     #[command(display_order = CommandGroup::Inspect as usize)]
     List(list::ListArgs),
     #[command(display_order = CommandGroup::Inspect as usize)]
@@ -287,29 +290,12 @@ async fn command(cli: Cli) -> ExitCode {
             )
             .await
         }
-        Command::List(args) => {
-            let code = with_ledger(file.outline(), async |ledger, outline, terminal| {
-                let queues = async |channels: &[&str]| {
-                    ops::status::queues::fetch(&lazy(Needs::QUEUE_DEPTHS), channels).await
-                };
-                list::run(ledger, &outline.names, queues, &args, terminal).await
-            })
-            .await;
-            // As at `/health`, an evaluation that fails is unhealthy.
-            if args.exit_code && code == ExitCode::from(exit::COULD_NOT_RUN) {
-                return ExitCode::from(exit::UNHEALTHY);
-            }
-            code
-        }
+        Command::Status(args) => run_list(file, args.into()).await,
+        Command::List(args) => run_list(file, args).await,
         Command::Explain(args) => on_ledger!(explain::run, &lazy(Needs::QUEUES), &args),
         Command::Find(args) => on_ledger!(find::run, &lazy(Needs::QUEUES), &args),
         Command::Stats(args) => on_ledger!(stats::run, &args),
-        Command::Findings(args) => {
-            with_ledger(file.outline(), async |ledger, _, terminal| {
-                findings::run(ledger, &args, terminal).await
-            })
-            .await
-        }
+        Command::Findings(args) => on_ledger!(findings::run, &args),
         Command::Forget(args) => on_ledger!(forget::run, &lazy(Needs::QUEUES), &args),
         Command::Resolve(args) if args.calls_provider() => {
             on_ledger!(resolve::run, &lazy(Needs::PROVIDERS), &args)
@@ -419,6 +405,21 @@ async fn command(cli: Cli) -> ExitCode {
     }
 }
 
+async fn run_list(file: Loader<'_>, args: list::ListArgs) -> ExitCode {
+    let code = with_ledger(file.outline(), async |ledger, outline, terminal| {
+        let queues = async |channels: &[&str]| {
+            ops::status::queues::fetch(&|| file.load(Needs::QUEUE_DEPTHS), channels).await
+        };
+        list::run(ledger, &outline.names, queues, &args, terminal).await
+    })
+    .await;
+    // As at `/health`, an evaluation that fails is unhealthy.
+    if args.exit_code && code == ExitCode::from(exit::COULD_NOT_RUN) {
+        return ExitCode::from(exit::UNHEALTHY);
+    }
+    code
+}
+
 async fn run(config: Config, roles: &[Role], stop: CancellationToken) -> ExitCode {
     telemetry::start(config.log.format);
     for warning in &config.warnings {
@@ -520,7 +521,7 @@ mod tests {
 
     #[test]
     fn every_command_accepts_yes_unless_it_changes_nothing_or_is_a_server() {
-        let exempt = "run dev sandbox demo completions preview plan token list show explain find findings stats workers help";
+        let exempt = "run dev sandbox demo completions preview plan token status list show explain find findings stats workers help";
         let mut program = program();
         program.build();
         let mut commands: Vec<_> = program.get_subcommands().collect();

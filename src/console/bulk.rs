@@ -161,11 +161,17 @@ async fn plan_page(
     }
     plan.require_complete_file()?;
     let count = plan.items().count();
+    let is_unproven = plan.file.as_ref().is_some_and(ProofReport::is_unproven);
     let (id, now, title) = match !plan.has_effect() {
         true => (
             None,
             console.ledger.now().await?,
-            "Nothing to decide".into(),
+            if is_unproven {
+                "The log cannot be proved current"
+            } else {
+                "Nothing to decide"
+            }
+            .to_owned(),
         ),
         false => (
             Some(bulk::store(&console.ledger, &plan).await?),
@@ -201,7 +207,7 @@ async fn plan_page(
         more_groups: groups.len().saturating_sub(MAX_GROUPS),
         samples: samples.map(|change| list::row(&change.row)).collect(),
     };
-    Ok(ConsolePage::new("plan", title, page))
+    Ok(ConsolePage::new("plan", title, page).with_context(context! { is_unproven }))
 }
 
 /// The uploaded export and its options. The fields are named after the flags of `nuncio resolve`.

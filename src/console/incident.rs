@@ -12,7 +12,6 @@ use uuid::Uuid;
 use super::Console;
 use super::render::overdue;
 use super::render::page::{ConsoleError, ConsolePage};
-use super::render::paging::FETCH;
 use super::render::period::Period;
 use super::render::problem_card::StatusProblem;
 use crate::domain::health::FindingCode;
@@ -20,10 +19,10 @@ use crate::domain::health::incident::Incident;
 use crate::domain::stats::GroupKey;
 use crate::ledger::LedgerError;
 use crate::ledger::operator::pauses::PauseTarget;
-use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::Row;
 use crate::ops::finding_history::{self, PastFinding};
 use crate::ops::incident::{IncidentView, current};
+use crate::ops::next_step;
 
 /// A message is compared with this many of the incidents of its lifetime.
 const MAX_CANDIDATES: u32 = 50;
@@ -46,36 +45,41 @@ pub(super) async fn show(
         .await?;
     let record = record
         .ok_or_else(|| ConsoleError::not_found("There is no such incident, or it was pruned."))?;
-    let (incident, now) = (
+    let (mut incident, now) = (
         finding_history::read_incident(ledger, &record).await?,
         ledger.now().await?,
     );
+    let live = console.current_view(&record).await?;
+    incident.next_step = match &live {
+        Some(live) => live.next_step.clone(),
+        None => next_step::of_incident(
+            ledger,
+            &console.names,
+            &record,
+            None,
+            incident.messages.as_ref(),
+        )
+        .await?
+        .or_else(|| record.ended_at.is_none().then(next_step::await_recovery)),
+    };
     let runbook = match FindingCode::from_name(&incident.key.code) {
         Some(code) if incident.ended_at.is_none() || !incident.is_group => {
             code.definition().runbook
         }
         Some(_) | None => "runbook.md#task-after-an-outage",
     };
+    let runbook = incident.next_step.as_ref().map_or(runbook, |it| it.runbook);
     let scope = chart_scope(&record);
     let overdue = console.overdue(&overdue::filter(&scope)).await?;
     let delivery = console
         .delivery(&scope, &[], Period::since(record.began_at, now), &overdue)
         .await?;
-    let in_doubt = Filter {
-        ids: Some(
-            incident
-                .messages
-                .iter()
-                .flat_map(|it| it.unsettled.clone())
-                .collect(),
-        ),
-        ..Filter::default()
-    };
+    let controls = console.pause_controls(&record).await?;
     let extra = context! {
         scope => Serde(&scope),
         delivery => Serde(&delivery),
-        logs => Serde(console.logs.deciding(&ledger.rows(&in_doubt, FETCH).await?)),
-        ..console.next_steps(&record).await?
+        troubles => Serde(live.map(|it| it.findings).unwrap_or_default()),
+        ..controls
     };
     let title = incident.title.clone();
     let page = ConsolePage::new(
@@ -107,23 +111,26 @@ fn chart_scope(incident: &Incident) -> GroupKey {
 }
 
 impl Console {
-    /// What the overview says about an open incident, and what an operator can pause or probe.
-    async fn next_steps(&self, incident: &Incident) -> Result<Value, LedgerError> {
+    /// What the overview says about an open incident.
+    async fn current_view(
+        &self,
+        incident: &Incident,
+    ) -> Result<Option<IncidentView<StatusProblem>>, LedgerError> {
+        if incident.ended_at.is_some() {
+            return Ok(None);
+        }
+        let status = self.status().await?;
+        let findings = status.findings(&self.names);
+        let all = current::<StatusProblem>(&self.ledger, &self.names, &status, &findings).await?;
+        Ok(all.into_iter().find(|it| it.id == Some(incident.id)))
+    }
+
+    /// What an operator can pause or probe during an incident.
+    async fn pause_controls(&self, incident: &Incident) -> Result<Value, LedgerError> {
         if incident.ended_at.is_some() {
             return Ok(context! {});
         }
         let status = self.status().await?;
-        let all = current::<StatusProblem>(
-            &self.ledger,
-            &self.names,
-            &status,
-            &status.findings(&self.names),
-        )
-        .await?;
-        let troubles = all
-            .into_iter()
-            .filter(|it| it.id == Some(incident.id))
-            .flat_map(|it| it.findings);
         let providers = incident
             .key
             .provider
@@ -140,9 +147,7 @@ impl Console {
         let controls = providers
             .chain(channels)
             .map(|(part, name)| self.pause_control(&status, part, name));
-        Ok(
-            context! { troubles => Serde(Vec::from_iter(troubles)), can_stop => Serde(Vec::from_iter(controls)) },
-        )
+        Ok(context! { can_stop => Serde(Vec::from_iter(controls)) })
     }
 
     /// The incidents that count this message.

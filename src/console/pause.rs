@@ -1,4 +1,5 @@
-//! Pause, resume and provider test. The form field `channel` or `provider` names the target.
+//! Pause, resume and provider test. The form field `channel` or `provider` names the target, or else
+//! `target` does, as in `channel:sms`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,8 +72,13 @@ pub(super) async fn test(
 }
 
 fn target(form: &SubmittedForm) -> Result<(PauseTarget, &str), ConsoleError> {
+    let chosen = |part: PauseTarget| {
+        form.get("target")?
+            .strip_prefix(part.as_str())?
+            .strip_prefix(':')
+    };
     let named = [PauseTarget::Channel, PauseTarget::Provider]
-        .map(|part| Some((part, form.get(part.as_str())?)));
+        .map(|part| Some((part, form.get(part.as_str()).or(chosen(part))?)));
     match named {
         [Some(one), None] | [None, Some(one)] => Ok(one),
         [_, _] => Err(ConsoleError::bad_request("Name a channel or a provider.")),

@@ -24,6 +24,7 @@ pub mod list;
 pub(crate) mod lookup;
 pub(crate) mod migrate;
 pub(crate) mod names;
+pub(crate) mod next_step;
 pub(crate) mod operator;
 pub(crate) mod overdue;
 pub mod pause;

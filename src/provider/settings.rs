@@ -40,6 +40,8 @@ pub struct ProviderSettings {
     pub capability: Option<Capability>,
     /// Whether its log can be listed.
     pub is_listable: bool,
+    /// How long its listing may lag. Without the secrets this is an estimate, so it only serves to tell operators.
+    pub listing_settle: Duration,
     /// Whether it has a `receipts` key.
     pub has_receipts: bool,
     /// The timeout of one request, from connecting to the last byte of the response.
@@ -143,6 +145,9 @@ impl AdapterSetup {
 
 /// Long enough for a slow gateway.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest lag among the built-in listings of providers that have no lookup.
+const ASSUMED_LISTING_SETTLE: Duration = Duration::from_secs(15 * 60);
 
 /// The default of `reconcile_window`. Nearly all delivery states are final after a day.
 const RECONCILE_WINDOW: Duration = Duration::from_secs(86_400);
@@ -270,6 +275,10 @@ pub(super) fn read(
         facts,
         capability,
         is_listable: facts.is_listable || section.is_specified("listing"),
+        listing_settle: adapter
+            .and_then(|it| Some(it.listing()?.properties().settle))
+            .or(capability.and_then(|it| Some(it.look_up.times()?.0)))
+            .unwrap_or(ASSUMED_LISTING_SETTLE),
         has_receipts: section.is_specified("receipts"),
         request_timeout: common.request_timeout,
         has_explicit_timeout: section.is_specified("request_timeout"),

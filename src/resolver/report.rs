@@ -60,10 +60,7 @@ impl fmt::Display for RemainingRows {
                 "still claimed by a worker. If it died, repeat this once the channel's `lease` has ended.",
             ),
             (self.in_doubt, "in doubt, and waiting for the next check."),
-            (
-                self.parked,
-                "parked for an operator: `nuncio list --stuck`.",
-            ),
+            (self.parked, "parked for an operator: `nuncio status`."),
         ];
         let mut lines = lines.iter().filter(|(rows, _)| *rows > 0);
         lines.try_for_each(|(rows, state)| write!(f, "\n{rows} {state}"))

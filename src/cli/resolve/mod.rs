@@ -35,9 +35,43 @@ use crate::ops::unsearched::Unsearched;
 use crate::ops::{OpsError, explain, names, operator, resend};
 use crate::output::format;
 
+/// The arguments that `-h` shows, by id.
+const COMMON_ARGS: [&str; 13] = [
+    "key",
+    "sent",
+    "resend",
+    "close",
+    "proof_listing",
+    "proof_file",
+    "proof",
+    "reason",
+    "dry_run",
+    "channel",
+    "provider",
+    "incident",
+    "rest",
+];
+
+const EXAMPLES: &str = "\
+Examples:
+  Decide what is in doubt from the provider's log, and resend what it lacks:
+    nuncio resolve --channel sms --proof-listing --rest resend --reason TEXT
+  Resend what failed during an incident:
+    nuncio resolve --incident ID --resend --reason TEXT
+  Close one notification without sending it again:
+    nuncio resolve KEY --channel sms --close --reason TEXT
+
+Each shows a preview and asks first. `nuncio resolve --help` lists every option.";
+
+fn hide_if_rare(arg: clap::Arg) -> clap::Arg {
+    let is_common = COMMON_ARGS.contains(&arg.get_id().as_str());
+    arg.hide_short_help(!is_common)
+}
+
 /// Mark notifications as sent, send them again, close or cancel them.
 #[derive(Clone, Debug, Default, Args)]
 #[command(mut_arg("channel", |channel| channel.required_unless_present("incident")))]
+#[command(mut_args(hide_if_rare), after_help = EXAMPLES, after_long_help = "")]
 pub struct ResolveArgs {
     /// The notification's key, or one of its send keys. Without it, the decision applies to every notification of the
     /// channel that matches the filters, after you confirm their number.

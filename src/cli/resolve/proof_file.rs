@@ -29,7 +29,7 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 
 // Clap waives `requires` for an argument that another excludes, so --proof-listing takes these flags too.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "With --proof-file")]
+#[command(next_help_heading = "With --proof-file or --proof-listing")]
 pub(super) struct ProofFileArgs {
     /// What to do with notifications that are not in the file or the listing. Those that are too new for it are always left.
     /// [default: leave]

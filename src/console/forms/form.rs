@@ -17,7 +17,7 @@ use crate::console::render::page::ConsoleError;
 use crate::section::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 50] = [
+const FIELDS: [&str; 51] = [
     "after",
     "again",
     "as_new",
@@ -63,6 +63,7 @@ const FIELDS: [&str; 50] = [
     "since",
     "stream",
     "suppressed_by",
+    "target",
     "then",
     "to",
     "token",

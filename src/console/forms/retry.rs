@@ -9,6 +9,37 @@ use serde_json::Value;
 use super::form::SubmittedForm;
 use super::list_query::is_filter_field;
 
+/// The flags that messages about a bulk decision name, each with the start of its label in `parts/bulk.html`.
+const FIELD_LABELS: [(&str, &str); 16] = [
+    ("--rest", "The rest"),
+    ("--proof-complete", "It lists every message"),
+    ("--proof-made", "When it was created"),
+    ("--proof-zone", "Time zone"),
+    ("--proof-status", "Status meanings"),
+    ("--proof-column", "Columns"),
+    ("--proof-tolerance", "How far its times may be off"),
+    ("--proof-dates", "Date order"),
+    ("--proof-lines", "Number of lines"),
+    ("--region", "Region"),
+    ("--encoding", "Encoding"),
+    ("--provider", "Provider"),
+    ("--phase", "Phase"),
+    ("--cause", "Cause"),
+    ("--since", "Since"),
+    ("--until", "Until"),
+];
+
+/// Replaces the flags in rendered text by the labels of their fields. Commands, which are code, keep theirs.
+pub fn with_field_labels(html: &str) -> String {
+    let parts = html.split_inclusive("</code>").map(|part| {
+        let (text, code) = part.split_at(part.find("<code>").unwrap_or(part.len()));
+        let relabel =
+            |text: String, (flag, label): (&str, &str)| text.replace(flag, &format!("“{label}”"));
+        FIELD_LABELS.into_iter().fold(text.to_owned(), relabel) + code
+    });
+    parts.collect()
+}
+
 /// Submitted values by field name. `metadata` is a list, and the values of other repeated fields are joined.
 pub fn form_values<'f>(
     fields: impl Iterator<Item = (&'f str, &'f str)>,
@@ -43,7 +74,17 @@ pub fn bulk_form(form: &SubmittedForm) -> minijinja::Value {
 mod tests {
     use std::path::Path;
 
+    use super::{FIELD_LABELS, with_field_labels};
     use crate::ledger::operator::decisions::Action;
+
+    #[test]
+    fn flags_become_labels_except_in_commands() {
+        assert_eq!(
+            with_field_labels("use --since, <code>nuncio list --since 1h</code> or --until"),
+            "use “Since”, <code>nuncio list --since 1h</code> or “Until”"
+        );
+        assert!(!include_str!("../parts/bulk.html").contains("--"));
+    }
 
     /// Finds the flags in the string literals of the code behind a bulk decision.
     #[test]
@@ -64,7 +105,10 @@ mod tests {
                     };
                     let mut flag = flag.split(|c: char| c != '-' && !c.is_ascii_lowercase());
                     let name = flag.next().unwrap_or_default().replace('-', "_");
-                    let has_field = form.contains(&format!("name=\"{name}\""));
+                    let has_field = form.contains(&format!("name=\"{name}\""))
+                        && FIELD_LABELS
+                            .iter()
+                            .any(|(flag, label)| word.starts_with(flag) && form.contains(label));
                     // Each decision has a form of its own on the list.
                     let is_decision = Action::from_name(&name).is_some();
                     assert!(

@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 use minijinja::value::Value;
 use minijinja::{Environment, HtmlEscape, State};
 
+use crate::console::forms::retry::with_field_labels;
 use crate::output::format;
 
 pub fn add_to(environment: &mut Environment<'static>) {
@@ -11,6 +12,7 @@ pub fn add_to(environment: &mut Environment<'static>) {
     environment.add_filter("period", period);
     environment.add_filter("since", since);
     environment.add_filter("markup", markup);
+    environment.add_filter("field_labels", field_labels);
     environment.add_filter("number", number);
     environment.add_filter("money", money);
     environment.add_filter("key", |key: &str| format::key(key));
@@ -76,6 +78,14 @@ fn markup(text: Value) -> Result<Value, minijinja::Error> {
         html += &read(&at).map_or_else(|| with_code(text), |at| element(at, text));
     }
     Ok(Value::from_safe_string(html))
+}
+
+/// Like [`markup`], for a message beside the form of a bulk decision.
+fn field_labels(text: Value) -> Result<Value, minijinja::Error> {
+    let html = markup(text)?;
+    Ok(Value::from_safe_string(with_field_labels(
+        html.as_str().unwrap_or_default(),
+    )))
 }
 
 fn with_code(mut text: &str) -> String {

@@ -93,6 +93,7 @@ impl ConsolePage {
         }
         let session = context! {
             form => Serde(user.map(|user| &user.csrf_token)),
+            path,
             may_act => user.is_some_and(ConsoleUser::may_act),
             has_to_say => user.is_some_and(|user| user.by == AuthMethod::Machine),
         };
@@ -103,7 +104,6 @@ impl ConsolePage {
         let framed = body.and_then(|body| {
             let frame = context! {
                 body,
-                path,
                 has_inbox,
                 section => self.section,
                 title => self.title,

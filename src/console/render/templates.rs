@@ -19,7 +19,7 @@ pub const SOURCES: &[(&str, &str)] = templates! {
         "notification", "person", "plan", "quarantine", "quarantined", "reconciliation", "reconciliations", "refusal",
         "start", "stats", "suppression", "workers",
     ],
-    "parts": ["address", "balance", "bulk", "chart", "controls", "delivery", "figures", "filter", "history", "logs", "pager", "problem", "providers", "tabs", "troubles", "verdict"],
+    "parts": ["address", "balance", "bulk", "chart", "controls", "delivery", "figures", "filter", "history", "logs", "pager", "problem", "providers", "step", "tabs", "troubles", "verdict"],
 };
 
 static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
@@ -40,11 +40,14 @@ pub fn render(template: &str, context: Value) -> Result<String, Error> {
     TEMPLATES.get_template(template)?.render(context)
 }
 
-/// `value|part("name")` renders a component with the fields of `value`, and the page's CSRF token and clock.
+/// `value|part("name")` renders a component with the fields of `value`, and the page's session and clock.
 fn part(state: &State<'_, '_>, value: Value, name: &str) -> Result<Value, Error> {
     let context = context! {
         form => state.lookup("form").unwrap_or_default(),
         now => state.lookup("now").unwrap_or_default(),
+        may_act => state.lookup("may_act").unwrap_or_default(),
+        has_to_say => state.lookup("has_to_say").unwrap_or_default(),
+        path => state.lookup("path").unwrap_or_default(),
         ..value
     };
     render(name, context).map(Value::from_safe_string)

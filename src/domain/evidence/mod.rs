@@ -8,6 +8,7 @@ pub mod export_summary;
 pub mod gap;
 pub mod log_record;
 pub mod matching;
+pub mod outlook;
 pub mod receipt;
 pub mod reconciliation;
 pub mod resolve;

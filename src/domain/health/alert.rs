@@ -82,7 +82,7 @@ impl FindingChange {
             FindingCode::from_name(&self.finding.key.code),
         ) {
             (Some(_), _) => "nuncio findings",
-            (None, Some(_)) => "nuncio list --stuck",
+            (None, Some(_)) => "nuncio status",
             (None, None) => "nuncio check",
         }
     }

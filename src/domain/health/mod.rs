@@ -1,4 +1,4 @@
-//! Delivery health rules. `nuncio list --stuck`, the console and the metrics all report the findings of these rules,
+//! Delivery health rules. `nuncio status`, the console and the metrics all report the findings of these rules,
 //! so they cannot disagree. `docs/reference/findings.md` lists the thresholds.
 
 pub mod acknowledgement;

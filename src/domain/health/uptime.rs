@@ -1,4 +1,4 @@
-//! When `/health` and `nuncio list --stuck --exit-code` fail.
+//! When `/health` and `nuncio status --exit-code` fail.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Decides how urgent a finding is, for `/health`, the chat, the console, `nuncio list --stuck` and Prometheus alike.
+//! Decides how urgent a finding is, for `/health`, the chat, the console, `nuncio status` and Prometheus alike.
 
 use super::{FindingCode, Level};
 

@@ -6,3 +6,4 @@ pub mod evidence;
 pub mod log_controls;
 pub mod lookup_failures;
 pub mod unlisted;
+pub(crate) mod waits;

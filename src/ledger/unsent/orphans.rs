@@ -137,7 +137,7 @@ impl OrphanSummary<'_> {
     pub(crate) fn command(&self) -> String {
         let (flag, name) =
             (self.provider).map_or(("channel", self.channel), |name| ("provider", name));
-        format!("nuncio list --stuck --{flag} {}", format::name(name))
+        format!("nuncio status --{flag} {}", format::name(name))
     }
 
     /// The problem and its remedy, without a final period. `Display` appends the command.

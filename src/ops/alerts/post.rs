@@ -8,6 +8,7 @@ use crate::domain::health::incident::{Incident, IncidentChange};
 use crate::domain::health::{FindingCode, Level};
 use crate::ops::incident::cost::IncidentCost;
 use crate::ops::incident::{describe_end, describe_fault};
+use crate::ops::next_step::{NextStep, StepKind};
 
 pub(crate) struct Post {
     /// The same for all posts about one incident.
@@ -15,7 +16,7 @@ pub(crate) struct Post {
     pub(super) event: FindingEvent,
     /// `None` for a test.
     pub(super) level: Option<Level>,
-    /// Ends with the next command if there is no link.
+    /// Ends with the next step.
     pub(super) text: String,
     pub(super) link: Option<String>,
 }
@@ -26,6 +27,7 @@ impl Post {
         incident: &Incident,
         change: IncidentChange,
         cost: Option<&IncidentCost>,
+        step: Option<&NextStep>,
         console: Option<&Url>,
     ) -> Self {
         let is_last = matches!(change.event, FindingEvent::Ended | FindingEvent::Expired);
@@ -69,10 +71,8 @@ impl Post {
                 incident.id
             )
         });
-        parts.extend(
-            link.is_none()
-                .then(|| format!("Next: `{}`", as_finding.next_command())),
-        );
+        let details = link.is_none().then(|| as_finding.next_command());
+        parts.extend(describe_step(step, details));
         Self {
             key: incident.id.to_string(),
             event: change.event,
@@ -109,6 +109,20 @@ impl Post {
             link: None,
         }
     }
+}
+
+/// `details` is the command that shows more, if there is no link. With a link, a button replaces a decision's command.
+fn describe_step(step: Option<&NextStep>, details: Option<&str>) -> Option<String> {
+    let Some(step) = step else {
+        return details.map(|command| format!("Next: `{command}`"));
+    };
+    let mut parts = vec!["Next:".to_owned(), step.text.to_string()];
+    if details.is_some() || step.kind == StepKind::Finding {
+        parts.extend(step.command.iter().map(|command| format!("`{command}`")));
+    }
+    parts.extend(details.map(|command| format!("(details: `{command}`)")));
+    parts.retain(|part| !part.is_empty());
+    Some(parts.join(" "))
 }
 
 /// The warnings among them get no post of their own. `unsent` only repeats the counts.

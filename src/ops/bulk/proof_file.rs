@@ -169,6 +169,11 @@ pub(super) async fn plan_by_file(
         };
         planned.decide_rest(&in_gap, &hidden);
     }
+    planned.report.is_trusted = listed.is_some() && hints.is_complete;
+    if planned.report.is_unproven() && !hints.is_complete && export.rest != RestAction::Leave {
+        let waits = ledger.doubt_waits(&planned.newer).await?;
+        planned.report.can_trust = waits.iter().all(|it| !it.has_later_acceptance);
+    }
     for (row, decision) in planned.decisions {
         match decision {
             Ok(decision) => plan.add(names, request, row, decision),

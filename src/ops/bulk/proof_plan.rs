@@ -54,6 +54,8 @@ pub(super) struct FilePlan {
     /// An error says why one of the rest is left alone.
     pub decisions: Vec<(Row, Result<Decision, &'static str>)>,
     pub report: ProofReport,
+    /// Those that were requested too late to be in the file.
+    pub newer: Vec<Uuid>,
     /// These wait for [`Self::decide_rest`].
     rest: Vec<Row>,
     /// Those of the rest that count as unsent because of what the file lacks.
@@ -82,6 +84,7 @@ impl FilePlan {
         let mut plan = Self {
             decisions: Vec::new(),
             report: ProofReport::of(file, &found, range, rest),
+            newer: Vec::new(),
             rest: Vec::new(),
             absent: HashSet::new(),
         };
@@ -162,7 +165,10 @@ impl FilePlan {
     /// Adds a row without an accepted message to the rest, unless its requests are outside the file's range.
     fn add_absent(&mut self, row: Row, has_failure: bool, range: Option<&CoveredRange>) {
         match range.map(|range| range.extent.covers(&row).max(range.controls.covers(&row))) {
-            Some(Covers::Newer) => self.report.newer += 1,
+            Some(Covers::Newer) => {
+                self.report.newer += 1;
+                self.newer.push(row.id);
+            }
             Some(Covers::Older) => self.report.older += 1,
             Some(Covers::Beyond) => self.report.behind_last_line += 1,
             Some(Covers::Yes) | None => {
@@ -289,6 +295,12 @@ pub(crate) struct ProofReport {
     /// When a listing will have settled for all that it lacks, if it has not yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settles_at: Option<DateTime<Utc>>,
+    /// The listing has settled for the `newer` ones, and the provider has accepted nothing since that it could show.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub can_trust: bool,
+    /// The operator vouches for the listing.
+    #[serde(skip)]
+    pub is_trusted: bool,
     /// Skipped because they precede its first line.
     pub older: usize,
     /// Skipped because they sort after its last line.
@@ -350,6 +362,11 @@ impl ProofReport {
     /// What the evidence is called in messages.
     pub(crate) const fn noun(&self) -> &'static str {
         if self.is_listing { "log" } else { "file" }
+    }
+
+    /// Whether a settled listing leaves notifications open, because it has no later message.
+    pub(crate) fn is_unproven(&self) -> bool {
+        self.is_listing && self.newer > 0 && self.settles_at.is_none()
     }
 
     /// What the operator must confirm before an absence counts.

@@ -38,7 +38,9 @@ impl BulkPlan {
         for (reason, count) in self.refusals(Remedy::flag) {
             text += &format!("Skipping {count}: {reason}\n");
         }
-        if !self.has_effect() {
+        if !self.has_effect() && self.file.as_ref().is_some_and(ProofReport::is_unproven) {
+            text += "Nothing can be changed yet, because the log cannot be proved current.\n";
+        } else if !self.has_effect() {
             text += "No notifications to change.\n";
         } else if !self.changes.is_empty() {
             text += &indented(&self.group_table());
@@ -54,6 +56,9 @@ impl BulkPlan {
         if let Some(file) = &self.file {
             text += &format!("\n{}", file.render(self.now));
             text += &format!("\n{}\n", self.summary(file));
+            if file.can_trust {
+                text += "To trust the log instead, add --proof-complete. If it is behind, each resend is a duplicate.\n";
+            }
         }
         for (provider, evidence) in &self.evidence {
             let provider = format::name(provider);
@@ -178,6 +183,9 @@ impl BulkPlan {
                         "{again} recipients get a message that the {noun} reports as not delivered."
                     )
                 }
+                _ if file.is_trusted => format!(
+                    "You are trusting the log without proof that it is current: if it is behind, up to {again} recipients get a duplicate."
+                ),
                 _ => format!(
                     "{} of these are missing from the {noun}, although it covers their period: if it is wrong, up to {again} \
                      recipients get a duplicate.",
@@ -324,12 +332,22 @@ impl ProofReport {
                 time(at),
                 format!(" (UTC), in {wait}.\n")
             ];
-        } else if let Some(until) = self.until.filter(|_| skips_newer) {
-            let why = if self.is_listing {
-                " (UTC) count as newer: the log has no later message, or may not have them yet. Try again after further traffic, or confirm that it is complete with --proof-complete.\n"
+        } else if skips_newer && self.is_listing {
+            let (count, provider) = (self.newer, format::name(&self.provider));
+            let why = if self.can_trust {
+                format!(
+                    "{provider} has accepted no message since. Publish any message through it, and try again"
+                )
             } else {
-                " (UTC) count as newer: the provider may not have logged them yet when the file was created.\n"
+                format!(
+                    "it does not show the messages that {provider} has accepted since. It may be behind, so try again later"
+                )
             };
+            text = text.then(format!(
+                "The log lacks {count}, but cannot be proved current: {why}.\n"
+            ));
+        } else if let Some(until) = self.until.filter(|_| skips_newer) {
+            let why = " (UTC) count as newer: the provider may not have logged them yet when the file was created.\n";
             text = text![text, "Requests after ", time(until), why];
         }
         if skips_newer && self.is_guessed {

@@ -7,6 +7,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::cost::IncidentCost;
+use super::next_step::{self, NextStep};
 use super::status::StatusSnapshot;
 use super::status::findings::HealthFinding;
 use crate::config::ConfiguredNames;
@@ -40,6 +41,9 @@ pub(crate) struct IncidentView<F> {
     /// It has no `messages`, because counting them or those of another incident timed out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub count_timed_out: bool,
+    /// Computed only where it is shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_step: Option<NextStep>,
     pub findings: Vec<F>,
 }
 
@@ -58,6 +62,7 @@ impl<F> IncidentView<F> {
             duration: format::span(incident.ended_at.unwrap_or(now) - incident.began_at),
             messages: None,
             count_timed_out: false,
+            next_step: None,
             findings,
         }
     }
@@ -78,7 +83,8 @@ pub(crate) async fn current<F: From<HealthFinding>>(
     let mut incidents = status
         .evaluation(names, findings, &[])
         .preview(ledger.open_incidents().await?, now);
-    let (mut rest, mut views) = (findings.to_vec(), Vec::new());
+    let mut rest = findings.to_vec();
+    let mut groups: Vec<(Level, Incident, Vec<HealthFinding>)> = Vec::new();
     while let Some(first) = rest.first() {
         let (key, level) = (first.key(), first.level);
         let has = |incident: &Incident, key: &FindingKey| {
@@ -90,10 +96,8 @@ pub(crate) async fn current<F: From<HealthFinding>>(
             .map(|index| incidents.remove(index));
         let incident = found.unwrap_or_else(|| Incident::new(Uuid::nil(), key.clone(), level, now));
         let own = rest.extract_if(.., |it| it.key() == key || has(&incident, &it.key()));
-        views.push(IncidentView {
-            level,
-            ..IncidentView::new(&incident, own.map(F::from).collect(), now)
-        });
+        let own = own.collect();
+        groups.push((level, incident, own));
     }
     for incident in incidents
         .iter()
@@ -103,20 +107,30 @@ pub(crate) async fn current<F: From<HealthFinding>>(
             .iter()
             .filter(|one| incident.findings.iter().any(|it| it.key == one.key()));
         if let Some(first) = own.clone().next().filter(|_| incident.is_group()) {
-            views.push(IncidentView {
-                level: first.level.max(incident.level),
-                ..IncidentView::new(incident, own.cloned().map(F::from).collect(), now)
-            });
+            groups.push((
+                first.level.max(incident.level),
+                incident.clone(),
+                own.cloned().collect(),
+            ));
         }
     }
-    views.sort_by_key(|view| view.level);
-    let unproven = incidents
-        .iter()
-        .filter(|it| it.failing_provider().is_some() && it.recovered_at.is_none());
-    views.extend(unproven.map(|it| IncidentView {
-        level: Level::Warning,
-        ..IncidentView::new(it, Vec::new(), now)
-    }));
+    groups.sort_by_key(|(level, ..)| *level);
+    incidents.retain(|it| it.failing_provider().is_some() && it.recovered_at.is_none());
+    groups.extend(
+        incidents
+            .into_iter()
+            .map(|it| (Level::Warning, it, Vec::new())),
+    );
+    let mut views = Vec::new();
+    for (level, incident, mut own) in groups {
+        next_step::put_leading_first(&incident, &mut own);
+        let step = next_step::of_open(ledger, names, &incident, own.first()).await?;
+        views.push(IncidentView {
+            level,
+            next_step: Some(step.unwrap_or_else(next_step::await_recovery)),
+            ..IncidentView::new(&incident, own.into_iter().map(F::from).collect(), now)
+        });
+    }
     Ok(views)
 }
 

@@ -188,7 +188,7 @@ pub(crate) fn describe_provider(provider: &UnavailableProvider) -> RichText {
     text![
         format!("Provider {name} has been unavailable since "),
         RichText::since(provider.since, provider.now),
-        format!(": {why}. Next: {next}."),
+        format!(": {why}. Recovery: {next}."),
     ]
 }
 

@@ -213,7 +213,7 @@ fn next(report: &DemoReport) -> String {
     });
     let logs = report.config.with_file_name("worker-1.log");
     format!(
-        "To inspect the result:\n  {program} list --stuck --config {config}{explain}\n  {program} reconcile --full --dry-run --config {config}\n  less {}\nrunbook.md says what to do about parked messages.",
+        "To inspect the result:\n  {program} status --config {config}{explain}\n  {program} reconcile --full --dry-run --config {config}\n  less {}\nrunbook.md says what to do about parked messages.",
         logs.display()
     )
 }

@@ -193,7 +193,7 @@ fn one_broken_promise_breaks_the_demo_and_is_named() {
 fn kept_resources_are_listed_with_commands_to_inspect_them() {
     let results = || vec![result(Promise::NeverTwice, &[(Sent, 1), (Parked, 0)])];
     let kept = report(results()).kept(true).print(false);
-    assert!(kept.contains("list --stuck --config /tmp/demo/nuncio.toml"));
+    assert!(kept.contains("status --config /tmp/demo/nuncio.toml"));
     assert!(kept.contains("explain order-1 --channel at-most-once --config /tmp/demo/nuncio.toml"));
     let gone = report(results()).print(false);
     assert!(gone.contains("scripts/demo --keep") && !gone.contains("explain"));

@@ -34,7 +34,7 @@ impl HealthMetrics {
     pub(super) fn register(&self, r: &mut Registry) {
         r.register(
             "health_finding",
-            "1 for each delivery health finding that nuncio list --stuck shows",
+            "1 for each delivery health finding that nuncio status shows",
             self.findings.clone(),
         );
         r.register(

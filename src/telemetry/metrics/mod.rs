@@ -155,7 +155,7 @@ metrics! {
     streams_waiting: SnapshotGauge<NoLabels> => "streams_waiting",
         "Streams in which a notification waits for its turn; counted up to 10,000";
     stale_rows: SnapshotGauge<NoLabels> => "stale_rows",
-        "Notifications in the phase sending past their lease; nuncio list --stuck shows them";
+        "Notifications in the phase sending past their lease; nuncio status shows them";
     in_doubt: SnapshotGauge<ByDoubt> => "in_doubt_rows",
         "Notifications in doubt, by phase and cause";
     orphaned: SnapshotGauge<ByOpen> => "orphaned_rows",

@@ -38,7 +38,7 @@ async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged(
     let warning = worker
         .wait_for_log("Channel old is not configured here")
         .await;
-    insta::assert_snapshot!(normalize(&warning), @"WARN nuncio::app::start: Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old");
+    insta::assert_snapshot!(normalize(&warning), @"WARN nuncio::app::start: Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio status --channel old");
     world.age_leases(std::time::Duration::from_secs(60)).await;
     wait_until("a metric counts them", async || {
         let metrics = worker.metrics().await;
@@ -54,7 +54,7 @@ async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged(
     let report: Value = serde_json::from_str(&pass.stdout).expect("JSON");
     assert_eq!(report["orphaned"][0]["channel"], "old");
     let pass = world.reconcile(&without, &[]).await;
-    insta::assert_snapshot!(lines_with(&pass.stdout, "Channel old"), @"Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio list --stuck --channel old");
+    insta::assert_snapshot!(lines_with(&pass.stdout, "Channel old"), @"Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio status --channel old");
     worker.stop().await;
     assert_eq!(world.row("old", "later").await.phase, Queued);
     let row = world.row("old", "hangs").await;

@@ -1,0 +1,57 @@
+//! `nuncio status`.
+
+use clap::Args;
+
+use crate::ops::list::Listing;
+
+/// Show whether all is well, or what is wrong and what to do next.
+///
+/// The first line is the summary. Each open incident follows, with its findings and one next step, and then the
+/// notifications that are stuck. `nuncio list --stuck` prints the same without the first line, and takes more filters.
+#[derive(Clone, Debug, Args)]
+pub(super) struct StatusArgs {
+    /// Exit with 1 where /health fails: a finding is critical, the ledger cannot be read,
+    /// or no running process has evaluated a channel for 3 minutes.
+    #[arg(long)]
+    pub exit_code: bool,
+    /// Show at most this many notifications.
+    #[arg(long, value_name = "ROWS", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub limit: u32,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+    /// Only what concerns this channel.
+    #[arg(long, value_name = "NAME")]
+    pub channel: Option<String>,
+    /// Only what concerns this provider.
+    #[arg(long, value_name = "NAME")]
+    pub provider: Option<String>,
+}
+
+/// The first line. What has not been checked never counts as well.
+pub(super) fn summary(listing: &Listing, health_problem: Option<String>) -> String {
+    let is_running = listing.status.processes.iter().any(|it| it.is_running());
+    let problem = health_problem
+        .or((!is_running).then(|| "no process is running: start `nuncio run`.".to_owned()));
+    match (&listing.incidents[..], problem) {
+        ([first, others @ ..], _) => {
+            let level = first.level.as_str().to_uppercase();
+            let count = match others.len() {
+                0 => "1 incident".to_owned(),
+                others => format!("{} incidents", others + 1),
+            };
+            let mut steps = listing.incidents.iter().flat_map(|it| &it.next_step);
+            let action = if steps.any(|it| it.needs_operator) {
+                "action needed"
+            } else {
+                "no action needed"
+            };
+            format!("{level}: {} ({count}, {action})\n", first.title)
+        }
+        ([], Some(problem)) => format!("UNKNOWN: {problem}\n"),
+        ([], None) if listing.rows.is_empty() && listing.overdue_rows.is_empty() => {
+            "All is well.\n".to_owned()
+        }
+        ([], None) => "No incident is open, but some notifications are delayed.\n".to_owned(),
+    }
+}

@@ -1,0 +1,205 @@
+//! What will end a notification's doubt: nuncio by itself, or an operator. This only predicts, and decides nothing.
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+use crate::domain::send::outcome::Doubt;
+
+/// `resend_absent` lists a settled log every minute for this long. If that has not decided, an operator should look.
+const AUTOMATIC_LISTINGS: TimeDelta = TimeDelta::minutes(15);
+
+/// What ends a doubt. Among several notifications, the outlook that sorts first is the next step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outlook {
+    /// It may have been sent in a gap of the ledger, so no single log proves its absence.
+    Restored,
+    /// The response needs a rule.
+    Unclassified,
+    /// An operator can decide from the log now.
+    SettledLog,
+    /// The log has settled, but no later message can show that it is current.
+    UnprovenLog {
+        is_automatic: bool,
+    },
+    /// No listing can decide.
+    Export,
+    /// It must not be resent, so an operator can only close it or mark it as sent.
+    NotResendable,
+    /// An operator can decide from the log at this time.
+    UnsettledLog(DateTime<Utc>),
+    /// One of the following would apply if a resolver were running.
+    NoResolver,
+    Paused,
+    /// The policy's resend waits for the provider's API, at most until this time.
+    HeldResend(Option<DateTime<Utc>>),
+    /// The policy resends it by this time.
+    Resend(DateTime<Utc>),
+    /// `resend_absent` decides at this time, if a later message has been accepted by then.
+    AutomaticLog {
+        at: DateTime<Utc>,
+        has_later_acceptance: bool,
+    },
+    /// The resolver looks for evidence again at this time.
+    Check(DateTime<Utc>),
+}
+
+/// What is known about a notification in doubt.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DoubtState {
+    pub now: DateTime<Utc>,
+    pub cause: Option<Doubt>,
+    /// The resolver's next check. `None` if it is parked.
+    pub check_at: Option<DateTime<Utc>>,
+    pub is_in_gap: bool,
+    /// It has expired or was overtaken, or its content or its channel is gone.
+    pub is_outdated: bool,
+    /// A replay, a lookup by reference or the policy may settle it even if it was not sent.
+    pub is_resolvable: bool,
+    /// Its channel or its provider is paused.
+    pub is_paused: bool,
+    pub has_resolver: bool,
+    /// `None` if no listing can prove its absence.
+    pub log_settles_at: Option<DateTime<Utc>>,
+    /// From when `resend_absent` decides, if it applies.
+    pub automatic_at: Option<DateTime<Utc>>,
+    /// The provider has accepted a later request, with which its log can be tested.
+    pub has_later_acceptance: bool,
+    /// The deadline of the policy's next resend.
+    pub resend_at: Option<DateTime<Utc>>,
+    pub is_resend_held: bool,
+}
+
+impl Outlook {
+    #[must_use]
+    pub fn needs_operator(self) -> bool {
+        self <= Self::NoResolver
+    }
+}
+
+impl DoubtState {
+    #[must_use]
+    pub fn outlook(&self) -> Outlook {
+        match self.without_operator() {
+            None => self.for_operator(),
+            Some(_) if !self.has_resolver => Outlook::NoResolver,
+            Some(outlook) => outlook,
+        }
+    }
+
+    /// `None` if waiting is unlikely to end the doubt.
+    fn without_operator(&self) -> Option<Outlook> {
+        let has_later_acceptance = self.has_later_acceptance;
+        let grace = if has_later_acceptance {
+            AUTOMATIC_LISTINGS
+        } else {
+            TimeDelta::zero()
+        };
+        let by_log = self
+            .automatic_at
+            .filter(|at| self.now < *at + grace && !self.is_paused)
+            .map(|at| Outlook::AutomaticLog {
+                at,
+                has_later_acceptance,
+            });
+        let Some(check_at) = self.check_at else {
+            return by_log;
+        };
+        let is_settled = self.log_settles_at.is_some_and(|at| at <= self.now);
+        if self.is_outdated {
+            Some(Outlook::Check(check_at))
+        } else if is_settled && !self.is_resolvable {
+            // The resolver's further checks would only park it.
+            by_log
+        } else if self.is_paused {
+            Some(Outlook::Paused)
+        } else if self.is_resend_held {
+            Some(Outlook::HeldResend(self.resend_at))
+        } else {
+            self.resend_at
+                .map(Outlook::Resend)
+                .or(by_log)
+                .or(Some(Outlook::Check(check_at)))
+        }
+    }
+
+    fn for_operator(&self) -> Outlook {
+        match self.log_settles_at {
+            _ if self.is_in_gap || self.cause == Some(Doubt::LedgerRestored) => Outlook::Restored,
+            _ if self.cause == Some(Doubt::Unclassified) => Outlook::Unclassified,
+            _ if self.is_outdated || self.cause == Some(Doubt::KeyMismatch) => {
+                Outlook::NotResendable
+            }
+            None => Outlook::Export,
+            Some(at) if at > self.now => Outlook::UnsettledLog(at),
+            Some(_) if self.has_later_acceptance => Outlook::SettledLog,
+            Some(_) => Outlook::UnprovenLog {
+                is_automatic: self.automatic_at.is_some() && !self.is_paused,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Outlook::*;
+    use super::*;
+
+    fn at(minutes: i64) -> DateTime<Utc> {
+        DateTime::UNIX_EPOCH + TimeDelta::minutes(minutes)
+    }
+
+    #[test]
+    fn an_operator_is_needed_only_where_waiting_does_not_help() {
+        let parked = DoubtState {
+            now: at(20),
+            has_resolver: true,
+            log_settles_at: Some(at(15)),
+            has_later_acceptance: true,
+            ..DoubtState::default()
+        };
+        let automatic = DoubtState {
+            automatic_at: Some(at(15)),
+            ..parked
+        };
+        let checked = DoubtState {
+            check_at: Some(at(30)),
+            ..parked
+        };
+        let resent = DoubtState {
+            is_resolvable: true,
+            resend_at: Some(at(25)),
+            ..checked
+        };
+        let by_log = |has_later_acceptance| AutomaticLog {
+            at: at(15),
+            has_later_acceptance,
+        };
+        #[rustfmt::skip]
+        let table = [
+            (parked, SettledLog, true),
+            (DoubtState { now: at(14), ..parked }, UnsettledLog(at(15)), true),
+            (DoubtState { has_later_acceptance: false, ..parked }, UnprovenLog { is_automatic: false }, true),
+            (DoubtState { log_settles_at: None, ..parked }, Export, true),
+            (DoubtState { is_in_gap: true, ..parked }, Restored, true),
+            (DoubtState { is_outdated: true, ..parked }, NotResendable, true),
+            (DoubtState { cause: Some(Doubt::KeyMismatch), ..parked }, NotResendable, true),
+            (DoubtState { cause: Some(Doubt::Unclassified), ..parked }, Unclassified, true),
+            (automatic, by_log(true), false),
+            (DoubtState { now: at(30), ..automatic }, SettledLog, true),
+            (DoubtState { is_paused: true, ..automatic }, SettledLog, true),
+            (DoubtState { has_resolver: false, ..automatic }, NoResolver, true),
+            (DoubtState { now: at(14), has_later_acceptance: false, ..automatic }, by_log(false), false),
+            (DoubtState { has_later_acceptance: false, ..automatic }, UnprovenLog { is_automatic: true }, true),
+            (checked, SettledLog, true),
+            (DoubtState { now: at(14), ..checked }, Check(at(30)), false),
+            (DoubtState { is_outdated: true, ..checked }, Check(at(30)), false),
+            (DoubtState { is_resolvable: true, ..checked }, Check(at(30)), false),
+            (resent, Resend(at(25)), false),
+            (DoubtState { is_resend_held: true, ..resent }, HeldResend(Some(at(25))), false),
+            (DoubtState { is_paused: true, ..resent }, Paused, false),
+        ];
+        for (state, expected, needs_operator) in table {
+            assert_eq!(state.outlook(), expected, "{state:?}");
+            assert_eq!(expected.needs_operator(), needs_operator, "{expected:?}");
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The wording of the next step for notifications in doubt. It fits one notification as well as many.
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+use super::{NextStep, StepKind};
+use crate::domain::evidence::outlook::Outlook;
+use crate::domain::health::alert::plain_name;
+use crate::ledger::query::row::Row;
+use crate::output::rich_text::{RichText, text};
+
+const DECIDE_MANY: &str = "runbook.md#task-messages-are-stuck-in-sending";
+
+/// The step for `row` and the others at its provider: those of the `incident`, or else of its channel.
+pub(super) fn step(outlook: Outlook, row: &Row, incident: Option<Uuid>) -> NextStep {
+    let provider = plain_name(&row.provider);
+    let (field, value) = match incident {
+        Some(id) => ("incident", id.to_string()),
+        None => ("channel", plain_name(&row.channel)),
+    };
+    let flags = format!("--{field} {value} --provider {provider}");
+    let resolve = |proof: &str| {
+        Some(format!(
+            "nuncio resolve {flags} {proof} --rest resend --reason TEXT"
+        ))
+    };
+    let list = Some(format!("nuncio list {flags} --phase sending,parked"));
+    let (kind, command, runbook) = match outlook {
+        Outlook::SettledLog | Outlook::UnprovenLog { .. } | Outlook::UnsettledLog(_) => {
+            (StepKind::Log, resolve("--proof-listing"), DECIDE_MANY)
+        }
+        Outlook::Export => (StepKind::Review, resolve("--proof-file FILE"), DECIDE_MANY),
+        Outlook::Restored => (
+            StepKind::Review,
+            Some("nuncio restored --dry-run".to_owned()),
+            "runbook.md#task-the-ledger-was-restored",
+        ),
+        Outlook::Unclassified => (
+            StepKind::Review,
+            list,
+            "runbook.md#task-no-rule-matches-a-response",
+        ),
+        Outlook::NotResendable => (
+            StepKind::Review,
+            list,
+            "runbook.md#task-a-message-is-parked",
+        ),
+        Outlook::NoResolver => (
+            StepKind::Review,
+            Some("nuncio workers".to_owned()),
+            "runbook.md#task-the-resolver-is-stalled",
+        ),
+        Outlook::Paused
+        | Outlook::HeldResend(_)
+        | Outlook::Resend(_)
+        | Outlook::AutomaticLog { .. }
+        | Outlook::Check(_) => (
+            StepKind::Wait,
+            None,
+            "runbook.md#task-why-is-it-still-in-doubt",
+        ),
+    };
+    NextStep {
+        kind,
+        needs_operator: outlook.needs_operator(),
+        text: describe(outlook, &provider, row),
+        command,
+        runbook,
+        filter: [
+            (field, value),
+            ("provider", provider),
+            ("phase", "sending,parked".to_owned()),
+        ]
+        .into(),
+    }
+}
+
+fn describe(outlook: Outlook, provider: &str, row: &Row) -> RichText {
+    let when = |at: DateTime<Utc>| {
+        if at > row.now {
+            text!["at ", RichText::ago(at, row.now)]
+        } else {
+            text!["shortly"]
+        }
+    };
+    // After a crash, a request may have been in flight until its lease ended.
+    let last_request = text![
+        RichText::time(row.last_request_at.unwrap_or(row.now), row.now),
+        ", the last moment at which the request may have been in flight"
+    ];
+    match outlook {
+        Outlook::Restored => text![
+            "Follow the runbook's task on restores. The ledger has a gap, so the log of one provider cannot prove that a message was not sent."
+        ],
+        Outlook::Unclassified => text![format!(
+            "Add a rule for the response of {provider}, which nuncio cannot classify."
+        )],
+        Outlook::SettledLog => text![format!(
+            "Decide from {provider}'s log: what it has is marked as sent, and what it lacks is resent."
+        )],
+        Outlook::UnprovenLog { is_automatic } => text![
+            format!(
+                "{provider}'s log cannot be proved current, because {provider} has accepted no message since "
+            ),
+            last_request,
+            format!(". Publish any message on {}. ", plain_name(&row.channel)),
+            if is_automatic {
+                "Then decide from the log, or nuncio does so within 15 min."
+            } else {
+                "Then decide from the log."
+            },
+        ],
+        Outlook::Export => text![format!(
+            "Get an export of the log from {provider}, and decide from that. nuncio cannot find out by itself what was sent."
+        )],
+        Outlook::NotResendable => {
+            text!["Close what must not be resent, or mark it as sent if you have proof."]
+        }
+        Outlook::UnsettledLog(at) => text![
+            format!("Decide from {provider}'s log when it has settled, "),
+            when(at),
+            "."
+        ],
+        Outlook::NoResolver => text![
+            "Start a process with the role `resolver`. None is running, so no doubt is being settled."
+        ],
+        Outlook::Paused => {
+            text!["Nothing until the pause ends. nuncio looks for evidence meanwhile."]
+        }
+        Outlook::HeldResend(until) => text![
+            format!(
+                "Nothing: {provider}'s API fails nuncio's test, so the resend is held until it responds again."
+            ),
+            until
+                .map(|at| text![" At the latest, nuncio resends ", when(at), "."])
+                .unwrap_or_default(),
+        ],
+        Outlook::Resend(at) => text![
+            "Nothing: unless evidence comes first, nuncio resends ",
+            when(at),
+            ", and counts a possible duplicate."
+        ],
+        Outlook::AutomaticLog {
+            at,
+            has_later_acceptance,
+        } => text![
+            format!("Nothing: nuncio decides from {provider}'s log "),
+            when(at),
+            ", and resends what it lacks.",
+            if has_later_acceptance {
+                RichText::default()
+            } else {
+                text![
+                    format!(
+                        " To prove the log current, {provider} must first accept a message after "
+                    ),
+                    last_request,
+                    "."
+                ]
+            },
+        ],
+        Outlook::Check(at) => text!["Nothing: nuncio looks for evidence again ", when(at), "."],
+    }
+}

@@ -1,0 +1,225 @@
+//! The one next step of an incident, or of a notification in doubt. Posts, the console and the commands all show it.
+
+mod doubt;
+mod outlooks;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::incident::cost::IncidentCost;
+use super::status::findings::HealthFinding;
+use crate::config::ConfiguredNames;
+use crate::domain::health::FindingCode;
+use crate::domain::health::incident::Incident;
+use crate::domain::phase::Phase;
+use crate::ledger::query::filter::{Filter, Subset};
+use crate::ledger::query::row::Row;
+use crate::ledger::{Ledger, LedgerError};
+use crate::output::rich_text::RichText;
+
+/// An incident's step follows from this many of its oldest doubts, which are the first to need an operator.
+const MAX_DOUBTS: u32 = 500;
+
+const AFTER_OUTAGE: &str = "runbook.md#task-messages-failed-during-an-outage";
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct NextStep {
+    pub kind: StepKind,
+    pub needs_operator: bool,
+    /// Whole sentences, without keys or recipients. Empty for [`StepKind::Finding`].
+    pub text: RichText,
+    pub command: Option<String>,
+    pub runbook: &'static str,
+    /// The filter that selects its notifications.
+    filter: BTreeMap<&'static str, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StepKind {
+    Wait,
+    /// Decide from the provider's listing.
+    Log,
+    /// Any other task about notifications in doubt.
+    Review,
+    /// Resend what failed.
+    Resend,
+    /// Run the command of the incident's leading finding.
+    Finding,
+}
+
+impl NextStep {
+    pub(crate) fn of_finding(finding: &HealthFinding) -> Self {
+        Self {
+            command: Some(finding.command.clone()),
+            ..Self::new(StepKind::Finding, "", finding.runbook)
+        }
+    }
+
+    fn new(kind: StepKind, text: &str, runbook: &'static str) -> Self {
+        Self {
+            kind,
+            needs_operator: kind != StepKind::Wait,
+            text: text.into(),
+            command: None,
+            runbook,
+            filter: BTreeMap::new(),
+        }
+    }
+
+    /// The lines that a command prints.
+    pub(crate) fn render(&self) -> String {
+        let mut lines = vec![self.text.to_string()];
+        lines.extend(self.command.clone());
+        lines.retain(|line| !line.is_empty());
+        format!("Next: {}\nSee {}\n", lines.join("\n  "), self.runbook)
+    }
+}
+
+/// Moves the finding that stands for an incident's cause to the front. Without it, the most urgent one leads.
+pub(crate) fn put_leading_first(incident: &Incident, findings: &mut [HealthFinding]) {
+    findings.sort_by_key(|it| it.code.as_str() != incident.key.code);
+}
+
+/// The leading finding among the `current` ones, unless its command needs a key, or may name a recipient's domain or number.
+pub(crate) fn leading_for_post(
+    incident: &Incident,
+    current: &[HealthFinding],
+) -> Option<HealthFinding> {
+    let mut own = current.to_vec();
+    own.retain(|one| incident.findings.iter().any(|it| it.key == one.key()));
+    put_leading_first(incident, &mut own);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || " -_:".contains(c);
+    own.into_iter().next().filter(|it| {
+        it.domain.is_none()
+            && it.prefix.is_none()
+            && it.example.is_none()
+            && it.command.chars().all(is_plain)
+    })
+}
+
+/// The step of an open incident, whose `leading` finding the caller may know. `None` if it depends on that finding.
+pub(crate) async fn of_open(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    incident: &Incident,
+    leading: Option<&HealthFinding>,
+) -> Result<Option<NextStep>, LedgerError> {
+    let key = leading.map_or_else(|| incident.key.clone(), HealthFinding::key);
+    if matches!(
+        FindingCode::from_name(&key.code),
+        Some(FindingCode::InDoubt | FindingCode::Parked)
+    ) {
+        // Finding the messages of an outage takes too long for a page that refreshes.
+        let has_own_messages = incident.key.code == FindingCode::InDoubt.as_str()
+            && !incident.id.is_nil()
+            && !incident.channels.is_empty();
+        let id = has_own_messages.then_some(incident.id);
+        let filter = Filter {
+            incident: id.map(|id| (id, None)),
+            channel: key.channel.filter(|_| id.is_none()),
+            provider: key.provider.filter(|_| id.is_none()),
+            ..Filter::default()
+        };
+        if let Some(step) = Box::pin(of_matching(ledger, names, filter, id)).await? {
+            return Ok(Some(step));
+        }
+    }
+    let is_gone = incident.recovered_at.or(incident.absent_since).is_some();
+    Ok(leading
+        .map(NextStep::of_finding)
+        .or_else(|| is_gone.then(await_recovery)))
+}
+
+/// The step of an open incident that no finding shows any more.
+pub(crate) fn await_recovery() -> NextStep {
+    let text = "Nothing: no finding shows this problem now. The incident stays open until its recovery is confirmed.";
+    NextStep::new(StepKind::Wait, text, AFTER_OUTAGE)
+}
+
+/// Like [`of_open`], or for an incident that has ended, what it has left to do according to its `cost`.
+pub(crate) async fn of_incident(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    incident: &Incident,
+    leading: Option<&HealthFinding>,
+    cost: Option<&IncidentCost>,
+) -> Result<Option<NextStep>, LedgerError> {
+    if incident.ended_at.is_none() {
+        return of_open(ledger, names, incident, leading).await;
+    }
+    let Some(cost) = cost else {
+        return Ok(None);
+    };
+    if cost.resend.is_some() {
+        return Ok(Some(NextStep {
+            command: cost.resend.clone(),
+            filter: [("incident", incident.id.to_string())].into(),
+            ..NextStep::new(StepKind::Resend, "Resend what failed.", AFTER_OUTAGE)
+        }));
+    }
+    if cost.unsettled.is_empty() {
+        return Ok(None);
+    }
+    let filter = Filter {
+        ids: Some(cost.unsettled.clone()),
+        ..Filter::default()
+    };
+    Box::pin(of_matching(ledger, names, filter, Some(incident.id))).await
+}
+
+/// `None` unless the notification is parked, or in doubt and with the resolver.
+pub(crate) async fn of_message(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    row: &Row,
+) -> Result<Option<NextStep>, LedgerError> {
+    let found = Box::pin(outlooks::read(ledger, names, vec![row.clone()]))
+        .await?
+        .pop();
+    Ok(found.map(|(outlook, row)| doubt::step(outlook, &row, None)))
+}
+
+/// Those of these notifications whose doubt nuncio will not end by itself.
+pub(crate) async fn needing_operator(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    ids: &[Uuid],
+) -> Result<Vec<Uuid>, LedgerError> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rows = ledger.rows_by_id(ids.to_vec()).await?;
+    let found = Box::pin(outlooks::read(ledger, names, rows)).await?;
+    Ok(found
+        .into_iter()
+        .filter(|(outlook, _)| outlook.needs_operator())
+        .map(|(_, row)| row.id)
+        .collect())
+}
+
+async fn of_matching(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    filter: Filter,
+    incident: Option<Uuid>,
+) -> Result<Option<NextStep>, LedgerError> {
+    let stuck = Filter {
+        stuck: true,
+        ..filter.clone()
+    };
+    let mut rows = ledger.rows(&stuck, MAX_DOUBTS).await?;
+    if rows.is_empty() {
+        let recent = Filter {
+            phases: vec![Phase::Sending],
+            subset: Some(Subset::Resolving),
+            ..filter
+        };
+        rows = ledger.rows(&recent, MAX_DOUBTS).await?;
+    }
+    let found = outlooks::read(ledger, names, rows).await?;
+    let first = found.into_iter().min_by_key(|(outlook, _)| *outlook);
+    Ok(first.map(|(outlook, row)| doubt::step(outlook, &row, incident)))
+}

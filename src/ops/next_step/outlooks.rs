@@ -1,0 +1,114 @@
+//! Reads the [`Outlook`] of notifications in doubt. It needs no secret, so commands and processes agree.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use crate::config::ConfiguredNames;
+use crate::domain::evidence::absent_resend::AbsenceCase;
+use crate::domain::evidence::capability::Capability;
+use crate::domain::evidence::controls::AbsenceTrust;
+use crate::domain::evidence::outlook::{DoubtState, Outlook};
+use crate::domain::phase::Phase;
+use crate::import::proof::request_period;
+use crate::ledger::doubt::absent::AbsenceCandidate;
+use crate::ledger::doubt::waits::DoubtWait;
+use crate::ledger::operator::pauses::PauseTarget;
+use crate::ledger::query::row::Row;
+use crate::ledger::{Ledger, LedgerError};
+use crate::ops::status::outages::Outages;
+
+/// Omits the rows that are neither parked nor with the resolver.
+pub(super) async fn read(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    mut rows: Vec<Row>,
+) -> Result<Vec<(Outlook, Row)>, LedgerError> {
+    rows.retain(|row| {
+        matches!(row.phase, Phase::Sending | Phase::Parked) && row.in_doubt_since().is_some()
+    });
+    if rows.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
+    let providers: BTreeSet<String> = rows.iter().map(|row| row.provider.clone()).collect();
+    let mut candidates = HashMap::new();
+    for provider in providers {
+        let found = ledger.absence_candidates(&provider, &[], &ids).await?;
+        candidates.extend(found.into_iter().map(|it| (it.id, it)));
+    }
+    let waits = ledger.doubt_waits(&ids).await?;
+    let waits: HashMap<Uuid, DoubtWait> = waits.into_iter().map(|it| (it.id, it)).collect();
+    let outages = Outages::read(ledger).await?;
+    let processes = ledger.processes().await?;
+    let has_resolver = processes
+        .iter()
+        .any(|it| it.is_running() && it.roles.split(',').any(|role| role == "resolver"));
+    let outlooks = rows.into_iter().map(|row| {
+        let wait = waits.get(&row.id).copied().unwrap_or_default();
+        let (channel, provider) = (
+            names.channels.get(&row.channel),
+            names.providers.get(&row.provider),
+        );
+        let capability = names
+            .capability_of(&row.provider)
+            .unwrap_or(Capability::NONE);
+        let (first, last) = request_period(&row);
+        let is_retained = capability
+            .look_up
+            .times()
+            .is_none_or(|(_, retention)| row.now < first + retention);
+        let state = DoubtState {
+            now: row.now,
+            cause: row.cause(),
+            check_at: (row.phase == Phase::Sending).then_some(row.due_at.unwrap_or(row.now)),
+            is_in_gap: wait.is_in_gap,
+            is_outdated: row.expired() || row.behind || row.content_erased || channel.is_none(),
+            is_resolvable: capability.dedupe.window().is_some()
+                || capability.look_up.proves_absence()
+                || channel.is_some_and(|it| it.allows_duplicates()),
+            is_paused: outages.pause(PauseTarget::Channel, &row.channel).is_some()
+                || outages
+                    .pause(PauseTarget::Provider, &row.provider)
+                    .is_some(),
+            has_resolver,
+            log_settles_at: provider
+                .filter(|it| {
+                    it.is_listable && it.trust_absence != AbsenceTrust::Never && is_retained
+                })
+                .map(|it| last + it.listing_settle),
+            automatic_at: candidates
+                .get(&row.id)
+                .and_then(|it| automatic_after(names, it, &row.provider))
+                .map(|settle| last + settle),
+            has_later_acceptance: wait.has_later_acceptance,
+            resend_at: wait.resend_at,
+            is_resend_held: wait.is_resend_held,
+        };
+        (state.outlook(), row)
+    });
+    Ok(outlooks.collect())
+}
+
+/// How long after its last request `resend_absent` decides. This assumes that the provider's account has not changed.
+fn automatic_after(
+    names: &ConfiguredNames,
+    candidate: &AbsenceCandidate,
+    name: &str,
+) -> Option<Duration> {
+    let channel = names.channels.get(&candidate.channel)?;
+    let provider = names.providers.get(name).filter(|it| it.resends_absent())?;
+    let case = AbsenceCase {
+        history: candidate.history,
+        policy: channel.policy,
+        max_sends: channel.max_sends,
+        max_possible_duplicates: channel.resends.max,
+        capability: provider.capability?,
+        trust_absence: provider.trust_absence,
+        listing_settle: provider.listing_settle,
+        is_in_scope: candidate.scope.is_some()
+            && channel.provider_names.iter().any(|it| it == name),
+    };
+    case.decides_in().is_ok().then(|| case.settle_time())
+}
