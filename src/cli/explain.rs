@@ -17,13 +17,14 @@ use crate::ledger::Ledger;
 use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ledger::traffic::intake_refusals::DROPPED_EVENT;
-use crate::ops::applications::{COPIES_MAY_BE_LOST, count_phases, may_lack_copies, representative};
+use crate::ops::applications::{COPIES_MAY_BE_LOST, may_lack_copies, representative};
 use crate::ops::explain::elsewhere::{Elsewhere, ElsewhereJson};
 use crate::ops::explain::requests::RequestList;
 use crate::ops::explain::status::{actions, status_lines};
 use crate::ops::explain::timeline::timeline;
 use crate::ops::explain::{self, Explanation, ExplanationJson, describe_rule};
 use crate::ops::list::row_table;
+use crate::ops::outcome::OutcomeSummary;
 use crate::ops::status::outages::{Outages, describe_pause_with_command};
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::{OpsError, names};
@@ -176,7 +177,7 @@ async fn summarize_messages(ledger: &Ledger, rows: &mut Vec<Row>) -> Result<Vec<
         let (2.., Some(status)) = (all.clone().count(), representative(all)) else {
             continue;
         };
-        let phase = status.phase;
+        let outcome = OutcomeSummary::of(status, &RequestList::new(status, Vec::new())).label;
         let copies: Vec<Row> = rows.extract_if(.., |row| is_copy(row)).collect();
         let rule = ledger.content_origin(copies[0].id).await?.rendered_by;
         let mut origin = rule.map_or(String::new(), |it| {
@@ -188,11 +189,10 @@ async fn summarize_messages(ledger: &Ledger, rows: &mut Vec<Row>) -> Result<Vec<
             }
         }
         summaries.push(format!(
-            "{} on {}: {phase}, with {} copies ({})\n{origin}\n{}\nFor one copy's details: nuncio explain KEY\n",
+            "{} on {}: {outcome}, with {} copies\n{origin}\n{}\nFor one copy's details: nuncio explain KEY\n",
             format::key(&key),
             format::name(&channel),
             copies.len(),
-            count_phases(&copies),
             indented(&row_table(&copies, false)),
         ));
     }
@@ -207,10 +207,12 @@ fn render(explanation: &Explanation) -> String {
         explanation.details(),
         &explanation.history,
         explanation.content.as_ref(),
-        Some(explanation.log_may_decide),
     );
     for remark in explanation.remarks() {
         text += &format!("\n{remark}\n");
+    }
+    if let Some(step) = &explanation.next_step {
+        text += &format!("\n{}", step.render());
     }
     text += "\nWhat you can do\n";
     for action in actions(explanation) {
@@ -231,7 +233,6 @@ pub(super) fn render_details(
     details: Vec<(&str, RichText)>,
     lines: &[HistoryEntry],
     content: Option<&Content>,
-    log_may_decide: Option<bool>,
 ) -> String {
     let (key, channel) = (format::key(&row.key), format::name(&row.channel));
     let mut text = format!("{key} on {channel}\n");
@@ -286,7 +287,7 @@ pub(super) fn render_details(
     }
     text += "\nStatus\n";
     text.extend(
-        status_lines(row, requests, log_may_decide)
+        status_lines(row, requests)
             .iter()
             .map(|line| format!("  {line}\n")),
     );

@@ -16,6 +16,7 @@ use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::suppress::show::format_entry;
 use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
+use crate::domain::phase::Phase;
 use crate::import::region::region;
 use crate::ledger::Ledger;
 use crate::ledger::query::filter::Moment;
@@ -26,9 +27,12 @@ use crate::ops::find::{
 };
 use crate::ops::status::queues::BrokerConfigLoader;
 use crate::ops::unsearched::Unsearched;
-use crate::ops::{OpsError, lookup, time};
+use crate::ops::{OpsError, lookup, next_step, time};
 use crate::output::table::{indented, table};
 use crate::output::{format, plural, workbook};
+
+/// The next step is shown for this many of the newest parked notifications. Each takes several queries.
+const MAX_NEXT_STEPS: usize = 3;
 
 /// Show what was sent to one phone number or email address, on all channels: outcomes, duplicates and opt-outs.
 #[derive(Clone, Debug, Args)]
@@ -97,6 +101,7 @@ pub async fn run(
         report.describe_consent()
     );
     text.extend(report.opt_outs.iter().flatten().map(format_entry));
+    text += &describe_next_steps(ledger, names, &report.notifications).await?;
     if let Some(copies @ 1..) = report.shown_in {
         text += &format!("\nShown in To or Cc of copies for others: {copies}.\n");
     }
@@ -126,6 +131,26 @@ pub async fn run(
     } else {
         DONE
     })
+}
+
+async fn describe_next_steps(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    found: &[FoundNotification],
+) -> Result<String, OpsError> {
+    let parked: Vec<&Row> = found
+        .iter()
+        .map(|one| &one.row)
+        .filter(|row| row.phase == Phase::Parked)
+        .take(MAX_NEXT_STEPS)
+        .collect();
+    let mut text = String::new();
+    for row in parked {
+        if let Some(step) = next_step::of_message(ledger, names, row).await? {
+            text += &format!("\n{} is parked. {}", format::key(&row.key), step.render());
+        }
+    }
+    Ok(text)
 }
 
 fn overview(report: &RecipientReport, shows_content: bool) -> String {
@@ -215,7 +240,7 @@ fn format_history(line: &HistoryEntry, row: &Row) -> String {
         format::name(&line.actor),
         format::text(&line.detail, &row.recipient),
     );
-    format!("{at} attempt {}, {actor}: {detail}", line.attempt)
+    format!("{at} {actor}: {detail}")
 }
 
 pub(super) fn format_erasure(erasure: &Erasure) -> String {

@@ -16,6 +16,7 @@ use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::domain::health::acknowledgement::Acknowledgement;
 use crate::domain::health::incident::fault::Fault;
+use crate::domain::stats::Count;
 use crate::ledger::Ledger;
 use crate::ledger::doubt::backlog::Backlog;
 use crate::ledger::query::filter::Filter;
@@ -183,7 +184,7 @@ fn render(listing: &Listing, stuck: bool) -> String {
         "PROVIDER",
         "CAUSE",
         "PARKED",
-        "RESOLVING",
+        "IN DOUBT",
         "OLDEST (UTC)",
     ]);
     let groups = [
@@ -208,7 +209,14 @@ fn render(listing: &Listing, stuck: bool) -> String {
         ]
     }));
     out.extend((!causes.is_empty()).then(|| indented(&causes)));
-    out.extend(first.map(|_| indented(&row_table_with(rows, &listing.overdue_rows, stuck))));
+    out.extend(first.map(|_| {
+        indented(&row_table_with(
+            rows,
+            &listing.overdue_rows,
+            &listing.requests,
+            stuck,
+        ))
+    }));
 
     let more = listing.more || listing.overdue_rows.len() < listing.overdue.waiting.len();
     let mut footer = match rows.len() + listing.overdue_rows.len() {
@@ -263,15 +271,21 @@ fn render_finding(finding: &HealthFinding) -> String {
 
 /// The channels that have lost or refused messages, or have some that wait too long.
 fn render_balances(balances: &[Balance]) -> Option<String> {
-    let mut classes = table([
-        "LAST DAY",
-        "SENT",
-        "STOPPED",
-        "ON TIME",
-        "TOO LONG",
-        "LOST",
-        "REFUSED AT INTAKE",
-    ]);
+    let counts = [
+        Count::Sent,
+        Count::Waiting,
+        Count::WaitingTooLong,
+        Count::Stopped,
+        Count::Lost,
+        Count::RefusedAtIntake,
+    ];
+    let mut classes = table([]);
+    classes.set_header(
+        ["Last day"]
+            .into_iter()
+            .chain(counts.map(Count::label))
+            .map(str::to_uppercase),
+    );
     for one in
         (balances.iter()).filter(|one| one.lost + one.waiting_too_long + one.refused_at_intake > 0)
     {
@@ -281,9 +295,9 @@ fn render_balances(balances: &[Balance]) -> Option<String> {
         classes.add_row([
             (one.channel.as_deref()).map_or_else(|| "no channel yet".to_owned(), format::name),
             ended(one.sent),
-            ended(one.stopped),
             open(one.waiting_on_time),
             open(one.waiting_too_long),
+            ended(one.stopped),
             ended(one.lost),
             format::number(one.refused_at_intake),
         ]);

@@ -13,10 +13,11 @@ use crate::cli::terminal::Terminal;
 use crate::config::ConfiguredNames;
 use crate::domain::recipient::{country, destination};
 use crate::domain::send::failure;
-use crate::domain::stats::{Dimension, GroupKey, Totals};
+use crate::domain::stats::{Count, Dimension, GroupKey, Totals};
 use crate::ledger::Ledger;
 use crate::ledger::query::filter::Moment;
 use crate::ledger::stats::{Coverage, StatsQuery, StatsReport};
+use crate::ops::stopped::StoppedMessages;
 use crate::ops::{OpsError, names, time};
 use crate::output::table::{align_right, indented, table};
 use crate::output::terminal::print_stderr;
@@ -123,6 +124,17 @@ pub async fn run(
     if !has_data {
         report.groups.clear();
     }
+    let mut caveat = None;
+    if !args.json && !args.csv {
+        caveat = Box::pin(StoppedMessages::add_to_report(
+            ledger,
+            names,
+            &query,
+            &mut report,
+        ))
+        .await?
+        .warning;
+    }
     // The busiest first.
     (report.groups)
         .sort_by_key(|group| std::cmp::Reverse(group.totals.accepted.max(group.totals.sent)));
@@ -136,7 +148,9 @@ pub async fn run(
             print_stderr(&format_args!("nuncio: {warning}"));
         }
     } else {
-        terminal.print(&render(&report, &query.by))?;
+        let mut text = render(&report, &query.by);
+        text.extend(caveat.map(|caveat| caveat + "\n"));
+        terminal.print(&text)?;
     }
     Ok(if has_data { DONE } else { COULD_NOT_RUN })
 }
@@ -179,50 +193,54 @@ impl<'r> StatsJson<'r> {
     }
 }
 
-/// A column's name, whether the table shows it also when it is zero, and its value.
-type Column = (&'static str, bool, fn(&Totals) -> u64);
+/// The name and value of a column of the CSV.
+type Column = (&'static str, fn(&Totals) -> u64);
 
 const COLUMNS: [Column; 13] = [
-    ("accepted", true, |totals| totals.accepted),
-    ("sent", true, |totals| totals.sent),
-    ("delivered", true, |totals| totals.delivered),
-    ("undelivered", true, |totals| totals.undelivered),
-    ("bounced", true, |totals| totals.bounced),
-    ("complained", false, |totals| totals.complained),
-    ("failed", true, |totals| totals.failed),
-    ("expired", false, |totals| totals.expired),
-    ("suppressed", false, |totals| totals.suppressed),
-    ("superseded", false, |totals| totals.superseded),
-    ("cancelled", false, |totals| totals.cancelled),
-    ("unconfirmed", false, |totals| totals.unconfirmed),
-    ("segments", true, |totals| totals.segments),
+    ("accepted", |totals| totals.accepted),
+    ("sent", |totals| totals.sent),
+    ("delivered", |totals| totals.delivered),
+    ("undelivered", |totals| totals.undelivered),
+    ("bounced", |totals| totals.bounced),
+    ("complained", |totals| totals.complained),
+    ("failed", |totals| totals.failed),
+    ("expired", |totals| totals.expired),
+    ("suppressed", |totals| totals.suppressed),
+    ("superseded", |totals| totals.superseded),
+    ("cancelled", |totals| totals.cancelled),
+    ("unconfirmed", |totals| totals.unconfirmed),
+    ("segments", |totals| totals.segments),
 ];
 
 /// With [`RESENDS`], the last columns of the CSV, whose other columns must keep their positions.
-const DEFERRED: Column = ("deferred", false, |totals| totals.deferred);
+const DEFERRED: Column = ("deferred", |totals| totals.deferred);
 
 const RESENDS: [Column; 2] = [
-    ("resent", false, |totals| totals.resent),
-    ("sent_twice", false, |totals| totals.sent_twice),
+    ("resent", |totals| totals.resent),
+    ("sent_twice", |totals| totals.sent_twice),
 ];
 
 fn render(report: &StatsReport, by: &[Dimension]) -> String {
     let (coverage, total) = (&report.coverage, report.total());
     let mut out = String::new();
     if !report.groups.is_empty() {
-        let columns = COLUMNS[..3]
-            .iter()
-            .chain(&[DEFERRED])
-            .chain(&COLUMNS[3..])
-            .chain(&RESENDS);
-        let columns = columns.filter(|(_, always, value)| *always || value(&total) > 0);
+        let columns = Count::STATISTICS
+            .into_iter()
+            .filter(|count| !count.is_optional() || count.of(&total) > 0);
         let names = by.iter().map(|one| one.as_str());
-        let names = names.chain(columns.clone().map(|(name, ..)| *name));
+        let names = names.chain(columns.clone().map(Count::label));
         let mut table = table([]);
-        table.set_header(names.chain(["p50", "p95"]).map(str::to_uppercase));
+        table.set_header(
+            names
+                .chain(["segments", "p50", "p95"])
+                .map(str::to_uppercase),
+        );
         let mut add = |labels: Vec<String>, totals: &Totals| {
             let counts = columns.clone();
-            let counts = counts.map(|(_, _, value)| format::number(value(totals)));
+            let counts = counts
+                .map(|count| count.of(totals))
+                .chain([totals.segments])
+                .map(format::number);
             let times = [0.5, 0.95].map(|share| totals.time_to_send.percentile(share));
             let times = times.map(|time| time.map_or_else(|| "-".to_owned(), short_duration));
             table.add_row(labels.into_iter().chain(counts).chain(times));
@@ -248,6 +266,15 @@ fn render(report: &StatsReport, by: &[Dimension]) -> String {
         let as_of = format::ago(as_of, coverage.now);
         out += &format!("From {since} to {until} UTC, as of {as_of}.\n");
     }
+    let parts = Vec::from_iter(
+        total
+            .by_filter()
+            .into_iter()
+            .map(|(_, value, count)| format!("{} {value}", format::number(count))),
+    );
+    if !parts.is_empty() {
+        out += &format!("In detail: {}.\n", parts.join(", "));
+    }
     if total.without_receipt > 0 {
         let [without, sent] = [total.without_receipt, total.sent].map(format::number);
         out += &format!("Sent without a receipt: {without} of {sent}.\n");
@@ -266,7 +293,7 @@ fn short_duration(duration: Duration) -> String {
 
 fn csv(report: &StatsReport, by: &[Dimension]) -> String {
     let names = by.iter().map(|one| one.as_str());
-    let names = names.chain(COLUMNS.map(|(name, ..)| name));
+    let names = names.chain(COLUMNS.map(|(name, _)| name));
     let extra = [
         "without_receipt",
         "p50_seconds",
@@ -276,7 +303,7 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
     ];
     let mut out = names
         .chain(extra)
-        .chain(RESENDS.map(|(name, ..)| name))
+        .chain(RESENDS.map(|(name, _)| name))
         .collect::<Vec<_>>()
         .join(",")
         + "\n";
@@ -285,7 +312,7 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
         let labels = by
             .iter()
             .map(|one| csv::cell(&format::name(group.key.get(*one).unwrap_or_default())));
-        let counts = COLUMNS.map(|(_, _, value)| value(totals)).into_iter();
+        let counts = COLUMNS.map(|(_, value)| value(totals)).into_iter();
         let counts = counts.chain([totals.without_receipt]);
         let times = [0.5, 0.95, 0.99].map(|share| {
             let time = totals.time_to_send.percentile(share);
@@ -295,7 +322,7 @@ fn csv(report: &StatsReport, by: &[Dimension]) -> String {
             .chain(counts.map(|count| count.to_string()))
             .chain(times)
             .chain([totals.deferred.to_string()])
-            .chain(RESENDS.map(|(_, _, value)| value(totals).to_string()));
+            .chain(RESENDS.map(|(_, value)| value(totals).to_string()));
         out += &(cells.collect::<Vec<_>>().join(",") + "\n");
     }
     out

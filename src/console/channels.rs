@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Console;
 use super::render::chart::Chart;
-use super::render::figures::FigureRow;
-use super::render::page::{ConsoleError, ConsolePage, NoticeQuery};
+use super::render::figures::{FigureRow, count_link};
+use super::render::page::{ConsoleError, ConsolePage, NoticeQuery, is_json};
 use super::render::period::Period;
 use super::render::problem_card::{StatusProblem, checks};
 use super::render::samples::{MinuteSeries, backlog_chart};
@@ -18,7 +18,7 @@ use super::stats::DeliveryView;
 use crate::config::ConfiguredNames;
 use crate::domain::health::Level;
 use crate::domain::health::acknowledgement::Acknowledgement;
-use crate::domain::stats::{Dimension, GroupKey, Totals};
+use crate::domain::stats::{Count, Dimension, GroupKey, Totals};
 use crate::ledger::LedgerError;
 use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::filter::{Filter, Moment};
@@ -74,6 +74,20 @@ struct BalanceRow {
     undelivered: u64,
     /// The channel is not stopped, and every figure is known to be zero.
     idle: bool,
+    #[serde(skip_serializing_if = "is_json")]
+    cells: Vec<CountCell>,
+}
+
+/// A cell of the overview's table.
+#[derive(Serialize)]
+struct CountCell {
+    label: &'static str,
+    /// `None` if it is unknown.
+    value: Option<u64>,
+    is_partial: bool,
+    /// Its CSS class, unless it is zero.
+    tone: &'static str,
+    href: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -280,8 +294,10 @@ impl Console {
         let stopped = status.outages.stopped_channels(&self.names);
         let rows = balances.into_iter().map(|balance| {
             let own = groups.iter().find(|one| one.key.channel == balance.channel);
+            let totals = own.map(|one| one.totals.clone()).unwrap_or_default();
             BalanceRow {
-                undelivered: own.map_or(0, |one| one.totals.undelivered + one.totals.bounced),
+                undelivered: Count::NotDelivered.of(&totals),
+                cells: count_cells(&balance, &totals),
                 idle: balance.is_empty()
                     && !stopped.contains(&balance.channel.as_deref().unwrap_or_default()),
                 balance,
@@ -318,6 +334,41 @@ impl Console {
             minutes: MinuteSeries::new(&own, counts.now, range),
         }
     }
+}
+
+fn count_cells(balance: &Balance, totals: &Totals) -> Vec<CountCell> {
+    let since = balance.since.format("%F %R").to_string();
+    let conditions = Vec::from_iter(balance.channel.as_deref().map(|name| ("channel", name)));
+    let ended = |count: u64| balance.counted_until.map(|_| count);
+    let has_receipts = totals.sent == 0 || totals.without_receipt < totals.sent;
+    let reported = |count: Count| ended(count.of(totals)).filter(|_| has_receipts);
+    [
+        (Count::Sent, ended(balance.sent), ""),
+        (Count::Delivered, reported(Count::Delivered), ""),
+        (Count::NotDelivered, reported(Count::NotDelivered), ""),
+        (Count::Waiting, Some(balance.waiting_on_time), ""),
+        (
+            Count::WaitingTooLong,
+            Some(balance.waiting_too_long),
+            "watch",
+        ),
+        (Count::Stopped, ended(balance.stopped), ""),
+        (Count::Lost, ended(balance.lost), "bad"),
+        (
+            Count::RefusedAtIntake,
+            Some(balance.refused_at_intake),
+            "watch",
+        ),
+    ]
+    .map(|(count, value, tone)| CountCell {
+        label: count.label(),
+        value,
+        is_partial: balance.waiting_is_partial
+            && matches!(count, Count::Waiting | Count::WaitingTooLong),
+        tone,
+        href: count_link(count, (conditions.as_slice(), since.as_str())),
+    })
+    .into()
 }
 
 /// Each channel's totals, followed by those of its providers if it has had more than one.

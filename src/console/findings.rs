@@ -36,7 +36,7 @@ pub(super) async fn list(
         periods: period.tabs("/findings", &[]),
         history: console.finding_history(period, now).await?,
     };
-    Ok(ConsolePage::new("findings", "History", page).live())
+    Ok(ConsolePage::new("findings", "Incidents", page).live())
 }
 
 impl Console {

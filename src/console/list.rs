@@ -28,9 +28,9 @@ use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
 use crate::ledger::unsent::orphans::{MAX_ORPHANS, MissingConfig};
 use crate::ops::explain::requests::RequestList;
-use crate::ops::find::OutcomeSummary;
 use crate::ops::json::RowJson;
 use crate::ops::list::{self, describe_cause};
+use crate::ops::outcome::OutcomeSummary;
 use crate::ops::overdue::{
     CauseGroup, Overdue, OverdueCause, OverdueJson, OverduePosition, OverdueRow,
 };

@@ -18,7 +18,7 @@ use crate::ops::applications;
 use crate::ops::explain::status::{OperatorAction, actions, fence};
 use crate::ops::explain::timeline::{TimelineEntry, timeline};
 use crate::ops::explain::{Explanation, ExplanationJson};
-use crate::ops::find::OutcomeSummary;
+use crate::ops::outcome::OutcomeSummary;
 use crate::output::format;
 use crate::output::rich_text::RichText;
 

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use super::Console;
 use super::decide::invalid;
 use super::render::chart::{Chart, ChartData, Series};
-use super::render::figures::{FigureRow, OUTCOMES};
+use super::render::figures::{FigureRow, JSON_OUTCOMES, OUTCOMES, Outcome};
 use super::render::links::{self, Tab};
 use super::render::overdue;
-use super::render::page::{ConsoleError, ConsolePage, is_json};
+use super::render::page::{ConsoleError, ConsolePage, is_html, is_json};
 use super::render::paging::{Pager, Paging};
 use super::render::period::Period;
 use crate::domain::recipient::destination::OTHER;
@@ -26,6 +26,7 @@ use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::stats::{Coverage, StatsGroup, StatsQuery};
 use crate::ops::filter::FIELDS;
 use crate::ops::overdue::Overdue;
+use crate::ops::stopped::StoppedMessages;
 use crate::section::values::unknown_name;
 
 const PATH: &str = "/stats";
@@ -34,7 +35,7 @@ const PATH: &str = "/stats";
 const ALWAYS_CHARTED: usize = 2;
 
 const PARTIAL_OVERDUE: &str =
-    "More messages may be overdue than were counted, so the other shares may be too high.";
+    "More messages may be waiting too long than were counted, so the other shares may be too high.";
 
 #[derive(Deserialize)]
 pub(super) struct StatsParams {
@@ -59,7 +60,10 @@ pub(super) struct DeliveryView {
     pub(super) coverage: Coverage,
     warnings: Vec<String>,
     total: FigureRow,
+    #[serde(skip_serializing_if = "is_json")]
     chart: Chart,
+    #[serde(rename = "chart", skip_serializing_if = "is_html")]
+    json_chart: Chart,
     #[serde(skip_serializing_if = "is_json")]
     pub(super) periods: Vec<Tab>,
     /// The conditions of the query.
@@ -208,10 +212,20 @@ impl Console {
             scope: scope.clone(),
         };
         let mut report = self.ledger.stats(&query(by)).await?;
+        let stopped = Box::pin(StoppedMessages::add_to_report(
+            &self.ledger,
+            &self.names,
+            &query(by),
+            &mut report,
+        ))
+        .await?;
         // The groups of providers count requests, but the total counts notifications, like the chart.
         let mut total = report.total();
         if by.contains(&Dimension::Provider) && total.resent > 0 {
-            total = self.ledger.stats(&query(&[])).await?.total();
+            total = Totals {
+                on_purpose: total.on_purpose,
+                ..self.ledger.stats(&query(&[])).await?.total()
+            };
         }
         let series = (self
             .ledger
@@ -222,7 +236,16 @@ impl Console {
             .into_iter()
             .next()
             .map_or_else(Vec::new, |line| line.points);
+        stopped
+            .add_to_points(
+                &query(&[]),
+                period.step_duration(),
+                &series.starts,
+                &mut points,
+            )
+            .await?;
         let mut warnings = report.coverage.warnings();
+        warnings.extend(stopped.warning);
         // Without statistics, everything would seem overdue.
         if report.coverage.as_of.is_some() {
             let late = overdue::in_scope(overdue, &self.names, scope, by, &report);
@@ -236,7 +259,8 @@ impl Console {
             period: period.name,
             warnings,
             total: linked_row(scope, since, all, total),
-            chart: outcome_chart(start, period, &points),
+            chart: outcome_chart(&OUTCOMES, start, period, &points),
+            json_chart: outcome_chart(&JSON_OUTCOMES, start, period, &points),
             periods: Vec::new(),
             scope: scope.clone(),
             coverage: report.coverage,
@@ -267,9 +291,14 @@ fn conditions(scope: &GroupKey) -> Vec<(&'static str, &str)> {
         .collect()
 }
 
-fn outcome_chart(start: DateTime<Utc>, period: Period, points: &[Option<Totals>]) -> Chart {
+fn outcome_chart(
+    outcomes: &[Outcome],
+    start: DateTime<Utc>,
+    period: Period,
+    points: &[Option<Totals>],
+) -> Chart {
     let mut series = Vec::new();
-    for (index, (label, color, count)) in OUTCOMES.into_iter().enumerate() {
+    for (index, (label, color, count)) in outcomes.iter().copied().enumerate() {
         let value = |point: &Option<Totals>| i64::try_from(count(point.as_ref()?)).ok();
         let values: Vec<_> = points.iter().map(value).collect();
         if index < ALWAYS_CHARTED || values.iter().any(|value| *value > Some(0)) {

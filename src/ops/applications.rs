@@ -59,10 +59,10 @@ pub async fn status(
     let mut row_json = RowJson::from(row);
     (row_json.id, row_json.key) = (first.id, &first.key);
     let requests = RequestList::read(ledger, row).await?;
-    let mut standing = status_lines(row, &requests, None);
+    let mut standing = status_lines(row, &requests);
     if row.phase == Phase::Cancelled && may_lack_copies(ledger, message_id, all.clone()).await? {
         row_json.phase = Phase::Unconfirmed.as_str();
-        standing = vec![text!["Unconfirmed: ", COPIES_MAY_BE_LOST, "."]];
+        standing = vec![text!["May have been sent: ", COPIES_MAY_BE_LOST, "."]];
     }
     let mut cause = None;
     if row.reason.is_some() {

@@ -79,7 +79,7 @@ pub(crate) const FIELDS: &[FilterField] = &[
     FilterField {
         flag: "phase",
         value_name: "PHASE",
-        help: "Only these phases, separated by commas. Or one of: lost, refused, due, retrying, resolving, resent, sent_twice, resend_waiting, resendable",
+        help: "Only these phases, separated by commas. Or one of: lost, stopped, refused, due, retrying, resolving, resent, sent_twice, resend_waiting, resendable",
         scope: NOTIFICATIONS,
         repeatable: true,
         set: |filter, text| text.split(',').try_for_each(|name| add_phase(filter, name)),
@@ -330,7 +330,7 @@ pub(crate) fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<F
                 .to_owned(),
         ));
     }
-    if filter.subset == Some(Subset::Lost) {
+    if matches!(filter.subset, Some(Subset::Lost | Subset::Stopped)) {
         let select = |applies: fn(&ChannelSettings) -> bool| {
             let is_selected = |name| filter.channel.as_ref().is_none_or(|only| only == name);
             let channels = names.channels.iter();
@@ -339,7 +339,8 @@ pub(crate) fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<F
         };
         filter.lossy_limits = select(ChannelSettings::has_lossy_limits);
         filter.lossy_opt_outs = select(|it| it.ignores_suppression);
-        if !filter.lossy_limits.is_empty() || !filter.lossy_opt_outs.is_empty() {
+        let loses_suppressed = !filter.lossy_limits.is_empty() || !filter.lossy_opt_outs.is_empty();
+        if loses_suppressed && !filter.phases.contains(&Phase::Suppressed) {
             filter.phases.push(Phase::Suppressed);
         }
     }

@@ -1,13 +1,16 @@
 //! Lists notifications together with the status that explains why they are not being sent.
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use comfy_table::Table;
+use uuid::Uuid;
 
+use super::explain::requests::RequestList;
 use super::incident::{self, IncidentView};
 use super::lookup;
+use super::outcome::OutcomeSummary;
 use super::overdue::{CauseGroup, Overdue, OverdueCause, OverdueRow};
 use super::status::balance::Balance;
 use super::status::findings::HealthFinding;
@@ -16,7 +19,9 @@ use super::status::{StatusSection, StatusSnapshot};
 use crate::broker::queue_depth::QueueDepth;
 use crate::config::ConfiguredNames;
 use crate::domain::phase::Phase;
+use crate::domain::request::ProviderRequest;
 use crate::domain::sanitize::sanitize;
+use crate::domain::send::outcome::Doubt;
 use crate::ledger::query::filter::{Filter, Moment};
 use crate::ledger::query::row::Row;
 use crate::ledger::query::stuck::StuckGroup;
@@ -33,7 +38,7 @@ pub(crate) const RECENT_ONLY: &str =
     "Only notifications accepted within the last hour are listed; use --since to go further back.";
 
 /// The start of a provider's message is enough to see what is wrong; `explain` shows the rest.
-const MAX_CAUSE_CHARS: usize = 60;
+const MAX_REASON_CHARS: usize = 100;
 
 /// The cause shown for queued notifications whose channel is not configured.
 pub(crate) const NOT_CONFIGURED: &str = OverdueCause::NotConfigured.as_str();
@@ -46,6 +51,8 @@ pub(crate) struct Listing {
     /// What a list of stuck notifications has besides `rows`, and as many of them as the limit still allows.
     pub overdue: Overdue,
     pub overdue_rows: Vec<OverdueRow>,
+    /// The requests of the listed rows whose outcomes depend on them.
+    pub requests: HashMap<Uuid, Vec<ProviderRequest>>,
     /// The default time range was applied.
     pub is_recent: bool,
     pub status: StatusSnapshot,
@@ -109,6 +116,9 @@ pub(crate) async fn read(
         Overdue::default()
     };
     let overdue_rows = overdue.rows(ledger, &rows, None, limit as usize).await?;
+    let requests = ledger
+        .requests(&ids_with_notable_requests(&rows, &overdue_rows))
+        .await?;
     findings.retain(|one| concerns(&one.channel, &one.provider, names, &filter));
     let mut incidents = Vec::new();
     if filter.stuck {
@@ -137,10 +147,21 @@ pub(crate) async fn read(
         more,
         overdue,
         overdue_rows,
+        requests,
         is_recent,
         dead_letters: is_known.then_some(dead),
         status,
     })
+}
+
+fn ids_with_notable_requests(rows: &[Row], overdue: &[OverdueRow]) -> Vec<Uuid> {
+    rows.iter()
+        .chain(overdue.iter().map(|it| &it.row))
+        .filter(|row| {
+            row.in_doubt_since().is_some() || row.not_delivered() || row.resend.is_waiting
+        })
+        .map(|row| row.id)
+        .collect()
 }
 
 /// Whether a finding concerns the filter's channel and provider, directly or because the channel uses the provider.
@@ -242,11 +263,16 @@ pub(crate) fn groups(stuck: &[StuckGroup], orphans: &[Orphans]) -> Vec<CauseGrou
 }
 
 pub(crate) fn row_table(rows: &[Row], stuck: bool) -> Table {
-    row_table_with(rows, &[], stuck)
+    row_table_with(rows, &[], &HashMap::new(), stuck)
 }
 
 /// [`row_table`], followed by overdue rows.
-pub(crate) fn row_table_with(rows: &[Row], overdue: &[OverdueRow], stuck: bool) -> Table {
+pub(crate) fn row_table_with(
+    rows: &[Row],
+    overdue: &[OverdueRow],
+    requests: &HashMap<Uuid, Vec<ProviderRequest>>,
+    stuck: bool,
+) -> Table {
     let time = match stuck {
         true if !overdue.is_empty() || rows.iter().any(|row| row.phase == Phase::Queued) => {
             "STUCK SINCE (UTC)"
@@ -255,7 +281,7 @@ pub(crate) fn row_table_with(rows: &[Row], overdue: &[OverdueRow], stuck: bool) 
         false => "ACCEPTED (UTC)",
     };
     let mut table = table([
-        time, "CHANNEL", "PROVIDER", "PHASE", "CAUSE", "SENDS", "TO", "KEY",
+        time, "CHANNEL", "PROVIDER", "OUTCOME", "REASON", "SENDS", "TO", "KEY",
     ]);
     let overdue = overdue.iter().map(|one| (&one.row, Some(one)));
     for (row, overdue) in rows.iter().map(|row| (row, None)).chain(overdue) {
@@ -265,21 +291,19 @@ pub(crate) fn row_table_with(rows: &[Row], overdue: &[OverdueRow], stuck: bool) 
         let wait = overdue
             .map(|it| it.cause)
             .filter(|cause| *cause != OverdueCause::InDoubt);
+        let is_orphan = stuck && overdue.is_none() && row.cause().is_none();
+        let wait = wait.or(is_orphan.then_some(OverdueCause::NotConfigured));
+        let own = requests.get(&row.id).cloned().unwrap_or_default();
+        let outcome = OutcomeSummary::of(row, &RequestList::new(row, own));
         table.add_row([
             format::since(since.unwrap_or(row.accepted_at), row.now),
             format::name(&row.channel),
             format::name(&row.provider),
-            match (row.waits_since, row.delivery) {
-                (Some(_), _) => "queued, in line".to_owned(),
-                (None, Some(delivery)) => format!("{}, {delivery}", row.phase),
-                (None, None) => row.phase.to_string(),
-            },
-            match (wait, row.cause()) {
-                (Some(wait), _) => wait.to_string(),
-                (None, Some(cause)) => cause.to_string(),
-                (None, None) if stuck && overdue.is_none() => NOT_CONFIGURED.to_owned(),
-                (None, None) => describe_error(row),
-            },
+            outcome.label.to_owned(),
+            wait.map_or_else(
+                || short_reason(row, &outcome),
+                |wait| wait.describe().to_owned(),
+            ),
             row.sends.to_string(),
             format::mask(&row.recipient),
             lookup::label(row),
@@ -305,12 +329,15 @@ pub(crate) fn describe_cause(row: &Row) -> String {
     }
 }
 
-/// The error code, which `--error` selects by, and the start of the cause.
-fn describe_error(row: &Row) -> String {
-    let text = sanitize(describe_cause(row), MAX_CAUSE_CHARS);
-    match row.error_code.as_deref().map(format::name) {
-        Some(code) if text.is_empty() => code,
-        Some(code) if !text.contains(&code) => format!("{code}: {text}"),
-        _ => text,
+/// The start of the reason, with the code that `--error` or `--cause` selects by.
+fn short_reason(row: &Row, outcome: &OutcomeSummary) -> String {
+    let text = sanitize(outcome.shared_reason.as_str(), MAX_REASON_CHARS);
+    let doubt = row
+        .cause()
+        .filter(|_| row.phase != Phase::Sent)
+        .map(Doubt::as_str);
+    match row.error_code.as_deref().or(doubt).map(format::name) {
+        Some(code) if !text.contains(&code) => format!("{text} ({code})"),
+        Some(_) | None => text,
     }
 }

@@ -333,9 +333,7 @@ async fn decide_one(
             let history = ledger.history(row.id).await?;
             let requests = RequestList::read(ledger, &row).await?;
             let details = details(&row, &requests, &history);
-            terminal.print(&render_details(
-                &row, &requests, details, &history, None, None,
-            ))?;
+            terminal.print(&render_details(&row, &requests, details, &history, None))?;
             for warning in warnings {
                 terminal.print(&format!("\n{warning}\n"))?;
             }
@@ -343,12 +341,7 @@ async fn decide_one(
         if !terminal.confirm(&Confirmation {
             yes,
             json,
-            question: &format!(
-                "\nChange attempt {} from {} to {}?",
-                row.attempt,
-                row.phase,
-                change.to()
-            ),
+            question: &format!("\nChange it from {} to {}?", row.phase, change.to()),
             remedy: "give --attempt N or --sends N as `nuncio explain` shows it, or --yes",
         })? {
             let why = Declined::new("Not confirmed.", &[]);

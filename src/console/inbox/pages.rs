@@ -29,6 +29,8 @@ use crate::console::access::guard::CSP;
 use crate::console::forms::form::SubmittedForm;
 use crate::console::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use crate::domain::message::identity::notification_of;
+use crate::ops::explain::requests::RequestList;
+use crate::ops::outcome::OutcomeSummary;
 use crate::ops::providers;
 use crate::section::values::unknown_name;
 
@@ -177,6 +179,7 @@ async fn describe(
                 "channel": row.channel,
                 "key": row.key,
                 "phase": row.phase.as_str(),
+                "outcome": OutcomeSummary::of(row, &RequestList::new(row, Vec::new())).label,
                 "in_doubt": row.cause().is_some(),
             })),
         })

@@ -6,7 +6,7 @@ use super::links;
 use super::page::is_json;
 use crate::console::forms::list_query::ANY_PHASE;
 use crate::domain::phase::Phase;
-use crate::domain::stats::{GroupKey, Totals};
+use crate::domain::stats::{Count, GroupKey, Totals};
 use crate::output::format;
 
 /// A share of bad outcomes from which a figure is highlighted, in percent. Alerts have their own rules.
@@ -16,12 +16,32 @@ const NOTABLE_PERCENT: u64 = 5;
 pub type Outcome = (&'static str, &'static str, fn(&Totals) -> u64);
 
 /// Disjoint outcomes, in the order in which they are stacked.
-pub const OUTCOMES: [Outcome; 12] = [
-    ("Delivered", "delivered", |totals| totals.delivered),
-    ("Sent, no final receipt", "sent", |totals| {
-        let reported = totals.delivered + totals.undelivered + totals.bounced + totals.complained;
-        totals.sent.saturating_sub(reported + totals.deferred)
+pub const OUTCOMES: [Outcome; 7] = [
+    (Count::Delivered.label(), "delivered", |totals| {
+        Count::Delivered.of(totals)
     }),
+    ("Sent, not confirmed", "sent", without_final_receipt),
+    (Count::Delayed.label(), "deferred", |totals| {
+        Count::Delayed.of(totals)
+    }),
+    (Count::NotDelivered.label(), "undelivered", |totals| {
+        Count::NotDelivered.of(totals)
+    }),
+    (Count::Stopped.label(), "stopped", |totals| {
+        Count::Stopped.of(totals)
+    }),
+    (Count::Lost.label(), "failed", |totals| {
+        Count::Lost.of(totals)
+    }),
+    (Count::WaitingTooLong.label(), "overdue", |totals| {
+        Count::WaitingTooLong.of(totals)
+    }),
+];
+
+/// The chart's series in JSON, which programs identify by their labels.
+pub const JSON_OUTCOMES: [Outcome; 12] = [
+    ("Delivered", "delivered", |totals| totals.delivered),
+    ("Sent, no final receipt", "sent", without_final_receipt),
     ("Undelivered", "undelivered", |totals| totals.undelivered),
     ("Deferred", "deferred", |totals| totals.deferred),
     ("Bounced", "bounced", |totals| totals.bounced),
@@ -36,6 +56,11 @@ pub const OUTCOMES: [Outcome; 12] = [
     ("Overdue", "overdue", |totals| totals.overdue),
 ];
 
+fn without_final_receipt(totals: &Totals) -> u64 {
+    let reported = Count::Delivered.of(totals) + Count::NotDelivered.of(totals);
+    totals.sent.saturating_sub(reported + totals.deferred)
+}
+
 /// The list's conditions, and the start of the period.
 type ListFilter<'a> = (&'a [(&'a str, &'a str)], &'a str);
 
@@ -49,6 +74,9 @@ pub struct FigureRow {
     overdue: u64,
     #[serde(skip_serializing_if = "is_json")]
     figures: Vec<Figure>,
+    /// [`Totals::by_filter`]: each value, its count and its list.
+    #[serde(skip_serializing_if = "is_json")]
+    details: Vec<(&'static str, u64, Option<String>)>,
     /// The outcomes as parts of one bar.
     #[serde(skip_serializing_if = "is_json")]
     bar: Vec<BarPart>,
@@ -94,6 +122,17 @@ impl FigureRow {
         Self {
             key,
             figures: figures(&totals, filter),
+            details: totals
+                .by_filter()
+                .into_iter()
+                .map(|(name, value, count)| {
+                    (
+                        value,
+                        count,
+                        filter.map(|it| list_link(it, (name, value), "ended_since")),
+                    )
+                })
+                .collect(),
             bar: bar(&totals),
             latency: [0.5, 0.95].map(percentile),
             href: None,
@@ -105,96 +144,68 @@ impl FigureRow {
 
 /// Templates skip the first few, so the order matters. Shares are of all final and overdue messages, so they add up.
 fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
-    let figure = |label, value: u64, condition: (&str, &str)| Figure {
-        label,
-        value,
-        note: None,
-        notable: false,
-        optional: false,
-        href: (filter.filter(|_| value > 0)).map(|(rest, since)| {
-            // Only failures can be listed by the time at which statistics count them.
-            let time = match condition.1 {
-                "any" | "sent" | "delivered" | "forwarded" | "resent" | "sent_twice" => {
-                    ("since", since)
-                }
-                _ => ("ended_since", since),
-            };
-            links::list(&[&[condition], rest, &[time]].concat())
-        }),
-    };
-    let sent = totals.sent;
     let ended: u64 = Phase::ALL.map(|phase| totals.in_phase(phase)).iter().sum();
     let whole = ended + totals.overdue;
-    let part = |label, value: u64, condition| Figure {
-        note: (value > 0).then(|| share(value, whole)),
-        ..figure(label, value, condition)
-    };
-    let bad = |label, value: u64, condition| Figure {
-        notable: value > 0 && value * 100 >= whole * NOTABLE_PERCENT,
-        ..part(label, value, condition)
-    };
     // Some of the final ones may have been accepted before the period.
-    let open = totals.accepted.saturating_sub(ended);
-    let accepted = Figure {
-        note: (open > 0).then(|| format!("{}+ open", format::number(open))),
-        ..figure("Accepted", totals.accepted, ANY_PHASE)
+    let waiting = totals.accepted.saturating_sub(ended);
+    let figure = |count: Count| {
+        let value = count.of(totals);
+        let note = if count == Count::Accepted {
+            (waiting > 0).then(|| format!("{}+ waiting", format::number(waiting)))
+        } else if count == Count::Delivered && totals.sent > 0 {
+            Some(if totals.without_receipt == totals.sent {
+                "no receipts".to_owned()
+            } else {
+                share(value, whole)
+            })
+        } else {
+            (value > 0 && !matches!(count, Count::Resent | Count::SentTwice))
+                .then(|| share(value, whole))
+        };
+        let is_bad = matches!(
+            count,
+            Count::WaitingTooLong
+                | Count::NotDelivered
+                | Count::Delayed
+                | Count::Spam
+                | Count::Lost
+        );
+        Figure {
+            label: count.label(),
+            value,
+            note,
+            notable: is_bad && value > 0 && value * 100 >= whole * NOTABLE_PERCENT,
+            optional: count.is_optional(),
+            href: filter
+                .filter(|_| value > 0)
+                .and_then(|filter| count_link(count, filter)),
+        }
     };
-    let optional = |figure| Figure {
-        optional: true,
-        ..figure
+    Count::STATISTICS.map(figure).into()
+}
+
+/// The list of the notifications behind a count. Only failures can be listed by the time at which statistics count them.
+pub fn count_link(count: Count, filter: ListFilter<'_>) -> Option<String> {
+    let (condition, time_field) = match count {
+        Count::Accepted => (ANY_PHASE, "since"),
+        Count::Sent => (("phase", "sent"), "since"),
+        Count::Delivered => (("delivery", "delivered,complained"), "since"),
+        Count::Delayed => (("delivery", "forwarded"), "since"),
+        Count::NotDelivered => (("delivery", "undelivered,bounced"), "ended_since"),
+        Count::Spam => (("delivery", "complained"), "ended_since"),
+        Count::Stopped => (("phase", "stopped"), "ended_since"),
+        Count::Lost => (("phase", "lost"), "ended_since"),
+        Count::Resent => (("phase", "resent"), "since"),
+        Count::SentTwice => (("phase", "sent_twice"), "since"),
+        // The stuck list, which has no phase and no period.
+        Count::WaitingTooLong => return Some(links::list(filter.0)),
+        Count::Waiting | Count::RefusedAtIntake => return None,
     };
-    let delivered = Figure {
-        note: (sent > 0).then(|| match totals.without_receipt == sent {
-            true => "no receipts".to_owned(),
-            false => share(totals.delivered, whole),
-        }),
-        ..figure("Delivered", totals.delivered, ("delivery", "delivered"))
-    };
-    // The stuck list, which has no phase and no period.
-    let overdue = Figure {
-        href: filter
-            .filter(|_| totals.overdue > 0)
-            .map(|(rest, _)| links::list(rest)),
-        ..bad("Overdue", totals.overdue, ANY_PHASE)
-    };
-    vec![
-        accepted,
-        part("Sent", sent, ("phase", "sent")),
-        delivered,
-        optional(overdue),
-        bad(
-            "Undelivered",
-            totals.undelivered,
-            ("delivery", "undelivered"),
-        ),
-        bad("Bounced", totals.bounced, ("delivery", "bounced")),
-        optional(bad("Deferred", totals.deferred, ("delivery", "forwarded"))),
-        optional(bad(
-            "Complained",
-            totals.complained,
-            ("delivery", "complained"),
-        )),
-        bad("Failed", totals.failed, ("phase", "failed")),
-        optional(bad("Expired", totals.expired, ("phase", "expired"))),
-        optional(bad(
-            "Unconfirmed",
-            totals.unconfirmed,
-            ("phase", "unconfirmed"),
-        )),
-        part("Suppressed", totals.suppressed, ("phase", "suppressed")),
-        optional(part("Cancelled", totals.cancelled, ("phase", "cancelled"))),
-        optional(part(
-            "Superseded",
-            totals.superseded,
-            ("phase", "superseded"),
-        )),
-        optional(figure("Resent", totals.resent, ("phase", "resent"))),
-        optional(figure(
-            "Sent twice",
-            totals.sent_twice,
-            ("phase", "sent_twice"),
-        )),
-    ]
+    Some(list_link(filter, condition, time_field))
+}
+
+fn list_link((rest, since): ListFilter<'_>, condition: (&str, &str), time_field: &str) -> String {
+    links::list(&[&[condition], rest, &[(time_field, since)]].concat())
 }
 
 /// "97.5%". Rounding never turns a part into nothing or everything.
@@ -248,12 +259,11 @@ mod tests {
         assert_eq!(
             shares,
             [
-                "Accepted 31+ open",
+                "Accepted 31+ waiting",
                 "Sent 10.0%",
                 "Delivered 10.0%",
-                "Expired 35.0%",
-                "Unconfirmed 5.0%",
-                "Cancelled 50.0%"
+                "Stopped on purpose 50.0%",
+                "Lost 40.0%"
             ]
         );
     }
@@ -272,7 +282,7 @@ mod tests {
             .filter_map(|one| one.note);
         assert_eq!(
             Vec::from_iter(notes),
-            ["19+ open", "20.8%", "20.8%", "79.2%"]
+            ["19+ waiting", "20.8%", "20.8%", "79.2%"]
         );
     }
 

@@ -3,8 +3,6 @@
 use chrono::{DateTime, Utc};
 
 use crate::config::ConfiguredNames;
-use crate::domain::recipient::country;
-use crate::domain::recipient::destination::{OTHER, in_domain, in_range};
 use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::waiting::Wait;
@@ -36,27 +34,16 @@ pub fn in_scope(
     by: &[Dimension],
     report: &StatsReport,
 ) -> Vec<OverdueCount> {
-    let named = |dimension, to: &str, matches: fn(&str, &str) -> bool| {
-        let keys = report.groups.iter().map(|group| &group.key).chain([scope]);
-        let found = keys
-            .filter_map(|key| key.get(dimension))
-            .find(|name| matches(to, name));
-        found.unwrap_or(OTHER).to_owned()
-    };
     // The notification of a waiting resend is counted as sent.
     let rows = overdue
         .waiting
         .iter()
         .filter(|(row, _)| row.wait != Wait::Resend);
     let in_ledger = rows.map(|(row, _)| {
-        let (to, is_email) = (&row.recipient, row.recipient.contains('@'));
         let key = GroupKey {
             channel: Some(row.channel.clone()),
             provider: Some(row.provider.clone()),
-            country: country::of(to).map(str::to_owned),
-            domain: is_email.then(|| named(Dimension::Domain, to, in_domain)),
-            prefix: (!is_email).then(|| named(Dimension::Prefix, to, in_range)),
-            error: None,
+            ..report.recipient_key(scope, &row.recipient)
         };
         (key, row.since, 1)
     });
@@ -69,28 +56,15 @@ pub fn in_scope(
         };
         Some((key, report.coverage.now, one.late.outside.in_queue))
     });
-    let all = in_ledger.chain(in_queues).filter(|(key, _, count)| {
-        let matches = |one| scope.get(one).is_none() || scope.get(one) == key.get(one);
-        *count > 0 && Dimension::ALL.into_iter().all(matches)
-    });
-    let all = all.map(|(key, since, count)| {
-        let value = |one| {
-            key.get(one)
-                .filter(|_| by.contains(&one))
-                .map(str::to_owned)
-        };
-        let [channel, provider, country, domain, prefix, error] = Dimension::ALL.map(value);
-        let key = GroupKey {
-            channel,
-            provider,
-            country,
-            domain,
-            prefix,
-            error,
-        };
-        OverdueCount { key, since, count }
-    });
-    all.collect()
+    in_ledger
+        .chain(in_queues)
+        .filter(|(key, _, count)| *count > 0 && key.is_in(scope))
+        .map(|(key, since, count)| OverdueCount {
+            key: key.project(by),
+            since,
+            count,
+        })
+        .collect()
 }
 
 /// Counts each in the step in which it came due, or in the first.

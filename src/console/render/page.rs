@@ -130,6 +130,11 @@ pub fn is_json<T>(_: &T) -> bool {
     !minijinja::value::serializing_for_value()
 }
 
+/// For `skip_serializing_if`, on fields that only JSON has.
+pub fn is_html<T>(value: &T) -> bool {
+    !is_json(value)
+}
+
 /// Selects a notice about the last action. It is a code, so that a crafted URL cannot put text on the page.
 #[derive(Deserialize)]
 pub struct NoticeQuery {

@@ -7,7 +7,7 @@ use crate::domain::policy::Policy;
 use crate::domain::send::failure::ATTEMPTS_EXHAUSTED;
 use crate::domain::send::outcome::NotSent;
 
-/// The cause of an `unconfirmed` notification that was closed, cancelled or superseded.
+/// The cause of an `unconfirmed` notification that was closed, cancelled or superseded, or ended by a logged opt-out.
 pub const CLOSED_ON_PURPOSE: &str = "closed";
 
 /// A healthy day has a few losses.
@@ -62,15 +62,27 @@ pub fn classify(phase: Phase, cause: &str, channel: &ChannelOutcomes) -> FinalCl
         Phase::Sent => FinalClass::Sent,
         Phase::Cancelled | Phase::Superseded => FinalClass::Stopped,
         Phase::Unconfirmed if cause == CLOSED_ON_PURPOSE => FinalClass::Stopped,
-        Phase::Suppressed => match NotSent::ALL.iter().find(|one| one.as_str() == cause) {
-            Some(guard) => classify_guard(*guard, channel.has_lossy_limits),
-            // The provider refused it as an opt-out, and this is its code.
-            None if channel.ignores_suppression => FinalClass::Lost,
-            None => FinalClass::Stopped,
-        },
+        Phase::Suppressed => {
+            classify_suppressed(cause, channel.has_lossy_limits, channel.ignores_suppression)
+        }
         Phase::Failed | Phase::Expired | Phase::Unconfirmed => FinalClass::Lost,
         // Statistics count no open notification.
         Phase::Queued | Phase::Sending | Phase::Parked => FinalClass::Lost,
+    }
+}
+
+/// [`classify`] for a suppressed notification. [`ChannelOutcomes`] describes the two settings.
+#[must_use]
+pub fn classify_suppressed(
+    cause: &str,
+    has_lossy_limits: bool,
+    ignores_suppression: bool,
+) -> FinalClass {
+    match NotSent::from_name(cause) {
+        Some(guard) => classify_guard(guard, has_lossy_limits),
+        // The provider refused it as an opt-out, and this is its code.
+        None if ignores_suppression => FinalClass::Lost,
+        None => FinalClass::Stopped,
     }
 }
 

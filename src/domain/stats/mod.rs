@@ -1,5 +1,6 @@
 //! Delivery statistics: what is counted, and how counts add up.
 
+mod count;
 mod histogram;
 pub mod period;
 pub mod rollup;
@@ -8,6 +9,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+pub use self::count::Count;
 pub use self::histogram::Histogram;
 use super::phase::Phase;
 use crate::domain::evidence::receipt::Delivery;
@@ -57,6 +59,32 @@ impl GroupKey {
             Dimension::Error => self.error.as_deref(),
         }
     }
+
+    /// Whether it has every value that `scope` has.
+    #[must_use]
+    pub fn is_in(&self, scope: &Self) -> bool {
+        Dimension::ALL
+            .into_iter()
+            .all(|one| scope.get(one).is_none() || scope.get(one) == self.get(one))
+    }
+
+    /// The key with only these dimensions.
+    #[must_use]
+    pub fn project(&self, by: &[Dimension]) -> Self {
+        let [channel, provider, country, domain, prefix, error] = Dimension::ALL.map(|one| {
+            self.get(one)
+                .filter(|_| by.contains(&one))
+                .map(str::to_owned)
+        });
+        Self {
+            channel,
+            provider,
+            country,
+            domain,
+            prefix,
+            error,
+        }
+    }
 }
 
 /// Counts of notifications by their current status. All but `accepted` count a notification at the time it was sent or
@@ -99,6 +127,9 @@ pub struct Totals {
     /// Still open, and waiting too long. Rollups do not have them: the console adds them.
     #[serde(skip)]
     pub overdue: u64,
+    /// The suppressed and unconfirmed ones that were stopped on purpose. Rollups do not say: `ops::stopped` adds them.
+    #[serde(skip)]
+    pub on_purpose: u64,
     /// SMS segments of all accepted requests.
     pub segments: u64,
     /// From due to sent.
@@ -125,6 +156,7 @@ impl Totals {
         self.resent += other.resent;
         self.sent_twice += other.sent_twice;
         self.overdue += other.overdue;
+        self.on_purpose += other.on_purpose;
         self.segments += other.segments;
         self.time_to_send.merge(&other.time_to_send);
     }
@@ -142,6 +174,18 @@ impl Totals {
             Phase::Cancelled => self.cancelled,
             Phase::Unconfirmed => self.unconfirmed,
         }
+    }
+
+    /// The messages that did not arrive, by the name and value of the list's filter that selects them.
+    #[must_use]
+    pub fn by_filter(&self) -> Vec<(&'static str, &'static str, u64)> {
+        let mut parts = vec![
+            ("delivery", "undelivered", self.undelivered),
+            ("delivery", "bounced", self.bounced),
+        ];
+        parts.extend(Phase::ALL.map(|phase| ("phase", phase.as_str(), self.in_phase(phase))));
+        parts.retain(|(_, value, count)| *count > 0 && *value != Phase::Sent.as_str());
+        parts
     }
 
     /// Adds notifications with a stored [`status`]. One that a newer version has added is ignored.

@@ -142,12 +142,16 @@ macro_rules! matching {
                     and (select true from pinned_resend p where p.notification_id = n.id) is null
                     and (select r.outcome in ('pending', 'unknown') from provider_request r
                         where r.notification_id = n.id and r.sends = 0) is not false
-                when 'refused' then error.reason <> 'attempts_exhausted'
-                when 'lost' then case phase
-                    when 'suppressed' then n.channel = any(arg.lossy_limits) and error.reason = any(arg.lost_suppressions)
-                        or n.channel = any(arg.lossy_opt_outs) and error.reason = 'opted_out'
+                when 'refused' then error.reason <> 'attempts_exhausted' and (phase = 'failed' or error.reason = 'refused')
+                -- `lost` or `stopped`. The inner case says whether it is lost.
+                else (arg.subset = 'lost') = (case
+                    when phase in ('failed', 'expired') then true
+                    when error.reason = 'opted_out' then n.channel = any(arg.lossy_opt_outs)
+                    when phase = 'suppressed'
+                        then n.channel = any(arg.lossy_limits) and error.reason = any(arg.lost_suppressions)
+                    when error.reason = 'refused' then true
                     -- Unless it was cancelled ahead, closed by a person or a cancellation, or superseded.
-                    when 'unconfirmed' then not (attempt = 0 and recipient = no_recipient())
+                    when phase = 'unconfirmed' then not (attempt = 0 and recipient = no_recipient())
                         and (select h.event = 'person' or h.actor = 'ledger' from history h
                             where h.notification_id = n.id
                                 and h.at between n.settled_at and n.settled_at + interval '30 seconds'
@@ -155,7 +159,7 @@ macro_rules! matching {
                         and (expires_at <= settled_at or not exists (select from stream newest
                             where newest.channel = n.channel and newest.name = n.stream
                                 and is_behind_stream(n.seq, n.id, newest.seq, newest.taken_by)))
-                    else true end end",
+                    end is true) end",
         ],
         "case when arg.ids is null and cardinality(arg.phases) = 1 and 'sent' <> all(arg.phases) then entry_phase end desc,
             -- Keeps Postgres from scanning the time index when ids are given.

@@ -43,7 +43,9 @@ codes! {
     Subset {
         /// See [`crate::domain::health::balance`].
         Lost = "lost",
-        /// Failed, without having run out of attempts.
+        /// Ended without being sent, and not lost.
+        Stopped = "stopped",
+        /// Refused by the provider, in its response or according to its log. An opt-out is not a refusal.
         Refused = "refused",
         /// Queued, and its time has come.
         Due = "due",
@@ -68,7 +70,13 @@ impl Subset {
     pub const fn phases(self) -> &'static [Phase] {
         match self {
             Self::Lost => &[Phase::Failed, Phase::Expired, Phase::Unconfirmed],
-            Self::Refused => &[Phase::Failed],
+            Self::Stopped => &[
+                Phase::Suppressed,
+                Phase::Superseded,
+                Phase::Cancelled,
+                Phase::Unconfirmed,
+            ],
+            Self::Refused => &[Phase::Failed, Phase::Unconfirmed],
             Self::Due | Self::Retrying => &[Phase::Queued],
             Self::Resolving => &[Phase::Sending],
             Self::Resent => &Phase::ALL,
@@ -101,9 +109,9 @@ pub struct Filter {
     /// In this part of those phases.
     #[serde(skip)]
     pub subset: Option<Subset>,
-    /// For [`Subset::Lost`]: the channels on which a send limit causes a loss.
+    /// For [`Subset::Lost`] and [`Subset::Stopped`]: the channels on which a send limit causes a loss.
     pub lossy_limits: Vec<String>,
-    /// For [`Subset::Lost`]: the channels on which a provider's opt-out does.
+    /// For [`Subset::Lost`] and [`Subset::Stopped`]: the channels on which a provider's opt-out does.
     pub lossy_opt_outs: Vec<String>,
     /// On this channel.
     pub channel: Option<String>,

@@ -17,6 +17,26 @@ pub struct KnownRefusal {
 }
 
 impl Ledger {
+    /// Adds a history line about a failed record that decides nothing, once, unless the row has changed.
+    pub async fn record_logged_failure(
+        &self,
+        id: Uuid,
+        attempt: u32,
+        detail: &str,
+    ) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "insert into history (notification_id, attempt, actor, event, detail)
+             select id, attempt, 'provider', 'lookup', $3::text from entry
+             where id = $1 and (attempt = $2 and phase = 'sending') is true
+                and (select true from history where notification_id = $1 and detail = $3 limit 1) is null",
+            id,
+            attempt.cast_signed(),
+            detail,
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
     /// The refusals of these notifications with any of these codes. Only the history has those that were retried.
     pub async fn known_refusals(
         &self,

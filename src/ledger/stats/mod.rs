@@ -20,6 +20,8 @@ pub use self::collect::StatsPass;
 pub use self::coverage::Coverage;
 use super::query::filter::Moment;
 use super::{Ledger, LedgerError};
+use crate::domain::recipient::country;
+use crate::domain::recipient::destination::{OTHER, in_domain, in_range};
 use crate::domain::stats::period::{self, DAY, MINUTE, RESOLUTIONS, Resolution, Span};
 use crate::domain::stats::{
     Dimension, GroupKey, Histogram, REPLACED_PREFIX, REQUEST_PREFIX, RESCUE_PREFIX, Totals, rollup,
@@ -83,6 +85,25 @@ impl StatsReport {
         let mut total = Totals::default();
         (self.groups.iter()).for_each(|group| total.merge(&group.totals));
         total
+    }
+
+    /// The country, domain and prefix under which this report counts a recipient. `scope` is that of its query.
+    #[must_use]
+    pub fn recipient_key(&self, scope: &GroupKey, to: &str) -> GroupKey {
+        let named = |dimension, matches: fn(&str, &str) -> bool| {
+            let keys = self.groups.iter().map(|group| &group.key).chain([scope]);
+            let found = keys
+                .filter_map(|key| key.get(dimension))
+                .find(|name| matches(to, name));
+            found.unwrap_or(OTHER).to_owned()
+        };
+        let is_email = to.contains('@');
+        GroupKey {
+            country: country::of(to).map(str::to_owned),
+            domain: is_email.then(|| named(Dimension::Domain, in_domain)),
+            prefix: (!is_email).then(|| named(Dimension::Prefix, in_range)),
+            ..GroupKey::default()
+        }
     }
 }
 

@@ -50,7 +50,10 @@ impl Ledger {
                 peak_hour: 0,
                 locked_out: 0,
             };
+            let opt_outs = self.remove_logged_opt_outs(&mut outcomes, since).await?;
             let with_unconfirmed = self.separate_closes(&mut outcomes, since).await?;
+            outcomes.groups.push(opt_outs);
+            outcomes.groups.retain(|group| group.count > 0);
             if outcomes.depends_on_peak() {
                 outcomes.peak_hour = self.peak_hour(channel, since, with_unconfirmed).await?;
             }
@@ -60,6 +63,35 @@ impl Ledger {
             all.push(outcomes);
         }
         Ok(all)
+    }
+
+    /// Takes the opt-outs from the refusals that a provider's log has shown. Statistics have only their error codes.
+    async fn remove_logged_opt_outs(
+        &self,
+        outcomes: &mut ChannelOutcomes,
+        since: DateTime<Utc>,
+    ) -> Result<FinalGroup, LedgerError> {
+        let mut filter = unconfirmed_filter(
+            &outcomes.channel,
+            outcomes.ignores_suppression,
+            Subset::Stopped,
+            since,
+        );
+        let mut count = 0;
+        for group in &mut outcomes.groups {
+            if group.phase == Phase::Unconfirmed && group.is_refusal() {
+                filter.error = Some(group.cause.clone());
+                let found = self.count_rows(&filter, MAX_UNCONFIRMED).await?;
+                let opt_outs = group.count.min(found as u64);
+                group.count -= opt_outs;
+                count += opt_outs;
+            }
+        }
+        Ok(FinalGroup {
+            phase: Phase::Unconfirmed,
+            cause: CLOSED_ON_PURPOSE.to_owned(),
+            count,
+        })
     }
 
     /// Moves deliberate closes, which the statistics do not distinguish, to a group of their own. Returns whether any
@@ -81,13 +113,12 @@ impl Ledger {
         };
         let all = unconfirmed.count;
         if all + refused <= MAX_UNCONFIRMED.into() {
-            let filter = Filter {
-                channel: Some(outcomes.channel.clone()),
-                phases: vec![Phase::Unconfirmed],
-                subset: Some(Subset::Lost),
-                ended_since: Some(Moment::At(since)),
-                ..Filter::default()
-            };
+            let filter = unconfirmed_filter(
+                &outcomes.channel,
+                outcomes.ignores_suppression,
+                Subset::Lost,
+                since,
+            );
             let lost = self.count_rows(&filter, MAX_UNCONFIRMED).await?;
             unconfirmed.count = all.min((lost as u64).saturating_sub(refused));
         }
@@ -97,7 +128,6 @@ impl Ledger {
             cause: CLOSED_ON_PURPOSE.to_owned(),
             count: closed,
         });
-        outcomes.groups.retain(|group| group.count > 0);
         Ok(closed < all)
     }
 
@@ -144,6 +174,22 @@ impl Ledger {
         );
         let peak = self.fetch_one(query).await?.unwrap_or_default();
         Ok(u64::try_from(peak).unwrap_or_default())
+    }
+}
+
+fn unconfirmed_filter(
+    channel: &str,
+    ignores_suppression: bool,
+    subset: Subset,
+    since: DateTime<Utc>,
+) -> Filter {
+    Filter {
+        channel: Some(channel.to_owned()),
+        phases: vec![Phase::Unconfirmed],
+        subset: Some(subset),
+        lossy_opt_outs: Vec::from_iter(ignores_suppression.then(|| channel.to_owned())),
+        ended_since: Some(Moment::At(since)),
+        ..Filter::default()
     }
 }
 

@@ -12,18 +12,17 @@ use uuid::Uuid;
 use self::requests::{RequestJson, RequestList};
 use super::json::{HistoryJson, RowJson};
 use super::lookup;
+use super::next_step::{self, NextStep, StepKind};
+use super::outcome::waits_for_window;
 use super::status::OVERDUE_AFTER;
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::suppress::{SUPPRESSED, blocks};
 use crate::config::ConfiguredNames;
-use crate::domain::evidence::absent_resend::AbsenceCase;
-use crate::domain::evidence::capability::Capability;
 use crate::domain::message::notification::{Content, Kind, RenderedBy};
 use crate::domain::phase::Phase;
 use crate::domain::recipient::mailbox;
 use crate::domain::sanitize::{redact_message, sanitize};
 use crate::domain::send::outcome::Doubt;
-use crate::domain::stored_text;
 use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::filter::Filter;
 use crate::ledger::query::row::{ContentOrigin, HistoryEntry, Row};
@@ -72,47 +71,14 @@ fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
         .collect()
 }
 
-/// Whether `resend_absent` may still send a parked row. A command may lack the provider's secrets, so this assumes that
-/// its account has not changed.
-async fn log_may_decide(
-    ledger: &Ledger,
-    names: &ConfiguredNames,
-    row: &Row,
-) -> Result<bool, LedgerError> {
-    let provider = names
-        .providers
-        .get(&row.provider)
-        .filter(|it| it.resends_absent() && row.phase == Phase::Parked);
-    let Some((provider, channel)) = provider.zip(names.channels.get(&row.channel)) else {
-        return Ok(false);
-    };
-    let candidate = ledger
-        .absence_candidates(&row.provider, &[], &[row.id])
-        .await?
-        .pop();
-    Ok(candidate.is_some_and(|candidate| {
-        let case = AbsenceCase {
-            history: candidate.history,
-            policy: channel.policy,
-            max_sends: channel.max_sends,
-            max_possible_duplicates: channel.resends.max,
-            capability: provider.capability.unwrap_or(Capability::NONE),
-            trust_absence: provider.trust_absence,
-            listing_settle: std::time::Duration::ZERO,
-            is_in_scope: candidate.scope.is_some(),
-        };
-        case.decides_in().is_ok()
-    }))
-}
-
 /// A notification, its history, and the circumstances that affect it.
 pub(crate) struct Explanation {
     pub row: Row,
     pub requests: RequestList,
     pub history: Vec<HistoryEntry>,
     pub has_channel: bool,
-    /// See [`log_may_decide`].
-    pub log_may_decide: bool,
+    /// Only for a notification in doubt.
+    pub next_step: Option<NextStep>,
     /// Present only if an operator asked to see it. The recipient is then shown unmasked.
     pub content: Option<Content>,
     circumstances: Circumstances,
@@ -166,6 +132,8 @@ pub(crate) struct ExplanationJson<'a> {
     circumstances: &'a Circumstances,
     send_keys: Vec<Uuid>,
     standing: Vec<RichText>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_step: Option<&'a NextStep>,
     history: Vec<HistoryJson>,
     commands: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -247,7 +215,7 @@ impl Explanation {
             },
         };
         Ok(Self {
-            log_may_decide: log_may_decide(ledger, names, &row).await?,
+            next_step: next_step::of_message(ledger, names, &row).await?,
             requests,
             history: ledger.history(row.id).await?,
             has_channel: names.channels.contains_key(&row.channel),
@@ -296,8 +264,13 @@ impl Explanation {
         if all.overtaken {
             remarks.push("A newer message to its recipient has overtaken it (`latest_only`), so no further request is made.".into());
         }
-        if all.outside_send_window {
-            remarks.push("It is waiting for the channel's `send_window` to open.".into());
+        // Such a step reads the log of the last provider, but an earlier request may have gone to another.
+        let reads_log = self
+            .next_step
+            .as_ref()
+            .is_some_and(|step| step.kind != StepKind::Review);
+        if reads_log && self.row.possible_duplicates == 0 {
+            return remarks;
         }
         remarks.extend(all.reconcile.iter().map(|command| {
             text![format!(
@@ -319,7 +292,8 @@ impl Explanation {
             row: row_json,
             circumstances: &self.circumstances,
             send_keys: (1..=row.generation).map(|n| row.send_key(n)).collect(),
-            standing: status::status_lines(row, &self.requests, Some(self.log_may_decide)),
+            standing: status::status_lines(row, &self.requests),
+            next_step: self.next_step.as_ref(),
             history: (self.history.iter().map(|line| HistoryJson::new(line, row))).collect(),
             commands: actions.iter().filter_map(|one| one.command(row)).collect(),
             content: self.content.as_ref(),
@@ -397,15 +371,6 @@ async fn is_overtaken(
             channel.doubt_stops_repeats(),
         )
         .await
-}
-
-/// Whether the send gate has postponed the row because the window was closed.
-fn waits_for_window(row: &Row) -> bool {
-    let was_blocked = row
-        .last_text
-        .as_deref()
-        .is_some_and(stored_text::is_window_closed);
-    was_blocked && row.phase == Phase::Queued && row.due_at.is_some_and(|due| due > row.now)
 }
 
 /// Explains why a row that is due to be sent has not been claimed: busy workers, or none.

@@ -63,6 +63,20 @@ impl RequestList {
             .then(|| format!("Its resend is waiting for {cause}."))
     }
 
+    /// How many were made. A delivery resend is not among the row's `sends`.
+    pub(super) fn describe_count(&self, row: &Row) -> String {
+        let was_resent = self
+            .0
+            .iter()
+            .any(|it| it.resend_reason.is_some() && it.outcome >= RequestOutcome::Unknown);
+        let resend = if was_resent {
+            ", and 1 delivery resend"
+        } else {
+            ""
+        };
+        format!("{} (counted towards max_sends){resend}", row.sends)
+    }
+
     /// Whether it says more than the row does.
     pub(crate) fn is_notable(&self) -> bool {
         self.0.len() > 1

@@ -4,103 +4,58 @@ use serde::Serialize;
 
 use super::Explanation;
 use super::requests::RequestList;
-use crate::domain::evidence::receipt::Delivery;
 use crate::domain::phase::Phase;
 use crate::domain::send::outcome::{Doubt, NotSent, describe_doubt};
 use crate::ledger::query::row::Row;
+use crate::ops::outcome::OutcomeSummary;
 use crate::ops::{lookup, operator};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 use crate::output::terminal::shell_quote;
 
-/// The status and its reasons, as lines of one or two sentences. `log_may_decide`: whether `resend_absent` may still
-/// send it, if the caller knows.
-pub(crate) fn status_lines(
-    row: &Row,
-    requests: &RequestList,
-    log_may_decide: Option<bool>,
-) -> Vec<RichText> {
-    let settled = |what: &str, rest: &str| {
-        let at = row.settled_at.map(|at| RichText::ago(at, row.now));
-        text![what, " at ", at.unwrap_or_default(), rest]
-    };
-    let mut lines = match row.phase {
+/// The outcome with its reason, and then the details, as lines of one or two sentences.
+pub(crate) fn status_lines(row: &Row, requests: &RequestList) -> Vec<RichText> {
+    let headline = OutcomeSummary::of(row, requests).sentence();
+    let doubt = describe_doubt_start(row, &headline);
+    let mut lines: Vec<RichText> = vec![headline.into()];
+    lines.extend(doubt);
+    let at = row
+        .settled_at
+        .map(|at| RichText::ago(at, row.now))
+        .unwrap_or_default();
+    let ended = text!["It ended at ", at.clone(), "."];
+    lines.extend(match row.phase {
         Phase::Queued => queued(row),
         Phase::Sending => sending(row),
-        Phase::Parked => parked(row, requests, log_may_decide),
-        Phase::Sent
-            if row.has_failed_delivery()
-                || matches!(
-                    row.delivery,
-                    Some(Delivery::Undelivered | Delivery::Bounced)
-                ) =>
-        {
-            let proof = row.settled_by.as_deref().map_or("", format::proof);
-            vec![
-                settled("Not delivered, although the provider accepted it", "."),
-                text!["Proof of acceptance: ", proof, "."],
-            ]
-        }
+        Phase::Parked => parked(row),
         Phase::Sent => {
             let proof = row.settled_by.as_deref().map_or("", format::proof);
-            let status = if requests.has_pending() {
-                "Not reported as delivered, although the provider accepted it"
-            } else {
-                "Sent, confirmed"
-            };
-            vec![settled(status, "."), text!["Proof: ", proof, "."]]
+            vec![
+                text!["The provider accepted it, as confirmed at ", at, "."],
+                text!["Proof: ", proof, "."],
+            ]
         }
-        Phase::Failed => vec![settled(
-            "Failed",
-            ": not sent. The provider refused it permanently, or no attempts are left.",
-        )],
-        Phase::Expired => vec![settled("Closed as expired", ": not sent.")],
+        Phase::Superseded if row.behind => vec![ended, overtaken(row).into()],
+        Phase::Superseded if row.stream.is_none() => vec![
+            ended,
+            "The recipient has a newer message on this channel (`latest_only`).".into(),
+        ],
+        // The stream may have been pruned.
         Phase::Superseded => vec![
-            settled("Superseded", ": not sent."),
-            match row.behind {
-                true => overtaken(row).into(),
-                false if row.stream.is_none() => {
-                    "The recipient has a newer message on this channel (`latest_only`).".into()
-                }
-                // The stream may have been pruned.
-                false => "A newer notification of its stream came first.".into(),
-            },
+            ended,
+            "A newer notification of its stream came first.".into(),
         ],
-        // The text names the channel's guard or the provider's response that suppressed it.
-        Phase::Suppressed => vec![match &row.last_text {
-            Some(reason) => {
-                let reason = format::text(reason, &row.recipient);
-                settled("Suppressed", &format!(": not sent ({reason})."))
-            }
-            None if row.content_erased || row.recipient.is_empty() => {
-                settled("Suppressed", ": not sent.")
-            }
-            None => settled(
-                "Suppressed",
-                ": not sent. The recipient was on the suppression list.",
-            ),
-        }],
-        Phase::Cancelled if row.may_be_marker() => vec![settled(
-            "Cancelled",
-            ": nothing that arrives under this key is sent.",
-        )],
-        Phase::Cancelled => vec![settled("Cancelled", ": not sent.")],
-        Phase::Unconfirmed => vec![
-            settled(
-                "Closed as unconfirmed",
-                if row.is_refused_in_log() {
-                    ": the provider's log shows that it was refused, so it will not be sent again."
-                } else {
-                    ": it may have been sent, and will not be sent again."
-                },
-            ),
-            doubt("It had been in doubt", row).unwrap_or_default(),
+        Phase::Cancelled if row.may_be_marker() => {
+            vec![ended, "Nothing that arrives under this key is sent.".into()]
+        }
+        Phase::Unconfirmed if row.is_refused_in_log() => vec![
+            ended,
+            "The provider's log shows that it was refused, so it will not be sent again.".into(),
         ],
-    };
+        Phase::Unconfirmed => vec![text![ended, " It will not be sent again."]],
+        Phase::Failed | Phase::Expired | Phase::Suppressed | Phase::Cancelled => vec![ended],
+    });
     lines.extend(requests.describe_pending().map(RichText::from));
-    if let Some(absence) = requests.absence(row) {
-        lines.insert(0, text!["Probably not sent: ", absence, "."]);
-    }
     if let Some(delivery) = row.delivery.filter(|_| row.phase.certainly_not_sent()) {
         lines.push(text![format!(
             "However, the provider reports it as {delivery}, so it was sent after all: see the history."
@@ -127,20 +82,10 @@ fn is_blocked_by_setting(row: &Row) -> bool {
 }
 
 fn queued(row: &Row) -> Vec<RichText> {
-    let mut lines = match doubt("It has been in doubt", row) {
-        Some(doubt) if row.sends == 0 => vec![
-            text!["Queued. ", doubt],
-            "When it is due, the resolver decides whether it is sent.".into(),
-        ],
-        Some(doubt) => vec![
-            text!["Queued to be sent again. ", doubt],
-            "It may arrive twice, and is counted as a possible duplicate.".into(),
-        ],
-        None if row.was_resent => vec!["Queued to be sent again.".into()],
-        None if row.attempt > 0 => {
-            vec!["Queued for another attempt: the last one did not send it.".into()]
-        }
-        None => vec!["Queued: not sent yet.".into()],
+    let mut lines: Vec<RichText> = match row.in_doubt_since() {
+        Some(_) if row.sends == 0 => vec!["When it is due, the resolver decides whether it is sent.".into()],
+        Some(_) => vec!["It is queued to be sent again. It may arrive twice, and is counted as a possible duplicate.".into()],
+        None => Vec::new(),
     };
     lines.push(match (row.waits_since, row.due_at) {
         (Some(since), _) => text![
@@ -162,8 +107,7 @@ fn queued(row: &Row) -> Vec<RichText> {
 }
 
 fn sending(row: &Row) -> Vec<RichText> {
-    let claimed = "Being sent: a worker has claimed it, and its request may be in flight.";
-    let mut lines = vec![doubt("In doubt", row).unwrap_or_else(|| claimed.into())];
+    let mut lines: Vec<RichText> = Vec::new();
     let Some(due) = row.due_at else { return lines };
     let span = format::span((due - row.now).abs());
     lines.push(text![if row.is_claimed_by_worker() {
@@ -184,21 +128,13 @@ fn sending(row: &Row) -> Vec<RichText> {
     lines
 }
 
-fn parked(row: &Row, requests: &RequestList, log_may_decide: Option<bool>) -> Vec<RichText> {
-    let decide = if log_may_decide.is_none() {
-        "It waits for an operator's decision, or for the provider's log to settle it. It may still be sent."
-    } else if log_may_decide == Some(true) {
-        "nuncio may still resend it within a day of its request, once the provider's log shows a later message \
-         (`resend_absent`). You can decide sooner. Close it before you publish it under another key."
-    } else if requests.absence(row).is_some() {
-        "nuncio does not resend on that evidence alone. An operator must decide."
-    } else {
-        "nuncio cannot find out whether it was sent. An operator must decide."
-    };
-    let mut lines = vec![
-        doubt("Parked: in doubt", row).unwrap_or_default(),
-        decide.into(),
-    ];
+fn parked(row: &Row) -> Vec<RichText> {
+    let mut lines: Vec<RichText> = Vec::new();
+    if !row.expired() && !row.behind {
+        lines.push(
+            "It may still be resent, so close it before you publish it under another key.".into(),
+        );
+    }
     if row.cause() == Some(Doubt::Unclassified) {
         lines.push(text![
             "If you add a rule that matches the stored part of the provider's response, the next `nuncio reconcile` \
@@ -243,11 +179,20 @@ fn overtaken(row: &Row) -> String {
     }
 }
 
-/// "`prefix` since 04:12:03 (12 min): cause."
-fn doubt(prefix: &str, row: &Row) -> Option<RichText> {
-    let since = RichText::since(row.in_doubt_since()?, row.now);
-    let cause = row.cause().map_or("for an unknown cause", describe_doubt);
-    Some(text![prefix, " since ", since, ": ", cause, "."])
+/// "Doubt began at 04:12:03, 12 min ago", with its cause unless the `headline` has it.
+fn describe_doubt_start(row: &Row, headline: &str) -> Option<RichText> {
+    let is_unsettled = !row.phase.is_final() || row.phase == Phase::Unconfirmed;
+    let at = RichText::ago(row.in_doubt_since().filter(|_| is_unsettled)?, row.now);
+    let cause = row
+        .cause()
+        .map(describe_doubt)
+        .filter(|cause| !headline.contains(*cause));
+    Some(text![
+        "Doubt began at ",
+        at,
+        cause.map(|cause| format!(": {cause}")).unwrap_or_default(),
+        "."
+    ])
 }
 
 /// A decision that an operator can make, or advice if there is none.
@@ -335,10 +280,7 @@ pub(crate) fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
             let expired = "It has expired, so it is not sent again. If it is still needed, publish it under a new key.";
             vec![advice(expired), sent, close]
         }
-        Phase::Sending => {
-            let wait = "You can wait: the resolver settles it, or parks it for you if it cannot.";
-            vec![advice(wait), sent, close]
-        }
+        Phase::Sending => vec![sent, close],
         Phase::Unconfirmed if row.is_refused_in_log() => vec![
             action("sent", "If you now have proof that it was sent:"),
             advice(

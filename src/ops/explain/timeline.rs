@@ -54,10 +54,8 @@ pub(crate) fn details(
     if let Some((delivery, time)) = row.delivery.zip(row.delivery_at) {
         fields.push(("delivery", text![format!("{delivery}, "), at(time)]));
     }
-    let sends = format!("{} (requests that count towards max_sends)", row.sends);
-    fields.push(("sends", sends.into()));
-    let attempt = format!("{} (also counts lookups and decisions)", row.attempt);
-    fields.push(("attempt", attempt.into()));
+    fields.push(("phase", row.phase.as_str().into()));
+    fields.push(("requests", requests.describe_count(row).into()));
     if let times @ 1.. = row.duplicates_maybe_sent() {
         let is_replacement = history.iter().any(|it| it.event == REPLACE_EVENT);
         let mut causes = Vec::new();

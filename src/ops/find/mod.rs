@@ -2,7 +2,6 @@
 
 mod duplicates;
 mod number;
-mod outcome;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,10 +11,10 @@ use serde::Serialize;
 
 pub(crate) use self::duplicates::describe_duplicates;
 pub(crate) use self::number::identify_recipient;
-pub(crate) use self::outcome::OutcomeSummary;
 use super::explain::requests::{RequestJson, RequestList};
 use super::forget::quarantined_mentions;
 use super::json::{HistoryJson, RowJson};
+use super::outcome::OutcomeSummary;
 use super::suppress::blocks;
 use super::unsearched::Unsearched;
 use crate::config::ConfiguredNames;

@@ -44,6 +44,16 @@ impl Resolver {
                 &mut records,
             );
         }
+        let code = latest_retryable_code(&records).filter(|_| !session.lease.dry_run);
+        if let Some(code) = code {
+            let detail = format!(
+                "{}'s log has a failed request with error {code}, which allows another request",
+                provider.name
+            );
+            self.ledger
+                .record_logged_failure(id, row.attempt, &detail)
+                .await?;
+        }
         records.retain(|it| it.meaning() != RecordMeaning::Retryable);
         for record in records.iter_mut().filter(|it| it.at == LogRecord::UNDATED) {
             record.at = row.first_request_at;
@@ -183,4 +193,13 @@ fn unexplained(
             }
         })
         .collect()
+}
+
+fn latest_retryable_code(records: &[LogRecord]) -> Option<&str> {
+    records
+        .iter()
+        .filter(|it| it.meaning() == RecordMeaning::Retryable && it.error_code.is_some())
+        .max_by_key(|it| it.at)?
+        .error_code
+        .as_deref()
 }

@@ -52,13 +52,14 @@ const scenarios = {
     const page = await logIn(fixture.ann);
     await find(page, "order-1");
     await page.getByRole("heading", { name: "order-1" }).waitFor();
-    assert.match(await page.textContent("main"), /nuncio cannot find out whether it was sent/);
+    assert.match(await page.textContent("main"), /Next step\. Get an export/);
     assert.ok(!(await page.content()).includes("918273"));
     await page.getByRole("button", { name: "Show recipient and content" }).click();
     assert.match(await page.textContent("pre"), /918273/);
     assert.match(await page.textContent(".events"), /content shown to ann/);
     await decide(page, "To close it without sending it again", "Close it", "the code was valid for ten minutes");
     await page.getByText("It is closed, and will not be sent again.").waitFor();
+    await page.getByRole("link", { name: "System" }).click();
     await page.getByRole("link", { name: "Decisions" }).click();
     assert.match(await page.textContent("main"), /the code was valid for ten minutes/);
   },
@@ -76,7 +77,9 @@ const scenarios = {
   async "a bulk resend of 800 skips and lists the row that changed"() {
     const page = await logIn(fixture.ann);
     await page.getByRole("link", { name: "Overview", exact: true }).click();
-    const problem = page.getByRole("listitem").filter({ hasText: "800 notifications parked" });
+    // A channel's parked notifications are one incident, with a finding for each cause.
+    for (const folded of await page.locator("details.folded > summary").all()) await folded.click();
+    const problem = page.getByRole("listitem").filter({ hasText: "800 notifications parked" }).last();
     await problem.getByRole("heading", { name: "800 parked on sms" }).waitFor();
     await problem.getByRole("link", { name: "Decide" }).click();
     await page.getByRole("heading", { name: "Decide about all 800" }).waitFor();
@@ -96,6 +99,7 @@ const scenarios = {
     await page.getByRole("button", { name: "Send 800 notifications again" }).click();
     await page.getByRole("heading", { name: "799 notifications changed" }).waitFor();
     assert.match(await page.textContent("main"), /many-17: it had changed in the meantime/);
+    await page.getByRole("link", { name: "System" }).click();
     await page.getByRole("link", { name: "Decisions" }).click();
     const line = page.getByRole("row").filter({ hasText: "the provider lost them" });
     assert.equal(await line.count(), 1);
@@ -188,11 +192,11 @@ const scenarios = {
     const form = page.locator("details.decide[open]");
     await form.getByLabel("Reason").fill('"><b>ticket 8');
     await form.getByText("Narrow the selection").click();
-    await form.getByLabel("--phase").fill("sent");
+    await form.getByLabel("Phase").fill("sent");
     await form.getByRole("button", { name: "Preview the changes" }).click();
-    assert.match(await page.getByRole("alert").textContent(), /omit --phase/);
+    assert.match(await page.getByRole("alert").textContent(), /omit “Phase”/);
     assert.equal(await page.getByLabel("Reason").inputValue(), '"><b>ticket 8');
-    await page.getByLabel("--phase").fill("");
+    await page.getByLabel("Phase").fill("");
     await page.getByRole("button", { name: "Preview the changes" }).click();
     await page.getByRole("button", { name: /^Close 1 notification/ }).waitFor();
 
@@ -211,6 +215,15 @@ const scenarios = {
       await page.setViewportSize({ width, height: 800 });
       assert.equal(await page.evaluate("document.documentElement.scrollWidth"), width);
     }
+  },
+
+  async "the header and the menu take at most a seventh of a phone's screen"() {
+    const page = await logIn(fixture.ann, { javaScriptEnabled: true, viewport: { width: 360, height: 700 } });
+    await page.goto("/");
+    assert.equal(await page.locator(".pages a").count(), 5);
+    assert.ok((await page.locator("main").boundingBox()).y <= 100);
+    await find(page, "order-3");
+    await page.getByRole("heading", { name: "order-3" }).waitFor();
   },
 
   async "a list begins with its phases and its rows, on a desktop and a phone"() {

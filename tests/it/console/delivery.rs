@@ -70,7 +70,7 @@ async fn a_failing_country_is_reported_with_links_to_its_notifications() {
         let values = series["values"].as_array().expect("values").iter();
         assert_eq!(values.filter_map(|value| value.as_u64()).sum::<u64>(), 90);
         let html = console.get(&path, &[]).await.text;
-        let href = link_after(&html, "data-label=\"Undelivered\"");
+        let href = link_after(&html, "data-label=\"Not delivered\"");
         assert!(href.contains(&format!("{by}={name}")), "{href}");
         assert_eq!(json(&href).await["count"], 90, "{href}");
     }
@@ -109,15 +109,16 @@ async fn suppressed_messages_and_domains_have_figures_that_link_to_their_notific
     })
     .await;
     for (path, marker, count) in [
-        ("/", "<dt>Suppressed</dt>", 27),
-        ("/stats?by=channel", "data-label=\"Suppressed\"", 27),
-        ("/stats?by=domain", "data-label=\"Suppressed\"", 25),
+        ("/", "data-label=\"Stopped on purpose\"", 27),
+        ("/stats", "In detail:", 27),
+        ("/stats?by=channel", "data-label=\"Stopped on purpose\"", 27),
+        ("/stats?by=domain", "data-label=\"Stopped on purpose\"", 25),
     ] {
         let href = link_after(&console.get(path, &[]).await.text, marker);
         assert_eq!(json(&href).await["count"], count, "{href}");
     }
     let html = console.get("/stats?by=domain", &[]).await.text;
-    assert!(html.contains(">Other</th>") && html.contains("<rect class=\"suppressed\""));
+    assert!(html.contains(">Other</th>") && html.contains("<rect class=\"stopped\""));
     process.stop().await;
 }
 
@@ -143,9 +144,9 @@ async fn expired_messages_are_in_the_balance_the_tiles_and_the_share_of_delivere
     })
     .await;
     assert_eq!(start["troubles"][0]["code"], "unsent");
-    let html = console.get("/", &[]).await.text;
+    let html = console.get("/", &[]).await.text + &console.get("/stats", &[]).await.text;
     assert!(html.contains("20</a> <small>20.0%</small>"), "{html}");
-    let markers = ["data-label=\"Lost\"", "<dt>Expired</dt>"];
+    let markers = ["data-label=\"Lost\"", "<dt>Lost</dt>"];
     let finding = start["troubles"][0]["href"].as_str().expect("a link");
     for href in markers
         .map(|marker| link_after(&html, marker))
@@ -215,13 +216,68 @@ async fn the_overview_has_one_row_per_active_channel_and_its_figures_are_links()
     assert_eq!(html.matches(">sms</a>").count(), 1);
     assert!(!active.contains(">unused</a>") && idle.contains(">unused</a>"));
     for (label, shown) in [
-        ("Sent", ">8</a>"),
-        ("Undelivered", "3 notifications"),
+        ("Sent", "8 notifications"),
+        ("Not delivered", "3 notifications"),
         ("Refused at intake", "2 <code>too_large"),
     ] {
         let href = link_after(active, &format!("data-label=\"{label}\""));
         assert!(console.get(&href, &[]).await.text.contains(shown), "{href}");
     }
     assert!(active.contains(">3</a>"), "{active}");
+    process.stop().await;
+}
+
+#[tokio::test]
+async fn the_overview_the_chart_the_statistics_and_the_lists_agree_on_what_is_lost() {
+    let world = World::new().await;
+    let config = config(&world, "");
+    let h = harness(&world);
+    // Powers of two, so that a sum shows what it counts.
+    let ended = "
+        create temporary table ended as select gen_random_uuid() as id, kind.*, now() - interval '5 min' as at from (values
+            (1, 'unconfirmed', 'opted_out', '21610', false), (2, 'unconfirmed', null, null, true),
+            (4, 'suppressed', 'opted_out', '21610', false), (8, 'unconfirmed', 'refused', '30450', false),
+            (16, 'unconfirmed', null, null, false), (32, 'failed', 'refused', '21211', false)
+        ) kind(count, phase, reason, code, is_closed), generate_series(1, count);
+        insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, settled_at,
+            doubt_since, doubt_cause, doubt_generation)
+        select id, 'sms', id, '+33612345678', '{}', at, phase::phase, 0, 0, 'sms', at, doubt.*
+        from ended left join lateral (select at as since, 'timeout', 1) doubt on phase = 'unconfirmed';
+        insert into error_detail select id, 0, phase, at, reason, code from ended where reason is not null;
+        insert into history (notification_id, at, attempt, actor, event, detail)
+        select id, at, 1, 'ann', 'person', 'closed' from ended where is_closed";
+    sqlx::raw_sql(ended).execute(&h.pool).await.unwrap();
+    collect(&h).await;
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let accept = [("accept", "application/json")];
+    for path in ["/", "/stats?by=country"] {
+        let html = console.get(path, &[]).await.text;
+        for (label, count) in [("Stopped on purpose", 7), ("Lost", 56)] {
+            let marker = format!("data-label=\"{label}\"");
+            let cell = html
+                .lines()
+                .find(|line| line.contains(&marker))
+                .expect(&html);
+            assert!(cell.contains(&format!(">{count}</a>")), "{path}: {cell}");
+            assert!(
+                html.contains(&format!("{label} <strong>{count}<")),
+                "the chart of {path}"
+            );
+            let listed = console.get(&link_after(&html, &marker), &accept).await;
+            assert_eq!(listed.json()["count"], count, "{path}: {label}");
+        }
+    }
+    assert_eq!(
+        console.get("/list?phase=refused", &accept).await.json()["count"],
+        40
+    );
+    let stats = world.nuncio(&config, &["stats"]).await.stdout;
+    assert!(
+        Vec::from_iter(stats.split_whitespace())
+            .join(" ")
+            .contains("sms 63 0 0 0 7 56 "),
+        "{stats}"
+    );
     process.stop().await;
 }

@@ -215,7 +215,10 @@ async fn an_outage_is_in_the_stuck_list_the_shares_and_the_chart() {
     for path in ["/", "/channels/sms", "/stats"] {
         let html = console.get(path, &[]).await.text;
         assert!(
-            html.contains("30</a> <small>20.0%") && html.contains("120</a> <small>80.0%"),
+            html.contains("Waiting too long <strong>120<")
+                && (path == "/"
+                    || html.contains("30</a> <small>20.0%")
+                        && html.contains("120</a> <small>80.0%")),
             "{html}"
         );
         let page = json(path).await;

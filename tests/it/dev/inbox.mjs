@@ -34,7 +34,7 @@ await twilio.getByRole("button", { name: "Work normally" }).waitFor();
 await page.mouse.move(0, 0);
 await post({ channel: "sms-transactional", key: "order/1", to: "+442079460018", text: `<b>${"ж".repeat(70)}` });
 const row = page.getByRole("row").filter({ hasText: "order/1" });
-await row.getByText("sent", { exact: true }).waitFor();
+await row.getByText("Delivered", { exact: true }).waitFor();
 assert.match(await row.innerText(), /<b>ж+\s+SMS, 2 segments/);
 await twilio.getByRole("button", { name: "Lose the next response" }).waitFor();
 await row.getByRole("link", { name: "order/1" }).click();

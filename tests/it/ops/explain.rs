@@ -4,6 +4,7 @@ use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::message::identity::{notification_id, send_key};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::send::outcome::Doubt;
+use nuncio::domain::stored_text::WINDOW_CLOSED;
 use nuncio::ledger::operator::pauses::PauseTarget;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;
@@ -24,18 +25,23 @@ fn explain_shows_a_parked_row_with_its_three_actions() {
           to            +4917*****67
           accepted      TIME, SPAN ago
           provider      gateway
-          sends         1 (requests that count towards max_sends)
-          attempt       1 (also counts lookups and decisions)
+          phase         parked
+          requests      1 (counted towards max_sends)
           send key      ID
 
         Status
-          Parked: in doubt since TIME (SPAN): no complete response within the request timeout.
-          nuncio cannot find out whether it was sent. An operator must decide.
+          May have been sent: no complete response within the request timeout; parked.
+          Doubt began at TIME, SPAN ago.
+          It may still be resent, so close it before you publish it under another key.
 
         History (UTC; now TIME)
           TIME  ledger    accepted and recorded
           TIME  ledger    claimed for sending
           TIME  resolver  decision: the log has nothing, twice: parked
+
+        Next: Get an export of the log from gateway, and decide from that. nuncio cannot find out by itself what was sent.
+          nuncio resolve --channel sms --provider gateway --proof-file FILE --rest resend --reason TEXT
+        See runbook.md#task-messages-are-stuck-in-sending
 
         What you can do
           If you have proof that it was sent (from the provider's log or the recipient):
@@ -56,8 +62,8 @@ fn explain_mentions_the_accepted_send_before_a_cancelled_resend() {
         let earlier = "The provider accepted an earlier send";
         assert!(!h.explain(&["k"]).await.1.contains(earlier));
         for (decision, status) in [
-            ("--resend", "Queued to be sent again."),
-            ("--cancel", "Cancelled at"),
+            ("--resend", "Not sent yet"),
+            ("--cancel", "Not sent: it was cancelled"),
         ] {
             let attempt = h.row(id).await.attempt.to_string();
             let (code, text) = h.resolve(&["k", "--attempt", &attempt, decision]).await;
@@ -81,12 +87,13 @@ fn explain_shows_a_sent_row_that_has_no_history() {
           accepted      TIME, SPAN ago
           provider      gateway
           provider id   SM-1
-          sends         1 (requests that count towards max_sends)
-          attempt       1 (also counts lookups and decisions)
+          phase         sent
+          requests      1 (counted towards max_sends)
           send key      ID
 
         Status
-          Sent, confirmed at TIME, SPAN ago.
+          Sent: delivery is not confirmed.
+          The provider accepted it, as confirmed at TIME, SPAN ago.
           Proof: the provider's response to the request.
 
         History (UTC; now TIME)
@@ -106,7 +113,7 @@ fn explain_distinguishes_doubt_from_a_request_in_flight() {
         let id = h.sending("k").await;
         let (_, text) = h.explain(&["k"]).await;
         insta::assert_snapshot!(status_section(&text), @r"
-        Being sent: a worker has claimed it, and its request may be in flight.
+        Being sent: its request may be in flight.
         The worker's lease ends in SPAN.
         ");
 
@@ -120,14 +127,16 @@ fn explain_distinguishes_doubt_from_a_request_in_flight() {
         let (_, text) = h.explain(&["k"]).await;
         insta::assert_snapshot!(lines_with(&text, "[2J"), @r#"last response "�[2Jdear [recipient]""#);
         insta::assert_snapshot!(status_section(&text), @r"
-        In doubt since TIME (SPAN): no complete response within the request timeout.
+        May have been sent: no complete response within the request timeout.
+        Doubt began at TIME, SPAN ago.
         The resolver checks it again in SPAN.
         ");
 
         h.set(id, "due_at = now() - interval '10 min', doubt_since = null, doubt_cause = null, doubt_generation = null").await;
         let (_, text) = h.explain(&["k"]).await;
         insta::assert_snapshot!(status_section(&text), @r"
-        In doubt since TIME (SPAN): the worker that was sending it did not report a result.
+        May have been sent: the worker that was sending it did not report a result.
+        Doubt began at TIME, SPAN ago.
         It has been due for SPAN and is waiting for the resolver.
         ");
         insta::assert_snapshot!(lines_with(&text, "resolver running"), @"Is a resolver running for this channel?");
@@ -236,8 +245,9 @@ fn explain_lists_the_send_key_of_each_generation() {
         }
         insta::assert_snapshot!(lines_with(&text, "1 possible"), @"duplicates 1 possible: sent again while in doubt");
         insta::assert_snapshot!(status_section(&text), @r"
-        Queued to be sent again. It has been in doubt since TIME (SPAN): the provider repeats a stored failure for this send key.
-        It may arrive twice, and is counted as a possible duplicate.
+        May have been sent: the provider repeats a stored failure for this send key.
+        Doubt began at TIME, SPAN ago.
+        It is queued to be sent again. It may arrive twice, and is counted as a possible duplicate.
         It has been due for SPAN.
         ");
     });
@@ -312,5 +322,35 @@ fn a_replacement_is_not_called_a_resend() {
             text.contains("1 possible: sent in place of") && !text.contains("sent again"),
             "{text}"
         );
+    });
+}
+
+#[test]
+fn a_text_that_waits_for_its_send_window_is_not_called_a_retry() {
+    on_a_fresh_ledger(async |h| {
+        let id = h.sending("k").await;
+        let postponed = Move::new(id, 1, Phase::Sending, Phase::Queued).unwrap();
+        h.apply(
+            postponed
+                .wait(Duration::from_secs(3600))
+                .text(WINDOW_CLOSED),
+        )
+        .await;
+        insta::assert_snapshot!(status_section(&h.explain(&["k"]).await.1), @r"
+        Not sent yet: it is waiting for the channel's `send_window` to open.
+        It is due at TIME, in SPAN.
+        ");
+        h.set(id, "due_at = now()").await;
+        assert!(status_section(&h.explain(&["k"]).await.1).starts_with("Not sent yet.\n"));
+    });
+}
+
+#[test]
+fn the_outcome_of_a_doubt_says_that_it_was_cancelled() {
+    on_a_fresh_ledger(async |h| {
+        h.parked("k", Doubt::Timeout).await;
+        h.resolve(&["k", "--attempt", "1", "--cancel"]).await;
+        let text = h.list(&[]).await;
+        assert!(text.contains("then cancelled or closed"), "{text}");
     });
 }

@@ -127,11 +127,8 @@ fn find_gives_each_outcome_in_words_with_its_reason() {
             let (_, text) = find(&h, &[TO, "--limit", "1"]).await;
             assert!(text.contains(expected), "{expected}: {text}");
             let (_, text) = h.explain(&[&key, "--channel", "sms"]).await;
-            assert_eq!(
-                text.contains("Sent, confirmed"),
-                !expected.starts_with("Not"),
-                "{text}"
-            );
+            let label = expected.split(':').next().unwrap().trim();
+            assert!(text.contains(&format!("Status\n  {label}")), "{text}");
         }
         h.parked("parked", Doubt::Timeout).await;
         let (mut later, mut expired) = (notification("sms", "later"), notification("sms", "old"));
@@ -141,7 +138,8 @@ fn find_gives_each_outcome_in_words_with_its_reason() {
         h.accept(expired).await;
         let (_, text) = find(&h, &[TO, "--limit", "3"]).await;
         for expected in [
-            "May have been sent: no complete response within the request timeout; an operator must decide",
+            "May have been sent: no complete response within the request timeout; parked",
+            "parked is parked. Next: ",
             "Not sent yet: due in ",
             "Not sent: it expired",
             "No text was sent twice.",

@@ -44,17 +44,17 @@ fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
         Next: nuncio list --phase parked --channel sms --provider gateway --cause timeout
         See runbook.md#task-settle-a-parked-notification
 
-        LAST DAY SENT STOPPED ON TIME TOO LONG LOST REFUSED AT INTAKE
-        sms ? ? 1 3 ? 0
+        LAST DAY SENT WAITING WAITING TOO LONG STOPPED ON PURPOSE LOST REFUSED AT INTAKE
+        sms ? 1 3 ? ? 0
 
-        CHANNEL PROVIDER CAUSE PARKED RESOLVING OLDEST (UTC)
+        CHANNEL PROVIDER CAUSE PARKED IN DOUBT OLDEST (UTC)
         sms gateway timeout 2 0 TIME (SPAN)
         sms gateway worker_lost 0 1 TIME (SPAN)
 
-        IN DOUBT SINCE (UTC) CHANNEL PROVIDER PHASE CAUSE SENDS TO KEY
-        TIME (SPAN) sms gateway parked timeout 1 +4917*****67 old
-        TIME (SPAN) sms gateway sending worker_lost 1 +4917*****67 stale
-        TIME (SPAN) sms gateway parked timeout 1 +4917*****67 young
+        IN DOUBT SINCE (UTC) CHANNEL PROVIDER OUTCOME REASON SENDS TO KEY
+        TIME (SPAN) sms gateway May have been sent no complete response within the request timeout; parked 1 +4917*****67 old
+        TIME (SPAN) sms gateway May have been sent the worker that was sending it did not report a result (worker_lost) 1 +4917*****67 stale
+        TIME (SPAN) sms gateway May have been sent no complete response within the request timeout; parked 1 +4917*****67 young
 
         3 notifications.
         For details: nuncio explain KEY --channel CHANNEL
@@ -206,7 +206,7 @@ fn an_invalid_filter_is_refused_with_the_valid_values() {
     let error = try_args::<ListArgs>(&["--phase", "gone"])
         .unwrap_err()
         .to_string();
-    insta::assert_snapshot!(lines_with(&error, "gone"), @r#"error: invalid value 'gone' for '--phase <PHASE>': there is no phase "gone". There are cancelled, due, expired, failed, lost, parked, queued, refused, resend_waiting, resendable, resent, resolving, retrying, sending, sent, sent_twice, superseded, suppressed and unconfirmed"#);
+    insta::assert_snapshot!(lines_with(&error, "gone"), @r#"error: invalid value 'gone' for '--phase <PHASE>': there is no phase "gone". There are cancelled, due, expired, failed, lost, parked, queued, refused, resend_waiting, resendable, resent, resolving, retrying, sending, sent, sent_twice, stopped, superseded, suppressed and unconfirmed"#);
 }
 
 #[test]

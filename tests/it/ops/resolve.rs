@@ -244,7 +244,7 @@ fn without_an_attempt_the_row_is_shown_for_confirmation() {
             let text = String::from_utf8(out).unwrap();
             assert!(text.contains("Status"), "{text}");
             insta::allow_duplicates! {
-            insta::assert_snapshot!(text.lines().find_map(|line| line.split_once("[y/N]")).expect("a question").0.trim_end(), @"Change attempt 1 from parked to unconfirmed?");
+            insta::assert_snapshot!(text.lines().find_map(|line| line.split_once("[y/N]")).expect("a question").0.trim_end(), @"Change it from parked to unconfirmed?");
             }
             assert_eq!(h.row(id).await.phase, phase);
         }

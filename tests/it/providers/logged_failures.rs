@@ -118,6 +118,12 @@ async fn a_retryable_failure_is_resent_and_counted_and_is_no_copy() {
             (Some("answer"), 1)
         );
     }
+    let explained = setup.run(&format!("explain {ANN}")).await;
+    assert_eq!(
+        explained.matches("with error 63038").count(),
+        1,
+        "{explained}"
+    );
     let (_, report) = reconcile(&setup.world, &setup.config).await;
     let counts = ["matched", "extra_copies", "only_in_log"].map(|name| &report["counts"][name]);
     assert_eq!(counts, [2, 0, 0], "{report}");

@@ -212,9 +212,20 @@ async fn a_parked_text_waits_for_a_later_message_and_is_resent_only_once() {
         .nuncio(&campaign.config(), &["explain", "lost"])
         .await;
     assert!(
-        explained.stdout.contains("may still resend it"),
+        explained.stdout.contains("may still be resent")
+            && explained.stdout.contains("--proof-listing"),
         "{explained:?}"
     );
+    let step = explained
+        .stdout
+        .lines()
+        .find(|line| line.starts_with("Next: "))
+        .unwrap();
+    let found = campaign
+        .world
+        .nuncio(&campaign.config(), &["find", &recipient("lost")])
+        .await;
+    assert!(found.stdout.contains(step), "{found:?}");
     campaign.send(&["control"]).await;
     campaign.fake.state().log_lag = 1;
     assert_eq!(campaign.resolve().await, NONE, "the log is behind");

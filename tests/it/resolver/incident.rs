@@ -133,7 +133,7 @@ async fn kill_after(earlier: &[&str], flow: Flow) -> (Account, Proxy) {
 }
 
 #[tokio::test]
-async fn a_crash_behind_a_late_log_is_parked_and_a_full_reconciliation_is_offered_first() {
+async fn a_crash_behind_a_late_log_is_parked_and_the_log_is_offered_first() {
     let (account, _proxy) = kill_after(&["before"], Flow::HoldResponses).await;
     account.run(&["12 min"; 3], STALLED).await;
     account
@@ -145,10 +145,7 @@ async fn a_crash_behind_a_late_log_is_parked_and_a_full_reconciliation_is_offere
     assert_eq!(account.copies(["killed"]), [1]);
     let explained = account.explain("killed").await;
     let (before_resend, _) = explained.split_once("--resend").unwrap();
-    assert!(
-        before_resend.contains("nuncio reconcile --full"),
-        "{explained}"
-    );
+    assert!(before_resend.contains("--proof-listing"), "{explained}");
 }
 
 #[tokio::test]

@@ -119,7 +119,7 @@ async fn responses_list_the_copies_and_a_cancel_reports_those_it_cannot_stop() {
         status["standing"][0]
             .as_str()
             .unwrap()
-            .starts_with("Failed")
+            .starts_with("Not sent: ")
     );
 
     // A relay's later transaction is stopped too.

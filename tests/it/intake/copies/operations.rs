@@ -77,7 +77,7 @@ async fn a_message_is_summarized_by_its_key_and_each_copy_is_decided_by_its_own(
 
     let summary = office.print("explain invoice/1", 0).await;
     assert!(
-        summary.starts_with("invoice/1 on mail: queued, with 3 copies (1 queued, 2 failed)"),
+        summary.starts_with("invoice/1 on mail: Not sent yet, with 3 copies"),
         "{summary}"
     );
     assert!(!summary.contains("History"), "{summary}");

@@ -76,6 +76,8 @@ async fn a_resend_is_held_while_the_api_is_down_and_released_when_it_returns() {
     let postpone = "update entry e set due_at = now() + interval '1 h' from recovery_wait w
         where w.attempt = e.attempt and e.checks > w.checks and w.deadline > now() + interval '1 h' returning e.id";
     wait_for_any(&world, postpone).await;
+    let explained = world.nuncio(&config, &["explain", "k"]).await.stdout;
+    assert!(explained.contains("nuncio resends at "), "{explained}");
 
     is_up.store(true, SeqCst);
     let row = world

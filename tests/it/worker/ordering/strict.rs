@@ -82,7 +82,7 @@ async fn a_message_waits_until_its_predecessor_is_final_and_other_streams_contin
     let ended = world.nuncio(&config, &["explain", "slow 2"]).await;
     insta::assert_snapshot!(lines_with(&ended.stdout, "slow 1"), @"It has been waiting for its turn since TIME (SPAN). It is number 2 in its stream. The last one that had its turn is number 1 (slow 1), which is sending.");
     let ended = world.nuncio(&config, &["list", "--phase", "queued"]).await;
-    assert_eq!(ended.stdout.matches("queued, in line").count(), 2);
+    assert_eq!(ended.stdout.matches("must go first").count(), 2);
 
     world.sandbox.release().await;
     world.wait_until_terminal(34).await;

@@ -1,4 +1,5 @@
-//! What became of a notification, in words that support can pass on to its recipient.
+//! What became of a notification, in words that support can pass on to its recipient. `find`, `explain`, `list` and the
+//! console all take them from here.
 
 use chrono::TimeDelta;
 use serde::Serialize;
@@ -7,6 +8,7 @@ use crate::domain::evidence::receipt::{Delivery, FailureCause};
 use crate::domain::phase::Phase;
 use crate::domain::send::failure::ATTEMPTS_EXHAUSTED;
 use crate::domain::send::outcome::{NotSent, describe_doubt};
+use crate::domain::stored_text;
 use crate::ledger::query::row::Row;
 use crate::ops::explain::requests::RequestList;
 use crate::ops::list::describe_cause;
@@ -43,6 +45,7 @@ impl OutcomeSummary {
             (Some(Delivery::Complained), _) => ("Delivered", "watch", "reported as spam"),
             (Some(Delivery::Bounced), _) => ("Not delivered", "bad", "the address bounced"),
             (Some(Delivery::Undelivered), _) => ("Not delivered", "bad", cause),
+            _ if row.has_failed_delivery() => ("Not delivered", "bad", ""),
             _ if row.is_deferred() => ("Delayed", "watch", "the recipient's server deferred it"),
             (Some(_), _) | (_, Phase::Sent) => ("Sent", "info", "delivery is not confirmed"),
             _ if row.is_refused_in_log() => (
@@ -57,7 +60,7 @@ impl OutcomeSummary {
             ),
             _ if row.in_doubt_since().is_some() => ("May have been sent", "watch", doubt),
             (_, Phase::Parked | Phase::Unconfirmed) => ("May have been sent", "watch", doubt),
-            (_, Phase::Sending) => ("Being sent", "plain", ""),
+            (_, Phase::Sending) => ("Being sent", "plain", "its request may be in flight"),
             (_, Phase::Queued) if !row.expired() => ("Not sent yet", "plain", ""),
             (_, Phase::Queued | Phase::Expired) => ("Not sent", "bad", "it expired"),
             (_, Phase::Failed) => (
@@ -70,7 +73,10 @@ impl OutcomeSummary {
             (_, Phase::Cancelled) => ("Not sent", "plain", "it was cancelled"),
         };
         let mut parts = vec![reason.to_owned()];
-        if row.in_doubt_since().is_none() {
+        // A claim keeps the text of the attempt before it, and `describe_wait` covers the send window.
+        let is_outdated =
+            row.phase == Phase::Sending || row.phase == Phase::Queued && met_closed_window(row);
+        if row.in_doubt_since().is_none() && !is_outdated {
             let cause = describe_cause(row);
             parts.push(describe_reason(&cause).unwrap_or(&cause).to_owned());
             parts.dedup();
@@ -80,8 +86,11 @@ impl OutcomeSummary {
             .as_deref()
             .filter(|code| !parts.concat().contains(code));
         parts.extend(code.map(|code| format!("error {}", format::name(code))));
+        if row.delivery.is_some() && row.phase.certainly_not_sent() {
+            parts.insert(1, format!("the ledger had recorded it as {}", row.phase));
+        }
         let wait = describe_wait(row, requests);
-        let timing = describe_timing(row).filter(|_| wait.is_none());
+        let timing = describe_timing(row);
         parts.extend(wait.map(str::to_owned));
         parts.retain(|part| !part.is_empty());
         let shared_reason = parts.join("; ");
@@ -94,6 +103,26 @@ impl OutcomeSummary {
             timing,
         }
     }
+
+    /// "Not sent: it expired."
+    pub(crate) fn sentence(&self) -> String {
+        let reason = self.shared_reason.trim_end_matches('.');
+        let separator = if reason.is_empty() { "" } else { ": " };
+        format!("{}{separator}{reason}.", self.label)
+    }
+}
+
+/// Whether the send gate has postponed the row because the window was closed.
+pub(crate) fn waits_for_window(row: &Row) -> bool {
+    met_closed_window(row)
+        && row.phase == Phase::Queued
+        && row.due_at.is_some_and(|due| due > row.now)
+}
+
+fn met_closed_window(row: &Row) -> bool {
+    row.last_text
+        .as_deref()
+        .is_some_and(stored_text::is_window_closed)
 }
 
 /// A stored reason, which is all that remains once `keep_content` has erased the provider's or the gate's message.
@@ -113,14 +142,19 @@ fn describe_reason(code: &str) -> Option<&'static str> {
     })
 }
 
-/// What it is waiting for, other than its time.
+/// What it is waiting for, other than its time, or that its doubt waits for nothing any more.
 fn describe_wait(row: &Row, requests: &RequestList) -> Option<&'static str> {
     if row.delivery == Some(Delivery::Delivered) {
         None
     } else if requests.has_pending() {
         Some("a resend is waiting")
     } else if row.phase == Phase::Parked {
-        Some("an operator must decide")
+        Some("parked")
+    } else if row.phase == Phase::Unconfirmed && row.delivery.is_none() && !row.is_refused_in_log()
+    {
+        Some("then cancelled or closed")
+    } else if waits_for_window(row) {
+        Some("it is waiting for the channel's `send_window` to open")
     } else {
         row.waits_since
             .map(|_| "an earlier message of its stream must go first")
@@ -133,9 +167,9 @@ fn describe_timing(row: &Row) -> Option<String> {
         let delay = row.delivery_at? - row.accepted_at.max(row.send_at.unwrap_or_default());
         (delay >= LATE_AFTER).then(|| format!("after {}", format::span(delay)))
     } else {
-        let due = row
-            .due_at
-            .filter(|_| row.phase == Phase::Queued && !row.expired())?;
+        let due = row.due_at.filter(|_| {
+            row.phase == Phase::Queued && !row.expired() && row.waits_since.is_none()
+        })?;
         let relation = if due > row.now { "in" } else { "for" };
         Some(format!(
             "due {relation} {}",
