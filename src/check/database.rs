@@ -1,6 +1,6 @@
 //! Tests the database, and the ledger in it.
 
-use super::{CheckReport, time_zones, upgrade};
+use super::{CheckReport, former_names, time_zones, upgrade};
 use crate::config::{Channel, Config};
 use crate::ledger::schema::sequences::SequenceScope;
 use crate::ledger::{Ledger, LedgerError, LedgerSettings};
@@ -75,6 +75,12 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
     report
         .warnings
         .extend(unused_opt_outs(config, &ledger).await);
+    match former_names::warnings(&config.names, &ledger).await {
+        Ok(warnings) => report.warnings.extend(warnings),
+        // The pending migration has its own warning.
+        Err(error) if error.is_schema_missing() => {}
+        Err(error) => return Err(error.to_string()),
+    }
     let providers: Vec<_> = config
         .providers
         .iter()

@@ -5,6 +5,7 @@ mod advice;
 mod broker;
 mod certificate;
 mod database;
+mod former_names;
 mod providers;
 mod samples;
 mod shared_senders;

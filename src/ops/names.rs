@@ -23,6 +23,7 @@ pub(crate) async fn require_exist(
     let (mut channels, mut providers) = ledger.known_names(channel).await?;
     channels.extend(names.channel_names());
     providers.extend(names.provider_names());
+    providers.extend(ledger.recent_providers().await?);
     for left in ledger.orphans(names, &Filter::default()).await? {
         channels.push(left.channel);
         providers.push(left.provider);

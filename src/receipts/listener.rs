@@ -16,6 +16,7 @@ use axum::routing::post;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::parse::{ReceiptError, ReceiptParser};
+use super::unknown_names::UnknownNames;
 use super::uptime::ReceiptUptime;
 use super::writer::{ReceiptWriteError, ReceiptWriter};
 use crate::domain::evidence::receipt::ReceiptScope;
@@ -50,6 +51,7 @@ pub(super) struct ReceiptState {
     pub(super) parser: ReceiptParser,
     pub(super) writer: ReceiptWriter,
     pub(super) uptime: Arc<ReceiptUptime>,
+    pub(super) unknown_names: Arc<UnknownNames>,
     pub(super) metrics: Arc<Metrics>,
     /// By provider.
     pub(super) permits: HashMap<Arc<str>, Permits>,
@@ -124,6 +126,7 @@ async fn receive(
 ) -> Response {
     // An unknown name is chosen by the client, so it must not become a label or a log line.
     let Some(permits) = state.permits.get(&*provider) else {
+        state.unknown_names.count(&provider);
         return ReceiptRejection::from(ReceiptError::UnknownProvider).into_response();
     };
     if let Err(error) = state.parser.check_headers(&provider, &headers) {

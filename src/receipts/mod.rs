@@ -19,6 +19,7 @@ pub mod parse;
 pub mod record;
 mod rejections;
 mod side_effects;
+mod unknown_names;
 mod unsubscribe;
 mod uptime;
 pub mod writer;
@@ -45,6 +46,7 @@ use listener::{MAX_PER_SECOND, Permits, ReceiptState};
 use parse::ReceiptParser;
 use record::ReceiptRecorder;
 use rejections::RejectionReporter;
+use unknown_names::UnknownNames;
 use uptime::ReceiptUptime;
 use writer::ReceiptWriter;
 
@@ -88,7 +90,9 @@ impl ReceiptService {
     ) -> std::io::Result<()> {
         let (writer, writing) = ReceiptWriter::new(self.recorder.clone());
         let rate_limit = ClientRateLimit::per_second(MAX_PER_SECOND);
+        let unknown_names = Arc::new(UnknownNames::default());
         let reporter = RejectionReporter {
+            unknown_names: unknown_names.clone(),
             recorder: self.recorder.clone(),
             reported: self
                 .parser
@@ -112,6 +116,7 @@ impl ReceiptService {
             parser: self.parser,
             writer,
             uptime: self.uptime,
+            unknown_names,
             auth_failures: LogThrottle::default(),
             metrics: self.recorder.metrics.clone(),
         };

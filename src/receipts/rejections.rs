@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::record::ReceiptRecorder;
+use super::unknown_names::UnknownNames;
 use crate::periodic::schedule;
 use crate::telemetry::metrics::ByProviderReason;
 
@@ -13,6 +14,7 @@ const INTERVAL: Duration = schedule::REFUSED_REQUESTS.period;
 
 pub(super) struct RejectionReporter {
     pub(super) recorder: ReceiptRecorder,
+    pub(super) unknown_names: Arc<UnknownNames>,
     /// By provider: how much of its counter the ledger has.
     pub(super) reported: HashMap<Arc<str>, u64>,
 }
@@ -37,6 +39,9 @@ impl RejectionReporter {
                 Ok(()) => *reported = total,
                 Err(error) => tracing::warn!(%error, "cannot record rejected receipts"),
             }
+        }
+        if let Err(error) = self.unknown_names.report(ledger).await {
+            tracing::warn!(%error, "cannot record callbacks for unknown providers");
         }
         INTERVAL
     }

@@ -206,6 +206,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         | FindingCode::TopologyRecreated
         | FindingCode::IntakeRefused
         | FindingCode::PruneOverdue
+        | FindingCode::LostCallbacks
         | FindingCode::EventsLate
         | FindingCode::DatabaseReadOnly
         | FindingCode::SecondLedger

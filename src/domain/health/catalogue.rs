@@ -164,6 +164,10 @@ catalogue! {
     ReceiptsRejected = "receipts_rejected" =>
         define(Warning, "Receipts are rejected", "runbook.md#task-receipts-are-missing")
         .reads(&[Statistics]).acknowledgeable().alert("NuncioReceiptsRejected", 5),
+    /// Callbacks arrived for a provider that was renamed or removed.
+    LostCallbacks = "lost_callbacks" =>
+        define(Warning, "Callbacks use an old provider name", "runbook.md#task-rename-a-channel-or-provider")
+        .acknowledgeable().alert("NuncioReceiptsRejected", 5),
     /// A provider posts no receipts, although it used to or is configured to.
     ReceiptsStopped = "receipts_stopped" => define(Warning, "Receipts are missing", "runbook.md#task-receipts-were-lost")
         .reads(&[Statistics]).acknowledgeable().alert("NuncioReceiptsStopped", 5),
@@ -222,7 +226,7 @@ catalogue! {
     /// Many notifications are in doubt, or some have been for long.
     InDoubt = "in_doubt" => define(Warning, "Notifications are in doubt", "runbook.md#task-why-is-it-still-in-doubt"),
     /// Waiting notifications are in doubt because of a restore, failover or move.
-    LedgerGap = "ledger_gap" => define(Warning, "A gap in the ledger holds messages", "runbook.md#task-move-the-ledger")
+    LedgerGap = "ledger_gap" => define(Warning, "A gap in the ledger holds messages", "runbook.md#task-a-gap-holds-messages")
         .alert("NuncioHeldByGap", 5),
     /// A provider's log cannot be searched.
     LookupsFailing = "lookups_failing" =>

@@ -1,6 +1,7 @@
 //! Notifications that cannot be sent at present, by cause.
 
 pub mod expiry;
+pub mod former_names;
 pub mod missing_template;
 pub mod orphans;
 pub mod unsendable;

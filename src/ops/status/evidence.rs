@@ -9,6 +9,7 @@ use crate::domain::health::FindingCode;
 use crate::ledger::doubt::evidence::EvidenceStatus;
 use crate::ledger::doubt::log_controls::MissingControl;
 use crate::output::format::{self, number};
+use crate::output::plural;
 
 /// A warning even if receipts are rejected, because anyone can cause rejections.
 pub(super) fn missing_receipts(
@@ -58,6 +59,34 @@ pub(super) fn missing_receipts(
         since: Some(missing.since),
         ..HealthFinding::new(code, [headline, details, command])
     })
+}
+
+/// Also reported once the name is configured again, because the opt-outs among them are still missing.
+pub(super) fn lost_callbacks(health: &HealthData, now: DateTime<Utc>) -> Vec<HealthFinding> {
+    let code = FindingCode::LostCallbacks;
+    let mut findings = Vec::new();
+    for lost in &health.lost_callbacks {
+        if Some(lost.last_at) <= health.acknowledged_at(code, None, Some(&lost.provider)) {
+            continue;
+        }
+        let (name, count) = (format::name(&lost.provider), lost.count.unsigned_abs());
+        let text = [
+            format!("{} for {name} lost", plural(lost.count, "callback")),
+            format!(
+                "Requests to /receipts/{name} got 404, most recently at {}, because no provider had that name. They may \
+                 include STOP replies. Restore the name or change the URL at the provider, and then import its opt-outs.",
+                format::ago(lost.last_at, now)
+            ),
+            "nuncio check".to_owned(),
+        ];
+        findings.push(HealthFinding {
+            provider: Some(lost.provider.clone()),
+            count,
+            total: count,
+            ..HealthFinding::new(code, text)
+        });
+    }
+    findings
 }
 
 pub(super) fn failing_lookups(status: &EvidenceStatus) -> Option<HealthFinding> {

@@ -199,6 +199,7 @@ impl StatusSnapshot {
                 all.extend(evidence::missing_receipts(status, &self.health, now));
             }
         }
+        all.extend(evidence::lost_callbacks(&self.health, now));
         resends::add_rests(&mut all, &self.health, now);
         let waiting = self.health.waiting_resends.iter();
         all.extend(waiting.filter_map(|one| resends::waiting(one, now)));

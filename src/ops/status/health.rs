@@ -36,6 +36,7 @@ use crate::ledger::traffic::losses::day_start;
 use crate::ledger::traffic::ranges::DenseRange;
 use crate::ledger::traffic::repeats::RepeatedMessage;
 use crate::ledger::unsent::expiry::ChannelExpiry;
+use crate::ledger::unsent::former_names::LostCallbacks;
 use crate::ledger::{Ledger, LedgerError};
 
 /// How long prunable rows may outlast `retention.keep`: enough for a weekly job.
@@ -58,6 +59,7 @@ pub(crate) struct HealthData {
     unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
     pub evidence: Vec<EvidenceStatus>,
+    pub lost_callbacks: Vec<LostCallbacks>,
     pub waiting_resends: Vec<WaitingResends>,
     pub timer_rests: Vec<TimerRest>,
     /// Of each configured channel, since `day_start`.
@@ -119,6 +121,7 @@ impl HealthData {
         let mut data = Self {
             budgets: budgets.collect(),
             evidence: ledger.evidence_statuses(&providers).await?,
+            lost_callbacks: ledger.lost_callbacks().await?,
             outcomes: ledger.outcomes_since(&settings, day_start).await?,
             day_start,
             waiting_resends: ledger.waiting_resends(&channels).await?,
