@@ -193,8 +193,32 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     (
+        "a gap holds messages",
+        &[
+            ("cancel", "reminder/7"),
+            ("nuncio suppress", "Added 1 recipient"),
+        ],
+    ),
+    (
+        "copy the database to staging",
+        &[
+            ("conninfo", "You are connected"),
+            ("migrate", "The schema is up to date"),
+            ("truncate", "TRUNCATE TABLE"),
+            ("cancel", "notifications changed by ann"),
+        ],
+    ),
+    (
+        "rename a channel or provider",
+        &[("nuncio ack", "Acknowledged: 5 callbacks for old-sms lost")],
+    ),
+    (
         "the suppression list's secret is lost",
         &[
+            ("pause", "Paused by ann."),
+            ("pg_dump", ""),
+            ("check", "database"),
+            ("resume", "resumes within 2 seconds"),
             ("psql", "TRUNCATE TABLE"),
             ("nuncio suppress", "Added 1 recipient"),
         ],

@@ -8,6 +8,7 @@ mod delivery;
 mod destinations;
 mod expected_output;
 mod incidents;
+mod maintenance;
 mod page;
 mod relay_log;
 mod rotation;
@@ -73,6 +74,9 @@ task_tests! {
     the_resolver_is_stalled,
     the_ledger_was_restored,
     move_the_ledger,
+    a_gap_holds_messages,
+    copy_the_database_to_staging,
+    rename_a_channel_or_provider,
     messages_failed_during_an_outage,
     pause_a_channel,
     remove_messages_from_a_queue,
@@ -189,6 +193,7 @@ async fn run_task(test_name: &str) {
     );
     delivery::assert_solved(task, &system).await;
     destinations::assert_solved(task, &system).await;
+    maintenance::assert_solved(task, &mut system).await;
     system.stop_workers().await;
     wrong_text::assert_solved(task, &system).await;
 }

@@ -10,7 +10,7 @@ use nuncio::ledger::transition::Move;
 use serde_json::json;
 
 use super::system::System;
-use super::{delivery, destinations, incidents};
+use super::{delivery, destinations, incidents, maintenance};
 use crate::harness::{Channel, Supports, body};
 use crate::intake::dead_letters::dead;
 use crate::ops::harness::notification;
@@ -112,11 +112,16 @@ pub async fn prepare(task: &str, system: &mut System) {
             let id = ledger.accept(notification("old-sms", "order/13")).await;
             ledger.park(id, 1, Doubt::Timeout).await;
         }
-        "move the ledger" => {
+        "move the ledger" | "a gap holds messages" => {
             incidents::schedule(ledger, "sms", (1..=50).map(|n| format!("reminder/{n}"))).await;
             ledger.ledger.beat().await.expect("the query succeeds");
             let database = &system.world.database;
             database.restore(&database.dump().await).await;
+            if task != "move the ledger" {
+                system.run("nuncio restored").await;
+                system.write("optouts.csv", "+442079460019\n");
+                system.keys = vec!["reminder/7"];
+            }
         }
         "messages failed during an outage" => {
             crate::ops::alerts::record_outage(ledger).await;
@@ -189,9 +194,9 @@ pub async fn prepare(task: &str, system: &mut System) {
                 .run("nuncio suppress add ann@example.org --reason unsubscribed")
                 .await;
         }
-        "the suppression list's secret is lost" => {
-            system.write("optouts.txt", "+442079460019\n");
-        }
+        maintenance::LOST_SECRET => maintenance::lose_secret(system).await,
+        maintenance::RENAME => maintenance::rename(system).await,
+        maintenance::COPY => maintenance::copy_production(system).await,
         "a receipt contradicts a decision" => {
             let id = ledger.sending("order/42").await;
             let refused = "phase = 'failed', due_at = null, settled_at = now(), \
