@@ -9,8 +9,8 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 
-use super::SEARCH;
 use super::problem::Problem;
+use super::{BATCH, EVENT, NOTIFICATIONS, SEARCH};
 use crate::intake::refusals::{Refusal, RefusalLog, fingerprint};
 
 /// An extension of a response: its problem, or those of the messages in its array.
@@ -27,6 +27,7 @@ pub(super) async fn record(
     // Without tokens, any web page can make a browser post here.
     let is_browser = request.headers().contains_key(ORIGIN);
     let is_search = request.uri().path() == SEARCH;
+    let is_send = is_post && [NOTIFICATIONS, BATCH, EVENT].contains(&request.uri().path());
     let identifying = ["content-length", "idempotency-key", "ce-id"];
     let of_request = fingerprint(identifying.map(|name| request.headers().get(name)));
     let mut at = Instant::now();
@@ -49,6 +50,9 @@ pub(super) async fn record(
         None => Vec::new(),
     };
     for problem in problems {
+        if is_send {
+            log.count_if_unstored(problem.reason);
+        }
         let refusal = Refusal {
             protocol: "http",
             code: problem.status.as_u16(),

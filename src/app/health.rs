@@ -109,6 +109,7 @@ impl RunningProcess {
                     status.queues.error =
                         Some("it has not responded since this process started".into());
                 }
+                Box::pin(status.read_pending_decisions(&self.ledger, names)).await;
                 self.report_health(&status).await
             }
             Err(error) => {
@@ -147,6 +148,8 @@ impl RunningProcess {
         self.has_older_process
             .send_replace(evaluation.has_older_process);
         evaluation.database_failed_at = *self.database_failed_at.borrow();
+        let unstored = &self.refusals.unstored;
+        evaluation.refused_requests = unstored.load(Ordering::Relaxed);
         for (channel, consumer) in &self.health.consumers {
             let backlog = consumer.backlog.lock().zip(data.now);
             let backlog = backlog.map(|((count, at), now)| (count.into(), now - at.elapsed()));
@@ -157,6 +160,7 @@ impl RunningProcess {
             .await?
             .iter()
             .for_each(log_change);
+        unstored.fetch_sub(evaluation.refused_requests, Ordering::Relaxed);
         if evaluation.database_failed_at.is_some() {
             self.database_failed_at.send_replace(None);
         }

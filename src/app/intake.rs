@@ -113,7 +113,7 @@ impl RunningProcess {
         let Some(config) = &self.config.intake else {
             return Ok(());
         };
-        let api = Arc::new(Api::new(
+        let mut api = Api::new(
             config,
             self.config.decode_ce_headers,
             self.ledger.clone(),
@@ -121,7 +121,9 @@ impl RunningProcess {
             Searches::open(&self.config)?,
             intake.connections.capacity(),
             self.stop.clone(),
-        ));
+        );
+        api.refusals = self.refusals.clone();
+        let api = Arc::new(api);
         let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
         self.spawn_background(api.refusals.clone().keep_flushing(ledger, stop));
         let state = (api.forwarded.clone(), self.ledger.clone());

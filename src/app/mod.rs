@@ -34,6 +34,7 @@ use crate::broker::topology::Topology;
 use crate::config::Config;
 use crate::http::probes::Health;
 use crate::http::server::BindError;
+use crate::intake::refusals::RefusalLog;
 use crate::ledger::{Ledger, LedgerError, LedgerSettings};
 use crate::ops::status::findings::HealthFinding;
 use crate::ops::status::queues::QueueDepths;
@@ -111,6 +112,8 @@ struct RunningProcess {
     alarm: watch::Sender<Option<String>>,
     /// When the process lost the database, until an evaluation has recorded that.
     database_failed_at: watch::Sender<Option<DateTime<Utc>>>,
+    /// What the HTTP API and SMTP submission have refused.
+    refusals: Arc<RefusalLog>,
     /// The last evaluation saw a running process of 0.6.0 or earlier.
     has_older_process: watch::Sender<bool>,
     /// Those of the last evaluation, from which a post takes its next step.
@@ -189,6 +192,7 @@ pub async fn run(
         topology: Arc::new(Topology::new(config.broker.clone())),
         alarm: watch::Sender::default(),
         database_failed_at: watch::Sender::default(),
+        refusals: Arc::default(),
         has_older_process: watch::Sender::default(),
         findings: watch::Sender::default(),
         config: Arc::new(config),

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
@@ -47,11 +48,23 @@ pub(crate) fn template_location(detail: &str) -> Option<&str> {
     (digits > 0 && !file.contains([' ', '"', '`'])).then(|| &detail[..=file.len() + digits])
 }
 
-/// The refusals since the last flush, each with its tally and its first explanation.
 #[derive(Default)]
-pub struct RefusalLog(Mutex<BTreeMap<Refusal, (RefusalTally, String)>>);
+pub struct RefusalLog {
+    /// The refusals since the last flush, each with its tally and its first explanation.
+    pending: Mutex<BTreeMap<Refusal, (RefusalTally, String)>>,
+    /// The requests whose messages could not be stored. Each evaluation of health takes them, for a database outage.
+    pub(crate) unstored: AtomicU64,
+}
 
 impl RefusalLog {
+    /// Counts a refused request to send, if the reason can be a database outage. Requests that wait for the database
+    /// make the intake busy.
+    pub(crate) fn count_if_unstored(&self, reason: &str) {
+        if matches!(reason, "ledger" | "busy") {
+            self.unstored.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
     /// `detail` must not quote the message. If a whole message was refused, `message` has its [`fingerprint`] and the time.
     pub(crate) fn record(
         &self,
@@ -66,7 +79,7 @@ impl RefusalLog {
             overflow: 0,
             location: template_location(detail).map(|at| sanitize(at, MAX_DETAIL_CHARS)),
         };
-        let mut pending = self.0.lock();
+        let mut pending = self.pending.lock();
         let first = || (RefusalTally::default(), sanitize(detail, MAX_DETAIL_CHARS));
         pending.entry(refusal).or_insert_with(first).0.merge(tally);
     }
@@ -89,7 +102,7 @@ impl RefusalLog {
     }
 
     fn log_into(&self, unsaved: &mut RefusalCounts) {
-        let pending = std::mem::take(&mut *self.0.lock());
+        let pending = std::mem::take(&mut *self.pending.lock());
         for (refusal, (tally, detail)) in pending {
             tracing::warn!(
                 protocol = refusal.protocol,

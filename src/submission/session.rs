@@ -116,6 +116,9 @@ impl<'a> Session<'a> {
         let Some((reason, detail)) = reply.refusal() else {
             return;
         };
+        if is_about_email {
+            self.server.api.refusals.count_if_unstored(reason);
+        }
         let refusal = self.refusal(reply.code, reason, is_about_email && reply.code >= 500);
         let email = email.map(|fingerprint| (fingerprint, Instant::now()));
         self.server.api.refusals.record(refusal, 1, email, detail);

@@ -1,26 +1,46 @@
-//! The details of crashes, failing routes and intermittent failures. A healthy process reads none of them.
+//! The details of crashes, doubt, failing routes and intermittent failures. A healthy process only looks for crashes.
 
 use chrono::{DateTime, Utc};
+use uuid::Uuid;
 
 use crate::domain::health::FindingCode;
+use crate::domain::health::incident::MAX_NAMED_MESSAGES;
 use crate::domain::recipient::destination;
 use crate::ledger::{Ledger, LedgerError};
 
 /// Of a provider's undelivered, refused and latest messages, this many each are read.
 const MAX_RESULTS: i64 = 500;
 
-/// What a dead process had in flight on one channel and provider.
+/// What a dead process had in flight.
 #[derive(Clone, Debug, Default)]
-pub struct LostClaims {
+pub struct Crash {
     pub process: String,
-    pub channel: String,
-    pub provider: String,
+    pub channels: Vec<String>,
     /// When its first lease was found expired.
     pub at: DateTime<Utc>,
     pub count: i64,
-    /// Those of them that the crash still leaves in doubt, and parked.
-    pub in_doubt: i64,
-    pub parked: i64,
+    /// The messages whose possible duplicate is still on its way, and those that may have arrived twice.
+    pub resending: i64,
+    pub duplicates: i64,
+    /// The count that its incident has, or 0 without an incident.
+    pub recorded: i64,
+    pub is_posted: bool,
+}
+
+/// The messages of one channel, provider and crash that are either in doubt or parked.
+#[derive(Clone, Debug, Default)]
+pub struct DoubtGroup {
+    pub channel: String,
+    pub provider: String,
+    /// `None` if they belong to no crash.
+    pub process: Option<String>,
+    pub is_parked: bool,
+    pub count: i64,
+    /// When the oldest doubt began.
+    pub since: DateTime<Utc>,
+    /// The latest messages, newest first, and the last request of each.
+    pub ids: Vec<Uuid>,
+    pub requested_at: Vec<DateTime<Utc>>,
 }
 
 /// What became of a recent request.
@@ -57,23 +77,68 @@ impl RouteResult {
 
 impl Ledger {
     /// The crashes of the last hour, and those with an open incident, oldest first.
-    pub async fn lost_claims(&self) -> Result<Vec<LostClaims>, LedgerError> {
+    pub async fn crashes(&self) -> Result<Vec<Crash>, LedgerError> {
         let query = sqlx::query_as!(
-            LostClaims,
+            Crash,
             r#"with crashed as (
                 -- A process that was only cut off has had a heartbeat since. Its row outlasts that by an hour.
                 select process from lost_claim l where at > now() - interval '1 hour'
                     and not exists (select from process p where p.id = l.process and p.seen_at > l.at)
                 union select record->'fault'->>'process' from incident where ended_at is null
+             ), counted as (
+                select process, array_agg(distinct channel) as channels, min(at) as at, count(distinct id) as count,
+                    count(*) filter (where is_resent and phase in ('queued', 'sending')) as resending,
+                    count(*) filter (where is_resent and phase in ('sent', 'unconfirmed')) as duplicates
+                from crashed join lost_claim l using (process) cross join lateral (
+                    select id, channel, phase, possible_duplicates > 0 and possible_duplicates > (
+                        select count(*) from provider_request
+                        where notification_id = entry.id and outcome = 'unknown' and absent_at > ended_at) as is_resent
+                    from entry where id = l.notification_id offset 0) e
+                group by process
              )
-             select process as "process!", channel as "channel!", provider as "provider!",
-                min(min(at)) over (partition by process) as "at!", count(distinct id) as "count!",
-                count(*) filter (where is_left and phase = 'sending') as "in_doubt!",
-                count(*) filter (where is_left and phase = 'parked') as "parked!"
-             from crashed join lost_claim l using (process) cross join lateral (
-                select id, channel, provider, phase, doubt_cause = 'worker_lost' and doubt_since <= l.at as is_left
-                from entry where id = l.notification_id offset 0) e
-             group by 1, 2, 3 order by 4, 1"#
+             select process as "process!", channels as "channels!", at as "at!", count as "count!",
+                resending as "resending!", duplicates as "duplicates!",
+                coalesce(recorded, 0) as "recorded!", is_posted is true as "is_posted!"
+             from counted cross join lateral (
+                select max((record->>'count')::bigint) as recorded, bool_or(changed_at is not null) as is_posted from incident
+                where (ended_at is null or ended_at > now() - interval '1 day') and record->'fault'->>'process' = process) i
+             order by at, process"#
+        );
+        self.fetch_all(query).await
+    }
+
+    /// All messages that are in doubt or parked, the largest group first.
+    pub async fn doubt_groups(&self, crashes: &[Crash]) -> Result<Vec<DoubtGroup>, LedgerError> {
+        let processes = Vec::from_iter(crashes.iter().map(|it| it.process.clone()));
+        let query = sqlx::query_as!(
+            DoubtGroup,
+            r#"with doubtful as not materialized (
+                select id, channel, provider, parked_at, coalesce(doubt_since, due_at) as since, doubt_cause, last_request_at
+                from entry
+                where due_at is not null and attempt > 0 and phase = 'sending'
+                    -- A resolver is about to assign a lease that has just ended to its crash.
+                    and (doubt_since is not null or due_at < now() - interval '5 minutes')
+                union all
+                select id, channel, provider, parked_at, coalesce(doubt_since, parked_at), doubt_cause, last_request_at
+                from entry where parked_at is not null
+             ), assigned as not materialized (
+                select d.*, coalesce(process, '') as process, parked_at is not null as is_parked
+                from doubtful d left join lost_claim l
+                    on notification_id = id and process = any($1) and doubt_cause = 'worker_lost' and since <= l.at
+             ), counted as (
+                select channel, provider, process, is_parked, count(*), min(since) as since from assigned group by 1, 2, 3, 4
+             ), sampled as (
+                -- A restore can park millions, which must not all be sorted.
+                select channel, provider, process, is_parked, array_agg(id order by last_request_at desc, id) as ids,
+                    array_agg(coalesce(last_request_at, since) order by last_request_at desc, id) as requested_at
+                from (select * from assigned order by parked_at desc limit 10 * $2::int) latest group by 1, 2, 3, 4
+             )
+             select channel as "channel!", provider as "provider!", nullif(process, '') as "process?", is_parked as "is_parked!",
+                count as "count!", since as "since!",
+                coalesce(ids[1:$2], '{}') as "ids!", coalesce(requested_at[1:$2], '{}') as "requested_at!"
+             from counted left join sampled using (channel, provider, process, is_parked) order by count desc, since"#,
+            &processes,
+            MAX_NAMED_MESSAGES as i32,
         );
         self.fetch_all(query).await
     }

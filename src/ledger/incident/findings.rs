@@ -21,7 +21,7 @@ impl Ledger {
         evaluation: &Evaluation,
     ) -> Result<Vec<FindingChange>, LedgerError> {
         self.run(async |connection| {
-            let is_healthy = evaluation.findings.is_empty() && evaluation.database_failed_at.is_none();
+            let is_healthy = evaluation.findings.is_empty() && evaluation.signs.is_empty() && evaluation.database_failed_at.is_none();
             if is_healthy && open_ids(connection).await?.is_empty() && incidents::read_open(connection).await?.is_empty() {
                 return Ok(Vec::new());
             }

@@ -1,7 +1,7 @@
 //! The history of incidents. [`crate::domain::health::incident`] has the rules.
 
 use chrono::{DateTime, Utc};
-use serde_json::json;
+use serde_json::{Value, json};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
@@ -75,10 +75,20 @@ pub(super) async fn write(
             from new where i.id = new.id returning i.id
          )
          insert into incident (id, began_at, ended_at, record, changed_at) select * from new where id not in (table updated)",
-        json!(incidents).to_string(),
+        Value::from_iter(incidents.iter().map(to_record)).to_string(),
     );
     query.execute(connection).await?;
     Ok(())
+}
+
+/// 0.7.0 assumes that an open crash has been posted. It skips an unknown kind, so after a rollback it posts its own.
+fn to_record(incident: &Incident) -> Value {
+    let mut record = json!(incident);
+    let is_unposted = incident.changes.is_empty() && incident.ended_at.is_none();
+    if is_unposted && record["fault"]["kind"] == "crash" {
+        record["fault"]["kind"] = "unposted_crash".into();
+    }
+    record
 }
 
 fn parse(records: Vec<String>) -> Vec<Incident> {
@@ -86,4 +96,30 @@ fn parse(records: Vec<String>) -> Vec<Incident> {
         .iter()
         .filter_map(|record| serde_json::from_str(record).ok())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::health::Level;
+    use crate::domain::health::history::FindingKey;
+    use crate::domain::health::incident::fault::Fault;
+
+    #[test]
+    fn an_unposted_crash_is_stored_under_a_kind_that_0_7_0_skips() {
+        let incident = Incident {
+            fault: Some(Fault::Crash {
+                process: "a".into(),
+            }),
+            ..Incident::new(
+                Uuid::nil(),
+                FindingKey::default(),
+                Level::Warning,
+                DateTime::UNIX_EPOCH,
+            )
+        };
+        let record = to_record(&incident);
+        assert_eq!(record["fault"]["kind"], "unposted_crash");
+        assert_eq!(parse(vec![record.to_string()]), [incident]);
+    }
 }

@@ -25,7 +25,8 @@ const MAX_SCANNED: i64 = 500_000;
 
 impl Ledger {
     /// The messages of an incident's channels that were due before it ended, and did not simply go out. A route's are
-    /// limited to its provider and destination, and those of a crash are what the worker had in flight.
+    /// limited to its provider and destination, and those of a crash are what the worker had in flight. A channel's doubt
+    /// has the messages that it has recorded and, while it is open, all that are in doubt or parked outside a crash.
     pub async fn affected_messages(
         &self,
         incident: &Incident,
@@ -61,6 +62,8 @@ impl Ledger {
             Some(Fault::Crash { process }) => Some(process),
             Some(_) | None => None,
         };
+        let doubtful = matches!(incident.fault, Some(Fault::Doubt { .. }))
+            .then(|| Vec::from_iter(incident.messages.iter().copied()));
         let has_deferrals = incident
             .findings
             .iter()
@@ -96,9 +99,19 @@ impl Ledger {
                         or $12 and delivery_at >= $4
                             and (delivery = 'forwarded' or delivery_at > greatest(accepted_at, send_at) + interval '1 minute'))
                     limit $6)
+             ), of_doubt as (
+                select unnest($14::uuid[]) as id
+                union select id from (
+                    (select id, doubt_cause from entry where channel = any($1) and due_at is not null and attempt > 0
+                        and phase = 'sending' and doubt_since is not null limit $6)
+                    union all (select id, doubt_cause from entry where channel = any($1) and parked_at is not null limit $6)) e
+                where $5 is null and not (doubt_cause = 'worker_lost' and id in (
+                    select notification_id from lost_claim join incident on process = record->'fault'->>'process'
+                    where ended_at is null))
              ), found as (
-                select id from of_channels where $10::text is null and $13::uuid is null
-                union select id from entry where id = $13 and $10 is null
+                select id from of_channels where $10::text is null and $13::uuid is null and $14 is null
+                union select id from of_doubt where $14 is not null and id = coalesce($13, id)
+                union select id from entry where id = $13 and $10 is null and $14 is null
                     and (parked_at < $4 or settled_at < $4 and delivery = 'delivered' and not $12) is not true
                 union select notification_id from lost_claim where process = $10 and notification_id = coalesce($13, notification_id)
              )
@@ -122,7 +135,7 @@ impl Ledger {
              cross join lateral (select $12 and exists (select from error_detail
                 where notification_id = n.id and reason = 'deferred') as was_deferred) deferral
              where channel = any($1) and (queued.id is not null or greatest(accepted_at, send_at) <= coalesce($5, now())
-                    or phase = 'expired' and expires_at between $4 and $5 or $10 is not null)
+                    or phase = 'expired' and expires_at between $4 and $5 or $10 is not null or $14 is not null)
                 and ($11 is null or provider = $11
                     or exists (select from provider_request where notification_id = n.id and provider = $11))
                 -- Neither a first request in flight nor a closed send window is an incident's effect.
@@ -141,6 +154,7 @@ impl Ledger {
             provider,
             has_deferrals,
             only,
+            doubtful.as_deref(),
         );
         let messages = self
             .fetch_all(query)

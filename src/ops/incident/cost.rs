@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::effect::Effect;
 use crate::domain::health::incident::fault::Fault;
+use crate::domain::health::incident::{Incident, MAX_NAMED_MESSAGES};
 use crate::domain::phase::Phase;
 use crate::ledger::query::incident::MAX_AFFECTED;
 use crate::ledger::{Ledger, LedgerError};
@@ -26,6 +26,8 @@ pub(crate) struct IncidentCost {
     in_queue: u64,
     /// There were too many to count.
     is_partial: bool,
+    /// The HTTP and SMTP requests that a database outage refused.
+    refused_requests: u64,
     /// Producers may have had to hold messages back, which nuncio cannot tell from new ones.
     #[serde(skip)]
     was_intake_down: bool,
@@ -87,7 +89,9 @@ impl IncidentCost {
             counts: counts.into(),
             waiting,
             in_queue,
-            is_partial: messages.len() >= MAX_AFFECTED,
+            is_partial: messages.len() >= MAX_AFFECTED
+                || incident.messages.len() >= MAX_NAMED_MESSAGES,
+            refused_requests: incident.refused_requests,
             was_intake_down: matches!(incident.fault(), Some(Fault::Database | Fault::Broker)),
             unsettled: messages
                 .iter()
@@ -141,12 +145,20 @@ impl IncidentCost {
                 (_, 1) => format!("1 {one}"),
                 (_, _) => format!("{} {many}", number(count)),
             });
-        let caveat = if self.was_intake_down {
-            " This omits what waited in your applications."
-        } else {
-            ""
+        if !self.was_intake_down {
+            return self.sentence(parts.collect(), "No message was late or lost.");
+        }
+        // A process that ended during the outage has lost its count.
+        let refused = match self.refused_requests {
+            0 => String::new(),
+            1 => "At least 1 request was refused at intake: its message is lost unless your application retried. ".to_owned(),
+            count => format!(
+                "At least {} requests were refused at intake: their messages are lost unless your application retried. ",
+                number(count)
+            ),
         };
-        self.sentence(parts.collect(), "No message was late or lost.") + caveat
+        let accepted = self.sentence(parts.collect(), "No accepted message was late or lost.");
+        format!("{refused}{accepted} This omits what waited in your applications.")
     }
 
     fn sentence(&self, mut parts: Vec<String>, if_empty: &str) -> String {
@@ -213,6 +225,7 @@ mod tests {
                 waiting: BTreeMap::new(),
                 in_queue: 0,
                 is_partial: false,
+                refused_requests: 0,
                 was_intake_down: false,
                 resend: None,
                 unsettled: Vec::new(),

@@ -138,6 +138,10 @@ fn title(incident: &Incident, now: DateTime<Utc>) -> String {
     let is_crash = matches!(incident.fault, Some(Fault::Crash { .. }));
     match (describe_fault(incident, now), incident.recovered_at) {
         (None, _) => incident.key.title_at(incident.highest_level).to_owned(),
+        (Some(_), Some(_)) if incident.is_channel_doubt() => {
+            format!("messages on {} were in doubt", incident.subject())
+        }
+        (Some(text), None) if incident.is_channel_doubt() => text,
         (Some(_), _) if is_crash || incident.ended_at.is_some() => {
             incident.describe_cause().unwrap_or_default()
         }
@@ -167,6 +171,10 @@ pub(super) fn describe_fault(incident: &Incident, now: DateTime<Utc>) -> Option<
             ))
         }
         Fault::Crash { .. } => Some(format!("{} at {began}", incident.describe_cause()?)),
+        Fault::Doubt { .. } => Some(format!(
+            "messages on {} have been in doubt since {began}",
+            incident.subject()
+        )),
         Fault::Intake { .. } | Fault::Database | Fault::Broker => None,
     }
 }
@@ -182,6 +190,9 @@ pub(super) fn describe_end(incident: &Incident, event: FindingEvent) -> Option<S
             format!("{subject} has had no message for a day that shows a recovery")
         }
         (Fault::Intake { .. }, _) | (_, FindingEvent::Expired) => return None,
+        (Fault::Doubt { .. }, _) => {
+            format!("messages on {subject} were in doubt for {span}, and none is left to settle")
+        }
         (Fault::Crash { .. }, _) => {
             format!("{}, and none is left to settle", incident.describe_cause()?)
         }

@@ -11,6 +11,9 @@ use crate::domain::health::runs::STATS_STALE_AFTER;
 /// A process without this migration knows no incident of a route, a crash or an intake.
 const FAULTS_MIGRATION: i64 = 100;
 
+/// The first migration after 0.7.0.
+const DOUBTS_MIGRATION: i64 = 104;
+
 impl StatusSnapshot {
     /// The sources that this snapshot has read.
     pub(crate) fn sources<'a>(
@@ -46,10 +49,8 @@ impl StatusSnapshot {
             sources: sources.iter().map(Source::to_string).collect(),
             providers: self.provider_states(names),
             signs: self.fault_signs(names, findings),
-            has_older_process: self
-                .processes
-                .iter()
-                .any(|it| it.is_running() && it.schema_version < Some(FAULTS_MIGRATION)),
+            has_older_process: self.has_process_before(FAULTS_MIGRATION),
+            posts_all_doubt: self.posts_all_doubt(),
             acknowledgements: self.health.acknowledgements.clone(),
             backlogs: names
                 .channels
@@ -58,13 +59,12 @@ impl StatusSnapshot {
                 .collect(),
             ..Evaluation::default()
         };
-        let is_foreign = |channel| {
-            !names.channels.contains_key(channel)
-                && self.health.monitored_channels.contains(channel)
-        };
         for finding in findings {
             if finding.code == Code::NotConfigured
-                && finding.channel.as_ref().is_some_and(is_foreign)
+                && finding
+                    .channel
+                    .as_ref()
+                    .is_some_and(|it| self.is_foreign(names, it))
             {
                 continue;
             }
@@ -81,6 +81,27 @@ impl StatusSnapshot {
             evaluation.add(finding.key(), seen);
         }
         evaluation
+    }
+
+    /// Whether only other processes have this channel.
+    pub(super) fn is_foreign(&self, names: &ConfiguredNames, channel: &str) -> bool {
+        !names.channels.contains_key(channel)
+            && self
+                .health
+                .monitored_channels
+                .iter()
+                .any(|it| it == channel)
+    }
+
+    /// See [`Evaluation::posts_all_doubt`].
+    pub(super) fn posts_all_doubt(&self) -> bool {
+        self.has_process_before(DOUBTS_MIGRATION)
+    }
+
+    fn has_process_before(&self, migration: i64) -> bool {
+        self.processes
+            .iter()
+            .any(|it| it.is_running() && it.schema_version < Some(migration))
     }
 }
 

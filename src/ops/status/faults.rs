@@ -1,18 +1,18 @@
-//! Tells which route, crash or intake a finding is about, so that it joins that incident.
+//! Tells which fault a finding is about, so that it joins that incident.
 
 use std::collections::BTreeMap;
 
 use chrono::TimeDelta;
 
 use super::StatusSnapshot;
+use super::doubts::Doubts;
 use super::findings::HealthFinding;
 use crate::config::ConfiguredNames;
-use crate::domain::health::history::FindingKey;
-use crate::domain::health::incident::cause::{Cause, CauseKind};
+use crate::domain::health::incident::cause::Cause;
 use crate::domain::health::incident::fault::{Fault, FaultSign, ROUTE_CODES};
 use crate::domain::health::{FindingCode, Level};
 use crate::domain::recipient::destination;
-use crate::ledger::incident::faults::{FailedMinute, LostClaims, RouteResult};
+use crate::ledger::incident::faults::{FailedMinute, RouteResult};
 use crate::ledger::{Ledger, LedgerError};
 
 /// A route may have failed on a quiet channel this long before a finding's first failure.
@@ -24,13 +24,10 @@ const DOMINANT_PERCENT: usize = 90;
 /// Healthy destinations have more successes than this for each failure. `undelivered` warns from one failure in four.
 const SUCCESSES_PER_FAILURE: usize = 3;
 
-/// How long the resolver has to settle a crash in silence: a `resend.within` of five minutes, and the resend.
-const CRASH_GRACE: TimeDelta = TimeDelta::minutes(6);
-
-/// Each part is read only while the rest of the snapshot suggests its fault.
+/// Except for crashes, each part is read only while the rest of the snapshot suggests its fault.
 #[derive(Default)]
 pub(super) struct FaultData {
-    lost_claims: Vec<LostClaims>,
+    pub doubts: Doubts,
     route_results: Vec<RouteResult>,
     pub failed_minutes: Vec<FailedMinute>,
 }
@@ -41,10 +38,10 @@ impl StatusSnapshot {
         ledger: &Ledger,
         names: &ConfiguredNames,
     ) -> Result<FaultData, LedgerError> {
-        let mut data = FaultData::default();
-        if !self.stuck.is_empty() || self.channels.iter().any(|it| it.doubt_since.is_some()) {
-            data.lost_claims = ledger.lost_claims().await?;
-        }
+        let mut data = FaultData {
+            doubts: self.read_doubts(ledger).await?,
+            ..FaultData::default()
+        };
         for provider in names.providers.keys() {
             let open = self
                 .health
@@ -72,10 +69,15 @@ impl StatusSnapshot {
         names: &ConfiguredNames,
         findings: &[HealthFinding],
     ) -> Vec<FaultSign> {
+        let now = self.health.now.unwrap_or_default();
         findings
             .iter()
             .filter_map(|it| self.route_sign(names, it).or_else(|| intake_sign(it)))
-            .chain(self.crash_signs(findings))
+            .chain(
+                self.faults
+                    .doubts
+                    .signs(findings, self.posts_all_doubt(), now),
+            )
             .collect()
     }
 
@@ -135,54 +137,6 @@ impl StatusSnapshot {
                 finding.key(),
             )
         })
-    }
-
-    fn crash_signs(&self, findings: &[HealthFinding]) -> Vec<FaultSign> {
-        let (all, mut signs) = (&self.faults.lost_claims, Vec::<FaultSign>::new());
-        for lost in all {
-            let crash = all.iter().filter(|it| it.process == lost.process);
-            let left = [
-                (lost.in_doubt, FindingCode::InDoubt, None),
-                (
-                    lost.parked,
-                    FindingCode::Parked,
-                    Some(lost.provider.clone()),
-                ),
-            ];
-            let is_pending = lost.parked == 0 && self.health.now < Some(lost.at + CRASH_GRACE);
-            for (count, code, provider) in left {
-                let finding = FindingKey {
-                    code: code.to_string(),
-                    channel: Some(lost.channel.clone()),
-                    provider,
-                    ..FindingKey::default()
-                };
-                // The finding was read first, and the resolver may have settled its messages since.
-                let may_be_stale = is_pending
-                    && code == FindingCode::InDoubt
-                    && findings.iter().any(|it| it.key() == finding);
-                if count == 0 && !may_be_stale {
-                    continue;
-                }
-                // If several crashes add up to a critical finding, only the first one pages.
-                let is_first = signs.iter().all(|it| it.finding != finding);
-                let process = lost.process.clone();
-                signs.push(FaultSign {
-                    max_level: if is_first {
-                        Level::Critical
-                    } else {
-                        Level::Warning
-                    },
-                    cause: Some(Cause::new(CauseKind::Crash)),
-                    since: Some(lost.at),
-                    channels: crash.clone().map(|it| it.channel.clone()).collect(),
-                    count: crash.clone().map(|it| it.count.unsigned_abs()).sum(),
-                    is_pending,
-                    ..FaultSign::new(Fault::Crash { process }, finding)
-                });
-            }
-        }
-        signs
     }
 }
 
@@ -292,46 +246,6 @@ mod tests {
                 expected
             );
             assert_eq!(Vec::from_iter(sign.channels), ["a", "b"]);
-        }
-    }
-
-    #[test]
-    fn a_crash_that_is_settled_while_the_snapshot_is_read_stays_pending() {
-        let mut status = StatusSnapshot::default();
-        status.health.now = Some(DateTime::UNIX_EPOCH);
-        status.faults.lost_claims.push(LostClaims {
-            channel: "sms".into(),
-            ..LostClaims::default()
-        });
-        let finding = HealthFinding {
-            channel: Some("sms".into()),
-            ..HealthFinding::new(FindingCode::InDoubt, Default::default())
-        };
-        assert!(status.crash_signs(&[finding])[0].is_pending);
-        assert!(status.crash_signs(&[]).is_empty());
-    }
-
-    #[test]
-    fn a_crash_is_pending_for_six_minutes_unless_a_message_is_parked() {
-        for (minutes, in_doubt, parked, expected) in [
-            (5, 32, 0, Some(true)),
-            (6, 1, 0, Some(false)),
-            (0, 0, 1, Some(false)),
-            (9, 0, 0, None),
-        ] {
-            let mut status = StatusSnapshot::default();
-            status.health.now = Some(DateTime::UNIX_EPOCH + TimeDelta::minutes(minutes));
-            status.faults.lost_claims.push(LostClaims {
-                count: 32,
-                in_doubt,
-                parked,
-                ..LostClaims::default()
-            });
-            assert_eq!(
-                status.crash_signs(&[]).pop().map(|it| it.is_pending),
-                expected,
-                "{minutes}"
-            );
         }
     }
 }

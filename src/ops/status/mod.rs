@@ -10,6 +10,7 @@ mod balance_tests;
 mod broker;
 mod capacity;
 pub(crate) mod database;
+mod doubts;
 mod evaluation;
 mod evidence;
 mod exposure;

@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
 use crate::harness::{Channel, Config, Supports, World, recipient, wait_until};
+use crate::ops::alerts::age;
+use crate::ops::health::harness;
 use crate::providers::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use crate::providers::reconcile::{twilio, twilio_record};
 
@@ -432,4 +434,32 @@ async fn an_outcome_that_a_late_worker_records_after_the_proof_prevents_the_rese
             applies
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_502_in_a_campaign_is_an_incident_that_ends_without_a_post() {
+    let campaign = Campaign::with_lost(&["lost"]).await;
+    campaign.send(&["later"]).await;
+    campaign.advance(6).await;
+    let (world, h) = (&campaign.world, harness(&campaign.world));
+    // Returns the number of changes to post.
+    let wait_for_incident = async |has_ended: bool| -> i32 {
+        let sql = "select jsonb_array_length(record->'changes') from incident
+            where record#>>'{fault,kind}' = 'doubt' and (ended_at is not null) = $1";
+        wait_until("the incident is recorded", async || {
+            age(&h, 1).await;
+            let query = sqlx::query_scalar(sql).bind(has_ended);
+            query.fetch_optional(&h.pool).await.unwrap()
+        })
+        .await
+    };
+    let worker = world.start(&campaign.config()).await;
+    assert_eq!(wait_for_incident(false).await, 0);
+    worker.stop().await;
+
+    campaign.advance(10).await;
+    let _worker = world.start(&campaign.config()).await;
+    assert_eq!(wait_for_incident(true).await, 0);
+    world.wait_until_terminal(2).await;
+    assert_eq!(campaign.outcome("lost").await, (Sent, 1, 1));
 }

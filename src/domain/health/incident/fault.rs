@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
+use super::attention::PendingDecisions;
 use super::cause::Cause;
 use crate::domain::health::FindingCode::{self, *};
 use crate::domain::health::Level;
@@ -65,8 +67,13 @@ pub enum Fault {
         destination: Option<String>,
     },
     /// The process with this id died while it was sending.
+    #[serde(alias = "unposted_crash")]
     Crash {
         process: String,
+    },
+    /// Messages of this channel are in doubt or parked, and no crash or outage explains that.
+    Doubt {
+        channel: String,
     },
     /// Most of a channel's messages fail before they become notifications.
     Intake {
@@ -80,6 +87,7 @@ pub enum Fault {
 #[derive(Clone, Debug)]
 pub struct FaultSign {
     pub fault: Fault,
+    /// The default key if the sign opens its incident without a finding, as that of a settled crash does.
     pub finding: FindingKey,
     /// The highest level that the finding gives this fault's incident.
     pub max_level: Level,
@@ -92,11 +100,17 @@ pub struct FaultSign {
     pub count: u64,
     /// nuncio may still settle it by itself, so it opens no incident yet.
     pub is_pending: bool,
+    /// `None` if this process cannot tell.
+    pub decisions: Option<PendingDecisions>,
+    /// It is posted even without pending decisions: its doubt has lasted long, or a message may have arrived twice.
+    pub is_notable: bool,
+    /// The latest messages of a [`Fault::Doubt`].
+    pub messages: Vec<Uuid>,
 }
 
 impl FaultSign {
     #[must_use]
-    pub const fn new(fault: Fault, finding: FindingKey) -> Self {
+    pub fn new(fault: Fault, finding: FindingKey) -> Self {
         Self {
             fault,
             finding,
@@ -107,6 +121,9 @@ impl FaultSign {
             channels: BTreeSet::new(),
             count: 0,
             is_pending: false,
+            decisions: Some(PendingDecisions::default()),
+            is_notable: false,
+            messages: Vec::new(),
         }
     }
 
@@ -116,6 +133,13 @@ impl FaultSign {
             Fault::Provider { .. } => (ProviderUnavailable.as_str(), None),
             Fault::Route { destination, .. } => (&*self.finding.code, destination.clone()),
             Fault::Crash { .. } => (InDoubt.as_str(), None),
+            Fault::Doubt { channel } => {
+                return FindingKey {
+                    code: InDoubt.to_string(),
+                    channel: Some(channel.clone()),
+                    ..FindingKey::default()
+                };
+            }
             Fault::Intake { .. } | Fault::Database | Fault::Broker => return self.finding.clone(),
         };
         FindingKey {
@@ -146,8 +170,23 @@ impl Fault {
     pub fn provider(&self) -> Option<&str> {
         match self {
             Self::Provider { provider } | Self::Route { provider, .. } => Some(provider),
-            Self::Crash { .. } | Self::Intake { .. } | Self::Database | Self::Broker => None,
+            Self::Crash { .. }
+            | Self::Doubt { .. }
+            | Self::Intake { .. }
+            | Self::Database
+            | Self::Broker => None,
         }
+    }
+
+    #[must_use]
+    pub const fn is_crash(&self) -> bool {
+        matches!(self, Self::Crash { .. })
+    }
+
+    /// Whether it consists of messages in doubt, and so is posted only if it needs [attention](super::attention).
+    #[must_use]
+    pub const fn is_doubt(&self) -> bool {
+        matches!(self, Self::Crash { .. } | Self::Doubt { .. })
     }
 
     /// Whether it is the other fault, or a wider one.
@@ -168,7 +207,7 @@ impl Fault {
         match self {
             Self::Provider { .. } => OF_PROVIDER,
             Self::Route { .. } => &[LateDelivery, ProviderAvoided, Unsent],
-            Self::Crash { .. } => &[],
+            Self::Crash { .. } | Self::Doubt { .. } => &[],
             Self::Intake { .. } => &[Quarantined, IntakeRefused],
             Self::Database => OF_DATABASE,
             Self::Broker => &[NoWorker, Silent, EventsLate, Unsent],
@@ -191,6 +230,7 @@ impl Fault {
             } => format!("{}'s route to `{to}`", plain_name(provider)),
             Self::Provider { provider } | Self::Route { provider, .. } => plain_name(provider),
             Self::Crash { .. } => "a worker".to_owned(),
+            Self::Doubt { channel } => plain_name(channel),
             Self::Intake { .. } => "a template".to_owned(),
             Self::Database => "the database".to_owned(),
             Self::Broker => "RabbitMQ".to_owned(),

@@ -5,9 +5,10 @@
 
 use std::mem::discriminant;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
+use super::attention::PendingDecisions;
 use super::fault::{Fault, FaultSign};
 use super::{Incident, IncidentFinding};
 use crate::domain::health::FindingCode::{self, *};
@@ -25,6 +26,9 @@ const DATED: [FindingCode; 6] = [
     Refusals,
 ];
 
+/// The doubt about an outage's first request can be recorded this long before the outage's first failure is.
+const DOUBT_LEAD_TIME: TimeDelta = TimeDelta::minutes(1);
+
 impl Evaluation {
     /// Updates the open `incidents` and adds new ones, after [`Evaluation::apply`] has updated the `records`.
     pub fn group(
@@ -38,12 +42,14 @@ impl Evaluation {
         for incident in incidents.iter_mut() {
             self.advance_incident(incident, records, now);
         }
+        self.add_faults_without_findings(incidents, now);
         let shown = self.shown_incidents(records);
         for record in records.iter() {
             if record.tracking.is_confirmed && self.findings.contains_key(&record.key) {
                 self.adopt(incidents, record, &shown, now);
             }
         }
+        let mut refused_requests = self.refused_requests;
         for incident in incidents.iter_mut().filter(|it| it.ended_at.is_none()) {
             if incident.id.is_nil() {
                 incident.id = new_id();
@@ -67,6 +73,19 @@ impl Evaluation {
             }
             if let Some(level) = levels.into_iter().min() {
                 incident.set_level(level, now);
+            }
+            match incident.fault() {
+                Some(Fault::Database) => {
+                    incident.refused_requests += std::mem::take(&mut refused_requests)
+                }
+                Some(fault) if fault.is_doubt() => {
+                    let is_notable = self
+                        .signs
+                        .iter()
+                        .any(|it| it.fault == fault && it.is_notable);
+                    incident.request_attention(self.pending_decisions(incident), is_notable, now);
+                }
+                Some(_) | None => {}
             }
         }
     }
@@ -111,6 +130,28 @@ impl Evaluation {
         }
     }
 
+    /// Records a crash even if the resolver settles its messages before they become a finding.
+    fn add_faults_without_findings(&self, incidents: &mut Vec<Incident>, now: DateTime<Utc>) {
+        for sign in self
+            .signs
+            .iter()
+            .filter(|it| it.finding == FindingKey::default())
+        {
+            if !incidents.iter().any(|it| it.is_shown_by(sign)) {
+                let began_at = sign.since.unwrap_or(now);
+                incidents.push(Incident {
+                    fault: Some(sign.fault.clone()),
+                    ..Incident::new(Uuid::nil(), sign.incident_key(), Level::Warning, began_at)
+                });
+            }
+        }
+    }
+
+    fn pending_decisions(&self, incident: &Incident) -> Option<PendingDecisions> {
+        let signs = self.signs.iter().filter(|sign| incident.is_shown_by(sign));
+        signs.map(|sign| sign.decisions).sum()
+    }
+
     /// The incidents that the findings would open. A symptom can be confirmed before the finding that shows its cause.
     fn shown_incidents(&self, records: &[FindingRecord]) -> Vec<Incident> {
         let mut shown = Vec::new();
@@ -145,8 +186,9 @@ impl Evaluation {
             .cloned();
         let signs = self.signs_of(&record.key);
         for sign in &signs {
-            // A failing provider explains its routes.
-            let is_explained = explanation.is_some() && matches!(sign.fault, Fault::Route { .. });
+            // An outage explains failing routes and doubt.
+            let is_explained = explanation.is_some()
+                && matches!(sign.fault, Fault::Route { .. } | Fault::Doubt { .. });
             if !sign.is_pending && !is_explained {
                 self.merge(incidents, self.open(record, Some(sign)), record, now);
             }
@@ -185,7 +227,7 @@ impl Evaluation {
         }
         new.level = self.level_for(&new, record).unwrap_or(record.level);
         new.highest_level = new.level;
-        let is_crash = matches!(new.fault, Some(Fault::Crash { .. }));
+        let is_crash = new.fault.as_ref().is_some_and(Fault::is_crash);
         let earlier = incidents
             .iter()
             .position(|it| !is_crash && self.is_continued_by(it, &new));
@@ -203,11 +245,15 @@ impl Evaluation {
             new.findings.push(finding);
         }
         // The post about an incident's end has covered the warnings that remain.
-        let is_covered = incidents
-            .iter()
-            .any(|it| it.ended_at.is_some() && it.has_finding(record.id) && !it.changes.is_empty());
-        if new.level == Level::Critical || is_crash || !is_covered {
+        let is_covered = !is_crash
+            && incidents.iter().any(|it| {
+                it.ended_at.is_some() && it.has_finding(record.id) && !it.changes.is_empty()
+            });
+        let is_quiet = new.fault.as_ref().is_some_and(Fault::is_doubt) && !self.posts_all_doubt;
+        if new.level == Level::Critical || !is_covered && !is_quiet {
             new.record(event, now);
+        } else if is_covered {
+            new.reported = self.pending_decisions(&new);
         }
         incidents.push(new);
     }
@@ -221,6 +267,7 @@ impl Evaluation {
                     || self.signs_of(key).iter().any(|sign| new.is_shown_by(sign))
             }
             Some(Fault::Route { .. }) => new.covers(earlier),
+            Some(Fault::Doubt { .. }) => new.explains(key, earlier.began_at + DOUBT_LEAD_TIME),
             Some(_) => return false,
         };
         earlier.ended_at.is_none() && (has_spread || new.explains(key, earlier.began_at))
@@ -268,7 +315,7 @@ impl Evaluation {
         for sign in self.signs.iter().rev() {
             // Beside an older process, the finding's own incident stands in for that of a route or an intake.
             let is_own = incident.key == sign.finding && !incident.is_group();
-            if incident.is_shown_by(sign) || is_own && !matches!(sign.fault, Fault::Crash { .. }) {
+            if incident.is_shown_by(sign) || is_own && !sign.fault.is_doubt() {
                 incident.add_sign(sign);
             }
         }
@@ -280,9 +327,18 @@ impl Evaluation {
             return Some(record.level);
         };
         // The most urgent level sorts first.
-        let level = self.findings.get(&record.key)?.level.max(record.level);
+        let current = self.findings.get(&record.key)?.level.max(record.level);
+        // A level that can fall follows the record, which does not flap.
+        let level = if incident.is_channel_doubt() {
+            record.level
+        } else {
+            current
+        };
         let mut signs = self.signs_of(&record.key);
-        signs.retain(|sign| discriminant(&sign.fault) == discriminant(&fault));
+        signs.retain(|sign| {
+            discriminant(&sign.fault) == discriminant(&fault)
+                || sign.fault.is_doubt() && fault.is_doubt()
+        });
         let own = signs.iter().filter(|sign| fault.covers(&sign.fault));
         own.map(|sign| level.max(sign.max_level))
             .min()
@@ -305,6 +361,11 @@ impl Evaluation {
         self.signs
             .iter()
             .filter(|sign| sign.finding == *key && !self.has_older_process)
+            .filter(|sign| {
+                !self.posts_all_doubt
+                    || sign.is_pending
+                    || !matches!(sign.fault, Fault::Doubt { .. })
+            })
             .cloned()
             .chain(
                 Fault::of_key(key)

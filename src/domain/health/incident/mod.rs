@@ -1,6 +1,7 @@
 //! Groups findings by their cause. The incident of a [`Fault`] has the findings that show it or that it explains, counts
 //! its messages, and ends with a recovery. Any other finding is an incident of its own. [`grouping`] has the rules.
 
+pub mod attention;
 pub mod cause;
 pub mod effect;
 pub mod fault;
@@ -9,12 +10,13 @@ mod recovery;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use self::attention::PendingDecisions;
 use self::cause::{Cause, CauseKind};
 use self::fault::{Fault, FaultSign};
 use super::alert::plain_name;
@@ -23,6 +25,9 @@ use super::{FindingCode, Level};
 
 /// A consumer has subscribed again this long after the database or the broker is back.
 const RESUBSCRIBED_WITHIN: TimeDelta = TimeDelta::minutes(1);
+
+/// The record of a channel's doubt names at most this many messages, because each evaluation rewrites it.
+pub const MAX_NAMED_MESSAGES: usize = 1000;
 
 /// How many messages a queue held, and when.
 pub type QueueBacklog = (u64, DateTime<Utc>);
@@ -56,8 +61,16 @@ pub struct Incident {
     pub findings: Vec<IncidentFinding>,
     /// The findings that outlasted it.
     pub remaining: Vec<FindingKey>,
-    /// What is posted. Empty if another post has covered the incident.
+    /// What is posted. Empty if another post has covered the incident, or if it needs no [`attention`].
     pub changes: Vec<IncidentChange>,
+    /// The decisions that were pending at the last post about its messages.
+    pub reported: Option<PendingDecisions>,
+    /// The messages of a [`Fault::Doubt`]. Once they are settled, their rows no longer show that they were in doubt.
+    #[serde(default)]
+    pub messages: BTreeSet<Uuid>,
+    /// The HTTP and SMTP requests that a database outage refused. Their messages have no row.
+    #[serde(default)]
+    pub refused_requests: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +144,9 @@ impl Incident {
             findings: Vec::new(),
             remaining: Vec::new(),
             changes: Vec::new(),
+            reported: None,
+            messages: BTreeSet::new(),
+            refused_requests: 0,
         }
     }
 
@@ -195,6 +211,11 @@ impl Incident {
     #[must_use]
     pub fn is_group(&self) -> bool {
         self.fault().is_some()
+    }
+
+    #[must_use]
+    pub const fn is_channel_doubt(&self) -> bool {
+        matches!(self.fault, Some(Fault::Doubt { .. }))
     }
 
     fn is_shown_by(&self, sign: &FaultSign) -> bool {
@@ -263,14 +284,15 @@ impl Incident {
         });
     }
 
-    /// A fault keeps its highest level: its backlog comes and goes, and must not page each time.
+    /// A fault keeps its highest level: its backlog comes and goes, and must not page each time. A channel's doubt can
+    /// last for weeks, so it falls back to a warning, from which it can page again.
     fn set_level(&mut self, level: Level, now: DateTime<Utc>) {
         // The most urgent level sorts first.
         let event = if level < self.level && self.changes.is_empty() {
             FindingEvent::Began
         } else if level < self.level {
             FindingEvent::Escalated
-        } else if level > self.level && !self.is_group() {
+        } else if level > self.level && (!self.is_group() || self.is_channel_doubt()) {
             FindingEvent::Downgraded
         } else {
             return;
@@ -283,6 +305,11 @@ impl Incident {
         self.cause = sign.cause.clone().or(self.cause.take());
         self.count = self.count.max(sign.count);
         self.failed_at = self.failed_at.max(sign.failed_at);
+        for id in &sign.messages {
+            if self.messages.len() < MAX_NAMED_MESSAGES {
+                self.messages.insert(*id);
+            }
+        }
         for name in &sign.channels {
             self.channels.entry(name.clone()).or_default();
         }

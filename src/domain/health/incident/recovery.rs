@@ -51,12 +51,18 @@ impl Evaluation {
             return;
         };
         incident.ended_at = Some(at);
+        let is_database = incident.fault() == Some(Fault::Database);
+        // A gap has its own incident, but the end of the outage that left it must not read as if all were well.
         let remaining = records
             .iter()
-            .filter(|it| incident.has_finding(it.id) && self.findings.contains_key(&it.key));
+            .filter(|it| {
+                incident.has_finding(it.id)
+                    || is_database && it.key.code == FindingCode::LedgerGap.as_str()
+            })
+            .filter(|it| self.findings.contains_key(&it.key));
         incident.remaining = remaining.map(|record| record.key.clone()).collect();
         // The processes have posted the beginning of a database outage by themselves.
-        if !incident.changes.is_empty() || incident.fault() == Some(Fault::Database) {
+        if !incident.changes.is_empty() || is_database {
             incident.record(event, now);
         }
     }
@@ -141,6 +147,7 @@ impl Evaluation {
             // The findings that show these last until their own test of recovery passes.
             Fault::Route { .. }
             | Fault::Crash { .. }
+            | Fault::Doubt { .. }
             | Fault::Intake { .. }
             | Fault::Database
             | Fault::Broker => Recovery::Proven,

@@ -14,7 +14,8 @@ const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
 /// Each word is a finding, as `CODE/CHANNEL/PROVIDER` with `!` if it is critical, or a fact: `failing`, `accepted` and
 /// `blamed` about `twilio`, which serves `sms`, `database`, `older` or `acknowledged`. `>NAME` says that the last
-/// finding shows that route (`*` is all of them) or crash, with `?` while it is pending.
+/// finding shows that route (`*` is all of them) or crash, with `?` while it is pending. `>sms` after `in_doubt` or `parked`
+/// is the channel's doubt. `notable` and `decisions=COUNT@MINUTE` describe the last sign, and `0.7.0` is a running process.
 fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
     let (mut evaluation, mut twilio) = (Evaluation::default(), ProviderState::default());
     twilio
@@ -28,6 +29,20 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
             "blamed" => twilio.refused_at = Some(now),
             "database" => evaluation.database_failed_at = Some(START),
             "older" => evaluation.has_older_process = true,
+            "0.7.0" => evaluation.posts_all_doubt = true,
+            "refused" => evaluation.refused_requests = 15,
+            "unexamined" => evaluation.signs.last_mut().unwrap().decisions = None,
+            "notable" => evaluation.signs.last_mut().unwrap().is_notable = true,
+            _ if word.starts_with("decisions=") => {
+                let (count, minute) = word
+                    .trim_start_matches("decisions=")
+                    .split_once('@')
+                    .unwrap();
+                evaluation.signs.last_mut().unwrap().decisions = Some(PendingDecisions {
+                    count: count.parse().unwrap(),
+                    requested_at: Some(START + TimeDelta::minutes(minute.parse().unwrap())),
+                });
+            }
             "acknowledged" => evaluation.acknowledgements.push(Acknowledgement {
                 code: FindingCode::Undelivered,
                 channel: Some("sms".into()),
@@ -45,6 +60,7 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
                         destination: Some(name).filter(|it| it != "*"),
                     },
                     "quarantined" => Fault::Intake { channel: name },
+                    _ if name == "sms" => Fault::Doubt { channel: name },
                     _ => Fault::Crash { process: name },
                 };
                 evaluation.signs.push(FaultSign {
@@ -130,7 +146,7 @@ fn describe(incident: &Incident) -> String {
 #[track_caller]
 fn check(steps: &[(i64, &str)], expected: &[&str]) {
     assert_eq!(
-        Vec::from_iter(play(steps, 60).0.iter().map(describe)),
+        Vec::from_iter(play(steps, 200).0.iter().map(describe)),
         expected
     );
 }
@@ -348,21 +364,161 @@ fn acknowledging_another_finding_does_not_hide_a_recovery() {
 }
 
 #[test]
-fn a_crash_is_silent_while_pending_and_lasts_while_its_messages_are_parked() {
-    check(&[(1, "in_doubt/sms >a?"), (5, "")], &[]);
+fn a_crash_lasts_while_its_messages_are_parked() {
     check(
         &[
-            (1, "in_doubt/sms >a?"),
-            (6, "in_doubt/sms >a"),
-            (31, "parked/sms >a"),
-            (40, "parked/sms >a >b"),
-            (50, "parked/sms >b"),
+            (1, "in_doubt/sms >a"),
+            (31, "parked/sms >a decisions=1@31"),
+            (40, "parked/sms >a decisions=1@31 >b decisions=1@40"),
+            (50, "parked/sms >b decisions=1@40"),
         ],
         &[
-            "in_doubt from 1, with 2: began warning 6, ended warning 55",
+            "in_doubt from 1, with 2: began warning 31, ended warning 55",
             "in_doubt from 31, with 1: began warning 40",
         ],
     );
+}
+
+#[test]
+fn a_crash_without_a_finding_is_recorded_and_is_posted_only_if_it_is_notable() {
+    check(&[(1, ">a"), (3, "")], &["in_doubt from 1, with 0:"]);
+    check(
+        &[(1, ">a"), (3, ">a notable"), (5, "")],
+        &["in_doubt from 1, with 0: began warning 3, ended warning 10"],
+    );
+}
+
+const PARKED: &str = "parked/sms/twilio >sms";
+
+#[test]
+fn a_channels_doubt_is_one_incident_that_is_posted_when_it_needs_attention() {
+    for (later, changes) in [
+        (&[][..], ""),
+        (&[(60, "notable")], " began warning 60"),
+        (
+            &[(30, "decisions=1@15"), (60, "decisions=1@15 notable")],
+            " began warning 30",
+        ),
+        (
+            &[(30, "decisions=1@15"), (40, ""), (50, "decisions=1@10")],
+            " began warning 30, began warning 90",
+        ),
+        (
+            &[
+                (30, "decisions=1@15"),
+                (40, "unexamined"),
+                (50, "decisions=1@15"),
+            ],
+            " began warning 30",
+        ),
+        // The first decision does not wait for an hour to pass.
+        (
+            &[(60, "notable"), (65, "decisions=1@15")],
+            " began warning 60, began warning 65",
+        ),
+        (
+            &[(30, "decisions=1@15"), (40, "decisions=2@15")],
+            " began warning 30, began warning 90",
+        ),
+        (
+            &[(30, "decisions=5@15"), (99, "decisions=1@99")],
+            " began warning 30, began warning 99",
+        ),
+        (
+            &[(30, "decisions=5@15"), (40, "decisions=4@15")],
+            " began warning 30",
+        ),
+    ] {
+        let later = Vec::from_iter(
+            later
+                .iter()
+                .map(|it: &(i64, &str)| (it.0, format!("{PARKED} {}", it.1))),
+        );
+        let mut steps = vec![(5, "in_doubt/sms >sms"), (15, PARKED)];
+        steps.extend(
+            later
+                .iter()
+                .map(|(minute, words)| (*minute, words.as_str())),
+        );
+        steps.push((190, ""));
+        let end = if changes.is_empty() {
+            ""
+        } else {
+            ", ended warning 195"
+        };
+        check(
+            &steps,
+            &[&format!("in_doubt from 5, with 2:{changes}{end}")],
+        );
+    }
+}
+
+#[test]
+fn a_channels_doubt_pages_whenever_it_becomes_critical_but_not_with_a_reminder() {
+    let critical = "parked/sms/twilio! >sms";
+    let steps = [
+        (1, critical),
+        (10, PARKED),
+        (20, "parked/sms/twilio >sms decisions=1@1"),
+        (30, critical),
+    ];
+    check(
+        &steps,
+        &[
+            "in_doubt from 1, with 1: began critical 2, downgraded warning 15, began warning 20, escalated critical 30",
+        ],
+    );
+    let page = play(&steps, 30).0[0].next_alert(2, Level::Critical, START);
+    assert_eq!(page.map(|(index, _)| index), Some(3));
+}
+
+#[test]
+fn an_outage_takes_over_its_doubt_and_only_later_decisions_are_posted_again() {
+    check(
+        &[
+            (10, "failing in_doubt/sms >sms"),
+            (14, &format!("{DOWN} in_doubt/sms >sms")),
+            (20, &format!("accepted {PARKED} decisions=3@20")),
+            (70, &format!("{PARKED} decisions=3@20 notable")),
+            (90, &format!("{PARKED} decisions=4@90")),
+        ],
+        &[
+            "provider_unavailable from 10, with 3: began critical 15, ended critical 25",
+            "in_doubt from 20, with 1: began warning 90",
+        ],
+    );
+}
+
+#[test]
+fn beside_0_7_0_doubt_is_posted_by_finding_and_not_again_after_the_upgrade() {
+    check(
+        &[
+            (1, "0.7.0 in_doubt/sms >sms"),
+            (10, &format!("0.7.0 {PARKED} decisions=1@10")),
+            (30, &format!("{PARKED} decisions=1@10")),
+        ],
+        &[
+            "in_doubt from 1, with 1: began warning 2, ended warning 15",
+            "in_doubt from 10, with 1: began warning 11",
+        ],
+    );
+    check(
+        &[(1, "0.7.0 in_doubt/sms >a?"), (6, "0.7.0 in_doubt/sms >a")],
+        &["in_doubt from 1, with 1: began warning 6"],
+    );
+}
+
+#[test]
+fn a_database_outage_adds_up_its_refused_requests_and_names_the_gap_that_it_left() {
+    let steps = [
+        (1, "refused"),
+        (5, "database refused"),
+        (6, "refused"),
+        (7, "ledger_gap/sms"),
+    ];
+    let outage = play(&steps, 20).0.remove(0);
+    assert_eq!(outage.refused_requests, 30);
+    assert_eq!(outage.remaining[0].code, "ledger_gap");
 }
 
 #[test]

@@ -1,14 +1,16 @@
-//! What the chat is told when a worker is killed, and when it loses the database or the broker.
+//! What the chat is told when a worker is killed, when a response is lost, and when a worker loses the database or the broker.
 
 use std::time::Duration;
 
 use chrono::Utc;
 use nuncio::domain::phase::Phase;
-use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 
 use super::shop::{stable, wait_for};
-use crate::harness::{Channel, Config, Flow, Proxy, Supports, World, body, wait_until};
+use crate::harness::{
+    Channel, Config, Flow, Proxy, Supports, World, body, reqwest_client, wait_until,
+};
 use crate::ops::alerts::{Chat, age};
 use crate::ops::health::harness;
 
@@ -24,8 +26,12 @@ impl Site {
     }
 
     async fn with(supports: Supports) -> Self {
+        Self::with_policy(AtMostOnce, supports).await
+    }
+
+    async fn with_policy(policy: Policy, supports: Supports) -> Self {
         let (world, chat) = tokio::join!(World::with_short_intervals(), Chat::serve());
-        let mut channel = Channel::new("sms", AtMostOnce, supports)
+        let mut channel = Channel::new("sms", policy, supports)
             .timeouts("200s", "300s")
             .with_punctual_log();
         (channel.settle, channel.retention) = ("30m".into(), "24h".into());
@@ -103,14 +109,14 @@ impl Site {
         .await;
     }
 
-    /// Lets an hour pass, once the resolver waits for the log.
+    /// Lets 35 minutes pass, once the resolver waits for the log.
     async fn pass_settle_time(&self) {
         wait_for(
             &self.world,
             "select count(*) = 2 from entry where due_at > now() + interval '10 min'",
         )
         .await;
-        self.world.advance_time(Duration::from_secs(3600)).await;
+        self.world.advance_time(Duration::from_secs(2100)).await;
     }
 
     /// Waits until both messages have this phase, and `in_doubt` has ended.
@@ -214,17 +220,13 @@ async fn what_a_crash_leaves_in_doubt_and_then_parked_is_one_incident() {
     let site = Site::with(Supports::FuzzyLookup).await;
     let _resolver = site.world.start_with_roles(&site.config, "resolver").await;
     site.crash_into_doubt().await;
-    site.execute(
-        "update lost_claim set at = at - interval '6 min';
-        update process set seen_at = seen_at - interval '6 min' where id in (select process from lost_claim)",
-    ).await;
-    let post = site.post_with("died with 2 messages in flight").await;
-    assert!(post.contains("2 messages still wait"), "{post}");
+    assert_eq!(site.doubt_incidents().await, [r#"["in_doubt"][]"#]);
     // A log by recipient is read twice, a settle time apart.
     for _ in 0..2 {
         site.pass_settle_time().await;
     }
     site.wait_until_settled(Phase::Parked).await;
+    site.post_with("died with 2 messages in flight").await;
     assert_eq!(
         site.doubt_incidents().await,
         [r#"["in_doubt", "parked"]["began"]"#]
@@ -233,15 +235,93 @@ async fn what_a_crash_leaves_in_doubt_and_then_parked_is_one_incident() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crash_that_the_resolver_settles_stays_silent() {
+async fn a_crash_that_the_resolver_settles_is_recorded_but_not_posted() {
     let site = Site::with(Supports::Lookup).await;
     let _resolver = site.world.start_with_roles(&site.config, "resolver").await;
     site.crash_into_doubt().await;
     let _worker = site.world.start_with_roles(&site.config, "worker").await;
     site.pass_settle_time().await;
     site.wait_until_settled(Phase::Sent).await;
-    assert_eq!(site.doubt_incidents().await, [""; 0]);
+    assert_eq!(site.doubt_incidents().await, [r#"["in_doubt"][]"#]);
     assert_eq!(site.received().await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crash_that_leaves_no_finding_is_posted_with_its_possible_duplicates() {
+    let site = Site::with_policy(AtLeastOnce, Supports::Nothing).await;
+    site.crash_with(&["a", "b"], Fault::Hang).await;
+    let _worker = site.world.start(&site.config).await;
+    site.world.wait_until_terminal(2).await;
+    site.execute(
+        "update lost_claim set at = at - interval '1 min';
+        update process set seen_at = seen_at - interval '1 min' where id in (select process from lost_claim)",
+    ).await;
+    let post = site.post_with("died with 2 messages in flight").await;
+    assert!(post.contains("may have arrived twice"), "{post}");
+    site.post_with("none is left").await;
+    assert_eq!(site.doubt_incidents().await, [r#"[]["began", "ended"]"#]);
+    assert_eq!(site.received().await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channels_incident_has_only_the_parked_messages_that_belong_to_no_crash() {
+    let site = Site::new().await;
+    let world = &site.world;
+    site.crash_with(&["crashed"], Fault::Hang).await;
+    let _worker = world.start(&site.config).await;
+    site.post_with("a worker died").await;
+    let script = [(World::reference("sms", "offer"), vec![Fault::AcceptThen502])];
+    world.sandbox.script(script).await;
+    world
+        .publisher(&site.config)
+        .await
+        .send("sms", "offer")
+        .await;
+    let post = site.post_with("messages on sms have been in doubt").await;
+    assert!(post.contains("1 message is parked"), "{post}");
+
+    let open = harness(world).ledger.open_incidents().await.unwrap();
+    let id = open.iter().find(|it| !it.messages.is_empty()).unwrap().id;
+    let close =
+        format!("resolve --incident {id}:parked --close --reason test --by ann --yes --expect 1");
+    let exit = world
+        .nuncio(&site.config, &Vec::from_iter(close.split(' ')))
+        .await;
+    assert_eq!(exit.code, Some(0), "{exit:?}");
+    let post = site.post_with("RESOLVED: messages on sms").await;
+    assert!(post.contains("left to settle. 1 message"), "{post}");
+    assert_eq!(site.doubt_incidents().await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_a_database_outage_counts_the_refused_requests_to_send() {
+    let site = Site::new().await;
+    let proxy = Proxy::for_postgres(&site.world.database.url).await;
+    let mut config = site.config.clone().database_via(proxy.address);
+    config.end += "[intake]\nlisten = '127.0.0.1:0'\n";
+    let mut worker = site.world.start_with_roles(&config, "worker,intake").await;
+    let line = worker.wait_for_log("listening for notifications").await;
+    let address = line.split_once("address=").unwrap().1.trim();
+    let (client, url) = (
+        reqwest_client(),
+        format!("http://{address}/v1/notifications"),
+    );
+    proxy.set_flow(Flow::Refuse);
+    proxy.cut();
+    site.post_with("cannot write to the database").await;
+    let post = |key: &str| {
+        let request = client.post(&url).header("Content-Type", "application/json");
+        request.body(body("sms", key).to_string()).send()
+    };
+    let query = client.get(format!("{url}?channel=sms&key=a")).send();
+    let (first, second, query) = tokio::join!(post("a"), post("b"), query);
+    assert_eq!(
+        [first, second, query].map(|it| it.unwrap().status().as_u16()),
+        [503; 3]
+    );
+    proxy.set_flow(Flow::Pass);
+    let post = site.post_with("the database is back").await;
+    assert!(post.contains(" 2 requests were refused"), "{post}");
 }
 
 const COST: &str = "3 messages were sent late, and 1 expired.";
