@@ -93,7 +93,7 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
         .unwrap_or_default()
     {
         report.warnings.push(format!(
-            "the log of {} does not show messages that it accepted: see `nuncio list --stuck`",
+            "the log of {} does not show messages that it accepted: see `nuncio status`",
             missing.provider
         ));
     }

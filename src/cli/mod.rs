@@ -536,6 +536,22 @@ mod tests {
     }
 
     #[test]
+    fn the_short_help_of_resolve_has_examples_and_only_common_options() {
+        let [short, long] = ["-h", "--help"].map(|flag| {
+            let help = program().try_get_matches_from(["nuncio", "resolve", flag]);
+            help.expect_err("the help").to_string()
+        });
+        assert!(
+            short.contains("Examples:") && short.contains("--rest <WHAT>"),
+            "{short}"
+        );
+        assert!(
+            !short.contains("--proof-zone") && long.contains("--proof-zone"),
+            "{short}"
+        );
+    }
+
+    #[test]
     fn the_help_has_each_command_in_one_of_its_groups() {
         let cli = program();
         cli.clone().debug_assert();

@@ -456,9 +456,36 @@ mod tests {
     use super::*;
     use crate::broker::queue_depth::QueueDepth;
     use crate::domain::health::Level::{Critical, Warning};
+    use crate::domain::health::incident::{Incident, IncidentFinding};
     use crate::ledger::unsent::missing_template::MissingTemplate;
     use crate::ledger::unsent::unsendable::UnsendableRun;
+    use crate::ops::next_step::leading_for_post;
     use crate::ops::status::queues::ChannelQueues;
+
+    #[test]
+    fn a_post_takes_no_command_that_names_a_domain_or_a_number() {
+        for (command, is_posted) in [
+            (
+                "nuncio list --country FR --ended-since 2026-02-11T04:12Z",
+                true,
+            ),
+            ("nuncio list --domain ann.example", false),
+            ("nuncio block add +4477009", false),
+        ] {
+            let finding = HealthFinding::new(
+                FindingCode::Undelivered,
+                ["", "", command].map(str::to_owned),
+            );
+            let (id, key) = (uuid::Uuid::nil(), finding.key());
+            let mut incident = Incident::new(id, key.clone(), Warning, DateTime::UNIX_EPOCH);
+            incident.findings.push(IncidentFinding { id, key });
+            assert_eq!(
+                leading_for_post(&incident, &[finding]).is_some(),
+                is_posted,
+                "{command}"
+            );
+        }
+    }
 
     #[test]
     fn set_aside_messages_are_critical_above_64_on_a_channel_or_from_five_with_none_sent_since() {

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::harness::{SECRET, TO, mask_times, notification, on_a_fresh_ledger, try_args};
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Supports, World};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 /// Removes times, table rules and column padding, whose widths depend on the times.
 fn normalize(text: &str) -> String {
@@ -41,8 +41,9 @@ fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
 
         WARNING: 2 parked on sms
         2 notifications parked for your decision, in doubt since TIME (SPAN): no complete response within the request timeout.
-        Next: nuncio list --phase parked --channel sms --provider gateway --cause timeout
-        See runbook.md#task-settle-a-parked-notification
+        Next: Get an export of the log from gateway, and decide from that. nuncio cannot find out by itself what was sent.
+        nuncio resolve --channel sms --provider gateway --proof-file FILE --rest resend --reason TEXT
+        See runbook.md#task-messages-are-stuck-in-sending
 
         LAST DAY SENT WAITING WAITING TOO LONG STOPPED ON PURPOSE LOST REFUSED AT INTAKE
         sms ? 1 3 ? ? 0
@@ -68,6 +69,23 @@ fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
     });
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn status_says_that_all_is_well_only_while_a_process_runs() {
+    let world = World::with_short_intervals().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+    let worker = world.start(&config).await;
+    wait_until("all is well", async || {
+        let ended = world.nuncio(&config, &["status", "--exit-code"]).await;
+        (ended.code == Some(0) && ended.stdout == "All is well.\n").then_some(())
+    })
+    .await;
+    worker.stop().await;
+    let ended = world.nuncio(&config, &["status"]).await;
+    assert!(ended.stdout.starts_with("UNKNOWN: no process"), "{ended:?}");
+}
+
 #[test]
 fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
     on_a_fresh_ledger(async |h| {
@@ -84,13 +102,13 @@ fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
         insta::assert_snapshot!(normalize(&h.list(&["--stuck"]).await), @r"
         WARNING: gateway has rejected the credentials (401) since TIME
         WARNING: Provider gateway is unavailable
-        Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Next: test with one message in SPAN.
+        Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Recovery: test with one message in SPAN.
         Next: nuncio providers try gateway
         See runbook.md#task-a-provider-is-unavailable
 
         WARNING: late has timed out since TIME
         WARNING: Provider late is unavailable
-        Provider late has been unavailable since TIME (SPAN): requests keep failing (last: timeout). Next: test with the next message.
+        Provider late has been unavailable since TIME (SPAN): requests keep failing (last: timeout). Recovery: test with the next message.
         Next: nuncio providers try late
         See runbook.md#task-a-provider-is-unavailable
 
@@ -99,7 +117,7 @@ fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
         let json: Value = serde_json::from_str(&h.list(&["--json"]).await).unwrap();
         assert_eq!(json["closed_providers"][0]["cause"], "account_refused");
         let (_, explanation) = h.explain(&["waits"]).await;
-        insta::assert_snapshot!(lines_with(&explanation, "Provider gateway"), @"Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Next: test with one message in SPAN.");
+        insta::assert_snapshot!(lines_with(&explanation, "Provider gateway"), @"Provider gateway has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL. Recovery: test with one message in SPAN.");
     });
 }
 

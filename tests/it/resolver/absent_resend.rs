@@ -126,6 +126,27 @@ impl Campaign {
         (row.phase, row.possible_duplicates, copies.count())
     }
 
+    /// The next step of `nuncio status`, as if a resolver were running and had just checked everything.
+    async fn next_step(&self) -> Value {
+        execute(
+            &self.world,
+            "update entry set due_at = now() + interval '1 hour' where doubt_since is not null and phase = 'sending';
+            insert into process (id, host, pid, version, roles, started_at, seen_at)
+            values ('resolver', 'web-1', 1, '0.7.0', 'resolver', now(), now() + interval '1 hour') on conflict do nothing",
+        )
+        .await;
+        let ended = self
+            .world
+            .nuncio(&self.config(), &["status", "--json"])
+            .await;
+        let status: Value = serde_json::from_str(&ended.stdout).unwrap();
+        let mut incidents = status["incidents"].as_array().unwrap().iter();
+        incidents
+            .find(|it| it["code"] == "in_doubt")
+            .expect(&ended.stdout)["next_step"]
+            .clone()
+    }
+
     async fn absent_keys(&self) -> Vec<String> {
         let sql = "select key from entry join provider_request on notification_id = id where absent_at is not null order by key";
         sqlx::query_scalar(sql)
@@ -184,6 +205,72 @@ async fn age_ledger(world: &World, minutes: i64) {
 }
 
 const NONE: [&str; 0] = [];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_step_says_who_decides_from_the_log_and_its_command_works() {
+    let mut campaign = Campaign::with_lost(&["lost"]).await;
+    campaign.advance(6).await;
+    assert_eq!(campaign.next_step().await["kind"], "wait");
+    campaign.advance(10).await;
+    let unproven = campaign.next_step().await.to_string();
+    assert!(
+        unproven.contains("cannot be proved current") && !unproven.contains("--proof-complete"),
+        "{unproven}"
+    );
+    campaign.send(&["control"]).await;
+    assert_eq!(campaign.next_step().await["needs_operator"], false);
+
+    campaign.settings = "account_sid = 'AC1'".into();
+    let step = campaign.next_step().await;
+    let command = step["command"]
+        .as_str()
+        .unwrap()
+        .replace("--reason TEXT", "--expect 1");
+    campaign
+        .operate(command.strip_prefix("nuncio ").unwrap())
+        .await;
+    campaign.send(&[]).await;
+    assert_eq!(campaign.outcome("lost").await, (Sent, 1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trust_is_offered_only_for_a_settled_log_with_no_later_acceptance() {
+    let campaign = Campaign::with_lost(&["lost"]).await;
+    let preview = async |flag: &str| {
+        let line = format!(
+            "resolve --channel sms --proof-listing --rest resend --reason test --by ann --dry-run {flag}"
+        );
+        campaign
+            .world
+            .nuncio(&campaign.config(), &Vec::from_iter(line.split_whitespace()))
+            .await
+            .stdout
+    };
+    let early = preview("").await;
+    assert!(
+        early.contains("once it has settled") && !early.contains("--proof-complete"),
+        "{early}"
+    );
+    campaign.advance(16).await;
+    let settled = preview("").await;
+    assert!(
+        settled.contains("cannot be proved current") && settled.contains("add --proof-complete"),
+        "{settled}"
+    );
+    let trusted = preview("--proof-complete").await;
+    assert!(
+        trusted.contains("1 to resend") && trusted.contains("if it is behind"),
+        "{trusted}"
+    );
+
+    campaign.send(&["control"]).await;
+    campaign.fake.state().accepted.clear();
+    let behind = preview("").await;
+    assert!(
+        behind.contains("It may be behind") && !behind.contains("--proof-complete"),
+        "{behind}"
+    );
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn running_workers_resend_a_lost_text_once_the_log_has_settled() {
