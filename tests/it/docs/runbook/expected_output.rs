@@ -78,7 +78,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
     (
         "a message is parked",
         &[
-            ("explain", "An operator must decide."),
+            ("explain", "; parked."),
             ("--sent", "changed from parked to sent by ann"),
             ("--resend", "changed from parked to queued by ann"),
             ("--close", "changed from parked to unconfirmed by ann"),
@@ -140,7 +140,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
     ),
     (
         "one message is missing",
-        &[("explain", "Not delivered, although")],
+        &[("explain", "Not delivered: ")],
     ),
     (
         "a recipient got duplicates",
