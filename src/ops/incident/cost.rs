@@ -130,7 +130,7 @@ impl IncidentCost {
         self.sentence(parts.collect(), "No messages wait.")
     }
 
-    /// "16 messages were sent late, 11 expired, and 2 may have arrived twice."
+    /// "16 messages were sent late, 11 were lost (expired), and 2 may have arrived twice."
     pub(crate) fn describe(&self) -> String {
         let counts = Effect::ALL
             .into_iter()
@@ -174,32 +174,42 @@ impl IncidentCost {
     }
 }
 
-/// The label, and what a sentence says of one message and of many. It omits what is no loss.
+/// The label, and what a sentence says of one message and of many. It omits what is no loss. An effect that is part of
+/// one [`Count`](crate::domain::stats::Count) is named after it.
 const fn wording(effect: Effect) -> (&'static str, Option<[&'static str; 2]>) {
     match effect {
         Effect::Waiting => ("Waiting", Some(["still waits", "still wait"])),
         Effect::Late => ("Sent late", Some(["was sent late", "were sent late"])),
-        Effect::Expired => ("Expired", Some(["expired"; 2])),
-        Effect::Failed => ("Failed", Some(["failed"; 2])),
+        Effect::Expired => (
+            "Lost: expired",
+            Some(["was lost (expired)", "were lost (expired)"]),
+        ),
+        Effect::Failed => (
+            "Lost: failed",
+            Some(["was lost (failed)", "were lost (failed)"]),
+        ),
         Effect::Undelivered => (
-            "Undelivered",
+            "Not delivered",
             Some(["was not delivered", "were not delivered"]),
         ),
-        Effect::Parked => ("Parked", Some(["is parked", "are parked"])),
-        Effect::Unconfirmed => ("Ended in doubt", Some(["ended in doubt"; 2])),
+        Effect::Parked => (
+            "Waiting too long: parked",
+            Some(["is parked", "are parked"]),
+        ),
+        Effect::Unconfirmed => ("May have been sent", Some(["may have been sent"; 2])),
         Effect::Duplicate => (
             "May have arrived twice",
             Some(["may have arrived twice"; 2]),
         ),
         Effect::Refused => (
-            "Refused",
+            "Refused or undeliverable",
             Some([
                 "was refused or undeliverable",
                 "were refused or undeliverable",
             ]),
         ),
-        Effect::Cancelled => ("Cancelled", None),
-        Effect::Overtaken => ("Overtaken", None),
+        Effect::Cancelled => ("Stopped on purpose: cancelled", None),
+        Effect::Overtaken => ("Stopped on purpose: replaced", None),
     }
 }
 

@@ -308,7 +308,7 @@ fn rate(finding: &RateFinding<'_>, now: DateTime<Utc>) -> HealthFinding {
             ),
         ],
         _ => [
-            format!("{share} undelivered on {route}"),
+            format!("{share} not delivered on {route}"),
             format!("Provider {provider} reported {counts} sent {period} as undelivered."),
             list("--delivery undelivered"),
         ],

@@ -83,7 +83,7 @@ fn unsent(outcomes: &ChannelOutcomes, since: DateTime<Utc>, period: &str) -> Opt
         causes.push(format!("{} had other causes", number(others)));
     }
     let text = [
-        format!("{} ended unsent or unconfirmed on {channel}", number(count)),
+        format!("{} lost on {channel}", number(count)),
         format!(
             "That is {} of {} messages {period}: {}.",
             percent(count, total),

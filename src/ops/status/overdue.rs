@@ -122,7 +122,10 @@ impl StatusSnapshot {
             }
         };
         let text = [
-            format!("{} overdue in RabbitMQ on {channel}", number(depth)),
+            format!(
+                "{} waiting too long in RabbitMQ on {channel}",
+                number(depth)
+            ),
             details,
             format!("nuncio stats --since 15m --channel {channel} --by provider"),
         ];
@@ -157,7 +160,10 @@ fn overdue_in_ledger(counts: &ChannelCounts, pace: &Pace) -> Option<HealthFindin
         RichText::since(since, counts.now),
         format!(". {cause}")
     ];
-    let headline = format!("{} overdue on {channel}", notifications(counts.waiting));
+    let headline = format!(
+        "{} waiting too long on {channel}",
+        notifications(counts.waiting)
+    );
     let command = format!("nuncio list --phase due --channel {channel}");
     let finding = HealthFinding::with_times(Overdue, headline, details, command).rated(level);
     Some(finding.on_channel(channel, counts.waiting.unsigned_abs()))

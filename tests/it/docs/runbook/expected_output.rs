@@ -138,10 +138,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
             ("resolve", "changed from sending to unconfirmed by ann"),
         ],
     ),
-    (
-        "one message is missing",
-        &[("explain", "Not delivered: ")],
-    ),
+    ("one message is missing", &[("explain", "Not delivered: ")]),
     (
         "a recipient got duplicates",
         &[("--xlsx", "Wrote 3 notifications to proof.xlsx.")],

@@ -105,7 +105,7 @@ async fn a_revoked_key_pages_once_and_its_warnings_do_not() {
     assert_eq!(posts[0]["dedup_key"], posts[1]["dedup_key"]);
     insta::assert_snapshot!(stable(&posts), @r#"
     {"dedup_key":"nuncio-ID","event_action":"trigger","links":[],"payload":{"severity":"critical","source":"nuncio","summary":"nuncio CRITICAL: twilio has rejected the credentials (20003) since TIME UTC. 1 message waits on codes, and 1 on orders. Next: nuncio list --stuck"},"routing_key":"R0UT1NG"}
-    {"dedup_key":"nuncio-ID","event_action":"resolve","links":[],"payload":{"severity":"critical","source":"nuncio","summary":"nuncio RESOLVED: twilio is back after TIME. 1 message was sent late, and 1 expired. Next: nuncio findings"},"routing_key":"R0UT1NG"}
+    {"dedup_key":"nuncio-ID","event_action":"resolve","links":[],"payload":{"severity":"critical","source":"nuncio","summary":"nuncio RESOLVED: twilio is back after TIME. 1 message was sent late, and 1 was lost (expired). Next: nuncio findings"},"routing_key":"R0UT1NG"}
     "#);
 }
 

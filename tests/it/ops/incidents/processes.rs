@@ -211,7 +211,7 @@ async fn each_crash_is_one_incident_that_ends_when_none_of_its_messages_is_left(
     insta::assert_snapshot!(posts.join("\n"), @r#"
     "nuncio WARNING: a worker died with 3 messages in flight at TIME UTC. 3 messages are parked. Next: `nuncio list --stuck`"
     "nuncio WARNING: a worker died with 1 message in flight at TIME UTC. 1 message is parked. Next: `nuncio list --stuck`"
-    "nuncio RESOLVED: a worker died with 3 messages in flight, and none is left to settle. 3 messages ended in doubt. Still open: Notifications are parked. Next: `nuncio findings`"
+    "nuncio RESOLVED: a worker died with 3 messages in flight, and none is left to settle. 3 messages may have been sent. Still open: Notifications are parked. Next: `nuncio findings`"
     "#);
 }
 
@@ -324,7 +324,7 @@ async fn the_end_of_a_database_outage_counts_the_refused_requests_to_send() {
     assert!(post.contains(" 2 requests were refused"), "{post}");
 }
 
-const COST: &str = "3 messages were sent late, and 1 expired.";
+const COST: &str = "3 messages were sent late, and 1 was lost (expired).";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_database_outage_has_its_counts() {
