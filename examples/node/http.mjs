@@ -1,5 +1,7 @@
 // Posts a notification over HTTP, and exits once nuncio has stored it.
 
+const MAX_ATTEMPTS = 7
+
 const order = process.argv[2]
 const notification = {
   channel: 'sms-transactional',
@@ -9,7 +11,7 @@ const notification = {
 }
 
 for (let attempt = 1; ; attempt += 1) {
-  let wait = 1
+  let wait = 2 ** (attempt - 1)
   try {
     const response = await fetch(`${process.env.NUNCIO_URL}/v1/notifications`, {
       method: 'POST',
@@ -31,12 +33,12 @@ for (let attempt = 1; ; attempt += 1) {
       process.exitCode = 1
       break
     }
-    wait = Number(response.headers.get('Retry-After') ?? 1)
+    wait = Math.max(wait, Number(response.headers.get('Retry-After') ?? 0))
   } catch (error) {
     // The request may have arrived. The key makes a retry safe.
-    if (attempt === 5) throw error
+    if (attempt === MAX_ATTEMPTS) throw error
     console.error('retrying after', error.message)
   }
-  if (attempt === 5) throw new Error('not posted')
+  if (attempt === MAX_ATTEMPTS) throw new Error('not posted')
   await new Promise((done) => { setTimeout(done, wait * 1000) })
 }

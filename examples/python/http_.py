@@ -5,8 +5,11 @@ import os
 import sys
 import time
 from datetime import datetime, timezone
-from urllib.error import HTTPError, URLError
+from http.client import HTTPException
+from urllib.error import HTTPError
 from urllib.request import Request, urlopen
+
+MAX_ATTEMPTS = 7
 
 order = sys.argv[1]
 notification = {
@@ -25,8 +28,8 @@ request = Request(
     },
 )
 
-for attempt in range(5):
-    wait = 1
+for attempt in range(1, MAX_ATTEMPTS + 1):
+    wait = 2 ** (attempt - 1)
     try:
         with urlopen(request, timeout=15) as response:
             result = json.load(response)
@@ -35,10 +38,10 @@ for attempt in range(5):
     except HTTPError as error:
         if error.code not in (409, 429, 502, 503, 504):
             sys.exit(f"refused: {error.read().decode()}")
-        wait = int(error.headers.get("Retry-After", 1))
-    except (URLError, TimeoutError) as error:
+        wait = max(wait, int(error.headers.get("Retry-After", 0)))
+    except (OSError, HTTPException) as error:
         # The request may have arrived. The key makes a retry safe.
         print(f"retrying after {error!r}", file=sys.stderr)
+    if attempt == MAX_ATTEMPTS:
+        sys.exit("not posted")
     time.sleep(wait)
-else:
-    sys.exit("not posted")

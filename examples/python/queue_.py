@@ -1,50 +1,52 @@
-"""Publishes a notification to RabbitMQ, and returns once the broker has confirmed it."""
+"""Publishes a message to RabbitMQ, and exits once the broker has confirmed it."""
 
 import json
 import os
 import sys
+import time
 from datetime import datetime, timezone
 
 import pika
-from pika.exceptions import AMQPError, NackError, UnroutableError
+from pika.exceptions import UnroutableError
 
-order = sys.argv[1]
-notification = {
-    "key": f"order/{order}/shipped",
-    "to": "+442079460018",
-    "text": f"Your order {order} is on its way.",
-    # Tells nuncio the message's age, however long it waits in the queue.
-    "occurred_at": datetime.now(timezone.utc).isoformat(),
-}
+MAX_ATTEMPTS = 7
 
 
-def publish():
+def publish(message: dict[str, str]) -> None:
     with pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])) as connection:
         channel = connection.channel()
-        # Without confirms, the broker does not report whether it has the message.
-        channel.confirm_delivery()
+        channel.confirm_delivery()  # basic_publish now waits for the confirm
         channel.basic_publish(
             exchange=os.environ.get("NUNCIO_EXCHANGE", "nuncio"),
             routing_key="sms-transactional",
-            body=json.dumps(notification),
+            body=json.dumps(message),
             properties=pika.BasicProperties(
                 content_type="application/json",
                 delivery_mode=pika.DeliveryMode.Persistent,
             ),
-            # Without this, the broker also confirms unroutable messages.
-            mandatory=True,
+            mandatory=True,  # raises UnroutableError if no queue takes the message
         )
 
 
-for attempt in range(5):
+order = sys.argv[1]
+message = {
+    "key": f"order/{order}/shipped",
+    "to": "+442079460018",
+    "text": f"Your order {order} is on its way.",
+    "occurred_at": datetime.now(timezone.utc).isoformat(),  # when the order shipped
+}
+
+for attempt in range(1, MAX_ATTEMPTS + 1):
     try:
-        publish()
-        print(f"published {notification['key']}")
+        publish(message)
         break
     except UnroutableError:
         sys.exit("unroutable: has nuncio been started with a channel `sms-transactional`?")
-    except (AMQPError, NackError) as error:
-        # The message may have arrived anyway. The key makes a retry safe.
-        print(f"retrying after {error!r}", file=sys.stderr)
-else:
-    sys.exit("not published")
+    except Exception as error:  # pika's connection errors have no common base class
+        if attempt == MAX_ATTEMPTS:
+            raise
+        # The message may have arrived anyway. Its key makes a retry safe.
+        delay = 2 ** (attempt - 1)
+        print(f"retrying in {delay} s after {error!r}", file=sys.stderr)
+        time.sleep(delay)
+print(f"published {message['key']}")

@@ -34,6 +34,22 @@ pub fn pages() -> Vec<PathBuf> {
     pages
 }
 
+/// The contents of the page's code blocks in one language.
+pub fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let blocks = page.split("```").skip(1).step_by(2);
+    let blocks = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
+    blocks.collect()
+}
+
+/// `…` stands for omitted text.
+pub fn assert_quotes(quoted: &str, printed: &str) {
+    let mut rest = printed;
+    for part in quoted.split(['\n', '…']) {
+        let found = rest.split_once(part);
+        (_, rest) = found.unwrap_or_else(|| panic!("no {part:?} in:\n{printed}"));
+    }
+}
+
 /// The list items that begin with bold text, each with its continuation lines.
 fn items(page: &str) -> Vec<String> {
     let mut items: Vec<String> = Vec::new();

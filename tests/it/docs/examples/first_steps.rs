@@ -38,7 +38,7 @@ pub(super) async fn shell(directory: &Path, command: &str, variables: &[(&str, S
 }
 
 /// A generated configuration with the world's sandbox, exchange and queues.
-fn isolate(world: &World, generated: &str) -> Config {
+pub(super) fn isolate(world: &World, generated: &str) -> Config {
     let mut config = world.config();
     let mut text = generated.replace(SANDBOX, &world.sandbox.address.to_string());
     for name in generated

@@ -42,6 +42,18 @@ fn every_complete_configuration_in_the_guides_loads() {
     assert!(loaded > 12, "only {loaded} configurations");
 }
 
+/// TOML cannot extend an inline table, such as `intake = { … }`, with the table that `nuncio token` prints.
+#[test]
+fn a_token_can_be_appended_to_every_configuration() {
+    let inline =
+        Regex::new(r"(?m)^\s*(intake|console|tokens)(\.tokens)? *=").expect("a valid regex");
+    for path in pages().iter().filter_map(|path| path.to_str()) {
+        for block in blocks(page(path), "toml") {
+            assert!(!inline.is_match(block), "{path}:\n{block}");
+        }
+    }
+}
+
 #[test]
 fn the_concepts_define_every_phase_and_cause_of_doubt() {
     let concepts = page("docs/concepts.md");

@@ -6,6 +6,7 @@ mod guides;
 mod ledgers;
 mod move_an_application;
 mod production;
+mod rabbitmq;
 mod readme;
 mod rules;
 
@@ -13,21 +14,26 @@ use std::path::Path;
 
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use tokio::process::Command;
 
+use crate::docs::references::blocks;
 use crate::harness::tools;
-use crate::harness::{Channel, Supports, World};
+use crate::harness::{Channel, Proxy, Supports, World};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
 
-/// The contents of the page's code blocks in one language.
-fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
-    let blocks = page.split("```").skip(1).step_by(2);
-    let blocks = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
-    blocks.collect()
+/// The command that runs a Python or Node.js program.
+async fn interpreter(program: &Path) -> Command {
+    if program.extension().is_some_and(|it| it == "mjs") {
+        return tools::node(program).await;
+    }
+    let mut python = tools::python().await;
+    python.arg(program);
+    python
 }
 
 #[tokio::test]
-async fn each_example_sends_one_text_however_often_it_runs() {
+async fn each_example_sends_one_text_despite_a_cut_connection_and_a_second_run() {
     let world = World::new().await;
     let mut config = world.config().channel(Channel::new(
         "sms-transactional",
@@ -49,34 +55,36 @@ async fn each_example_sends_one_text_however_often_it_runs() {
     let (_, address) = line
         .split_once("address=")
         .expect("the log has the address");
+    let api = Proxy::for_address(address.trim().parse().expect("an address")).await;
+    let broker = Proxy::for_url(&world.broker.url).await;
+    let mut proxied = config.clone().broker_via(broker.address);
     let environment = [
-        ("AMQP_URL", world.broker.url.to_string()),
+        ("AMQP_URL", proxied.broker_url().to_string()),
         ("NUNCIO_EXCHANGE", config.exchange()),
-        ("NUNCIO_URL", format!("http://{}", address.trim())),
+        ("NUNCIO_URL", format!("http://{}", api.address)),
         ("DATABASE_URL", world.database.url.to_string()),
     ];
     let programs = [
-        "queue_.py",
-        "http_.py",
-        "outbox.py",
-        "queue.mjs",
-        "http.mjs",
-        "outbox.mjs",
+        ("python/queue_.py", Some(&broker)),
+        ("python/http_.py", Some(&api)),
+        ("python/outbox.py", None),
+        ("node/queue.mjs", Some(&broker)),
+        ("node/http.mjs", Some(&api)),
+        ("node/outbox.mjs", None),
     ];
-    for (order, name) in programs.iter().enumerate() {
-        let mut run = if name.ends_with(".mjs") {
-            tools::node(&Path::new(EXAMPLES).join("node").join(name)).await
-        } else {
-            let mut python = tools::python().await;
-            python.arg(Path::new(EXAMPLES).join("python").join(name));
-            python
-        };
+    for (order, (name, proxy)) in programs.iter().enumerate() {
+        if let Some(proxy) = proxy {
+            // The message arrives, but its confirmation is lost.
+            proxy.cut_after(&format!("order/{order}/shipped"));
+        }
+        let mut run = interpreter(&Path::new(EXAMPLES).join(name)).await;
         run.arg(order.to_string()).envs(environment.clone());
         for _ in 0..2 {
             let output = run.output().await.expect("an interpreter");
             assert!(output.status.success(), "{name}: {output:?}");
         }
     }
+    assert_eq!((broker.traps_fired(), api.traps_fired()), (2, 2));
     let rows = world.wait_until_terminal(programs.len()).await;
     assert!(
         rows.iter().all(|row| (row.phase, row.sends) == (Sent, 1)),

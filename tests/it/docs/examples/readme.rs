@@ -3,7 +3,7 @@
 use super::blocks;
 use super::first_steps::{directory, run_step, shell};
 use crate::dev::Dev;
-use crate::docs::references::page;
+use crate::docs::references::{assert_quotes, page};
 use crate::harness::{HttpClient, World, wait_until};
 
 /// The command of the page's `console` block, and the lines that it quotes from the output.
@@ -12,15 +12,6 @@ fn transcript(page: &str) -> (&str, &str) {
         .strip_prefix("$ ")
         .and_then(|block| block.split_once('\n'))
         .expect("a command and its output")
-}
-
-/// `…` stands for omitted text.
-fn assert_quotes(quoted: &str, printed: &str) {
-    let mut rest = printed;
-    for part in quoted.split(['\n', '…']) {
-        let found = rest.split_once(part);
-        (_, rest) = found.unwrap_or_else(|| panic!("no {part:?} in:\n{printed}"));
-    }
 }
 
 /// Runs a block of commands against `nuncio dev`.

@@ -12,6 +12,7 @@ mod maintenance;
 mod page;
 mod relay_log;
 mod rotation;
+mod stuck_guide;
 mod system;
 mod tasks;
 mod wrong_text;
