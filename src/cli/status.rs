@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use crate::domain::health::Level;
 use crate::ops::list::Listing;
 
 /// Show whether all is well, or what is wrong and what to do next.
@@ -30,28 +31,42 @@ pub(super) struct StatusArgs {
 
 /// The first line. What has not been checked never counts as well.
 pub(super) fn summary(listing: &Listing, health_problem: Option<String>) -> String {
-    let is_running = listing.status.processes.iter().any(|it| it.is_running());
+    let is_running = listing
+        .status
+        .processes
+        .iter()
+        .any(|it| it.is_running_worker());
     let problem = health_problem
-        .or((!is_running).then(|| "no process is running: start `nuncio run`.".to_owned()));
-    match (&listing.incidents[..], problem) {
-        ([first, others @ ..], _) => {
+        .or((!is_running).then(|| "no worker is running: start `nuncio run`.".to_owned()));
+    let mut steps = listing.incidents.iter().flat_map(|it| &it.next_step);
+    let needs_operator = steps.any(|it| it.needs_operator);
+    let is_critical = listing
+        .incidents
+        .iter()
+        .any(|it| it.level == Level::Critical);
+    if let Some(problem) = problem.filter(|_| !is_critical) {
+        return format!("UNKNOWN: {problem}\n");
+    }
+    match &listing.incidents[..] {
+        [first, others @ ..] => {
             let level = first.level.as_str().to_uppercase();
             let count = match others.len() {
                 0 => "1 incident".to_owned(),
                 others => format!("{} incidents", others + 1),
             };
-            let mut steps = listing.incidents.iter().flat_map(|it| &it.next_step);
-            let action = if steps.any(|it| it.needs_operator) {
+            let action = if needs_operator || !is_running {
                 "action needed"
             } else {
                 "no action needed"
             };
             format!("{level}: {} ({count}, {action})\n", first.title)
         }
-        ([], Some(problem)) => format!("UNKNOWN: {problem}\n"),
-        ([], None) if listing.rows.is_empty() && listing.overdue_rows.is_empty() => {
-            "All is well.\n".to_owned()
+        [] if !listing.rows.is_empty() || !listing.overdue_rows.is_empty() => {
+            "No incident is open, but some notifications are delayed.\n".to_owned()
         }
-        ([], None) => "No incident is open, but some notifications are delayed.\n".to_owned(),
+        [] if !listing.status.queues.unmeasured().is_empty() => {
+            "No incident is open, but dead letters could not be checked.\n".to_owned()
+        }
+        [] => "All is well.\n".to_owned(),
     }
 }

@@ -10,6 +10,8 @@ const AUTOMATIC_LISTINGS: TimeDelta = TimeDelta::minutes(15);
 /// What ends a doubt. Among several notifications, the outlook that sorts first is the next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outlook {
+    /// This configuration lacks its channel, so nothing can be predicted.
+    UnknownChannel,
     /// It may have been sent in a gap of the ledger, so no single log proves its absence.
     Restored,
     /// The response needs a rule.
@@ -49,8 +51,9 @@ pub struct DoubtState {
     pub cause: Option<Doubt>,
     /// The resolver's next check. `None` if it is parked.
     pub check_at: Option<DateTime<Utc>>,
+    pub is_channel_unknown: bool,
     pub is_in_gap: bool,
-    /// It has expired or was overtaken, or its content or its channel is gone.
+    /// It has expired or was overtaken, or its content is erased.
     pub is_outdated: bool,
     /// A replay, a lookup by reference or the policy may settle it even if it was not sent.
     pub is_resolvable: bool,
@@ -79,6 +82,7 @@ impl DoubtState {
     #[must_use]
     pub fn outlook(&self) -> Outlook {
         match self.without_operator() {
+            _ if self.is_channel_unknown => Outlook::UnknownChannel,
             None => self.for_operator(),
             Some(_) if !self.has_resolver => Outlook::NoResolver,
             Some(outlook) => outlook,
@@ -183,6 +187,7 @@ mod tests {
             (DoubtState { is_outdated: true, ..parked }, NotResendable, true),
             (DoubtState { cause: Some(Doubt::KeyMismatch), ..parked }, NotResendable, true),
             (DoubtState { cause: Some(Doubt::Unclassified), ..parked }, Unclassified, true),
+            (DoubtState { is_channel_unknown: true, ..resent }, UnknownChannel, true),
             (automatic, by_log(true), false),
             (DoubtState { now: at(30), ..automatic }, SettledLog, true),
             (DoubtState { is_paused: true, ..automatic }, SettledLog, true),

@@ -124,7 +124,13 @@ pub(crate) async fn current<F: From<HealthFinding>>(
     let mut views = Vec::new();
     for (level, incident, mut own) in groups {
         next_step::put_leading_first(&incident, &mut own);
-        let step = next_step::of_open(ledger, names, &incident, own.first()).await?;
+        let step = match next_step::of_open(ledger, names, &incident, own.first()).await {
+            // A slow ledger must not hide the findings.
+            Err(error) if error.is_timeout() && !own.is_empty() => {
+                own.first().map(NextStep::of_finding)
+            }
+            result => result?,
+        };
         views.push(IncidentView {
             level,
             next_step: Some(step.unwrap_or_else(next_step::await_recovery)),

@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::{NextStep, StepKind};
 use crate::domain::evidence::outlook::Outlook;
+use crate::domain::health::FindingCode;
 use crate::domain::health::alert::plain_name;
 use crate::ledger::query::row::Row;
 use crate::output::rich_text::{RichText, text};
@@ -35,6 +36,11 @@ pub(super) fn step(outlook: Outlook, row: &Row, incident: Option<Uuid>) -> NextS
             Some("nuncio restored --dry-run".to_owned()),
             "runbook.md#task-the-ledger-was-restored",
         ),
+        Outlook::UnknownChannel => (
+            StepKind::Review,
+            list,
+            FindingCode::NotConfigured.definition().runbook,
+        ),
         Outlook::Unclassified => (
             StepKind::Review,
             list,
@@ -60,10 +66,14 @@ pub(super) fn step(outlook: Outlook, row: &Row, incident: Option<Uuid>) -> NextS
             "runbook.md#task-why-is-it-still-in-doubt",
         ),
     };
+    let mut text = describe(outlook, &provider, row);
+    if (kind == StepKind::Log || outlook == Outlook::Export) && row.duplicates_maybe_sent() > 0 {
+        text = text.then(" The preview skips what was resent before, and says how to include it.");
+    }
     NextStep {
         kind,
         needs_operator: outlook.needs_operator(),
-        text: describe(outlook, &provider, row),
+        text,
         command,
         runbook,
         filter: [
@@ -89,6 +99,10 @@ fn describe(outlook: Outlook, provider: &str, row: &Row) -> RichText {
         ", the last moment at which the request may have been in flight"
     ];
     match outlook {
+        Outlook::UnknownChannel => text![format!(
+            "Use a configuration that has the channel {}, or add the channel again.",
+            plain_name(&row.channel)
+        )],
         Outlook::Restored => text![
             "Follow the runbook's task on restores. The ledger has a gap, so the log of one provider cannot prove that a message was not sent."
         ],

@@ -22,6 +22,16 @@ use crate::output::rich_text::RichText;
 /// An incident's step follows from this many of its oldest doubts, which are the first to need an operator.
 const MAX_DOUBTS: u32 = 500;
 
+/// The findings' commands that anyone may paste from a chat. `resume`, for example, could release a wrong campaign.
+const POSTED_COMMANDS: [&str; 6] = [
+    "nuncio list",
+    "nuncio stats",
+    "nuncio workers",
+    "nuncio providers try",
+    "nuncio quarantine list",
+    "nuncio events list",
+];
+
 const AFTER_OUTAGE: &str = "runbook.md#task-messages-failed-during-an-outage";
 
 #[derive(Clone, Debug, Serialize)]
@@ -54,6 +64,8 @@ impl NextStep {
     pub(crate) fn of_finding(finding: &HealthFinding) -> Self {
         Self {
             command: Some(finding.command.clone()),
+            // An operator has chosen the pause.
+            needs_operator: finding.code != FindingCode::Paused,
             ..Self::new(StepKind::Finding, "", finding.runbook)
         }
     }
@@ -83,7 +95,7 @@ pub(crate) fn put_leading_first(incident: &Incident, findings: &mut [HealthFindi
     findings.sort_by_key(|it| it.code.as_str() != incident.key.code);
 }
 
-/// The leading finding among the `current` ones, unless its command needs a key, or may name a recipient's domain or number.
+/// The leading finding among the `current` ones, unless its command is unfit for a chat, or may name a recipient's domain or number.
 pub(crate) fn leading_for_post(
     incident: &Incident,
     current: &[HealthFinding],
@@ -95,7 +107,9 @@ pub(crate) fn leading_for_post(
     own.into_iter().next().filter(|it| {
         it.domain.is_none()
             && it.prefix.is_none()
-            && it.example.is_none()
+            && POSTED_COMMANDS
+                .iter()
+                .any(|start| it.command.starts_with(start))
             && it.command.chars().all(is_plain)
     })
 }
@@ -153,21 +167,27 @@ pub(crate) async fn of_incident(
     let Some(cost) = cost else {
         return Ok(None);
     };
-    if cost.resend.is_some() {
-        return Ok(Some(NextStep {
-            command: cost.resend.clone(),
-            filter: [("incident", incident.id.to_string())].into(),
-            ..NextStep::new(StepKind::Resend, "Resend what failed.", AFTER_OUTAGE)
-        }));
+    let mut in_doubt = None;
+    if !cost.unsettled.is_empty() {
+        let filter = Filter {
+            ids: Some(cost.unsettled.clone()),
+            ..Filter::default()
+        };
+        in_doubt = Box::pin(of_matching(ledger, names, filter, Some(incident.id))).await?;
     }
-    if cost.unsettled.is_empty() {
-        return Ok(None);
+    if cost.resend.is_none() {
+        return Ok(in_doubt);
     }
-    let filter = Filter {
-        ids: Some(cost.unsettled.clone()),
-        ..Filter::default()
+    let text = if in_doubt.is_some_and(|it| it.needs_operator) {
+        "Resend what failed. Messages in doubt need a decision too, which `nuncio status` shows."
+    } else {
+        "Resend what failed."
     };
-    Box::pin(of_matching(ledger, names, filter, Some(incident.id))).await
+    Ok(Some(NextStep {
+        command: cost.resend.clone(),
+        filter: [("incident", incident.id.to_string())].into(),
+        ..NextStep::new(StepKind::Resend, text, AFTER_OUTAGE)
+    }))
 }
 
 /// `None` unless the notification is parked, or in doubt and with the resolver.

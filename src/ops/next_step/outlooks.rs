@@ -64,7 +64,8 @@ pub(super) async fn read(
             cause: row.cause(),
             check_at: (row.phase == Phase::Sending).then_some(row.due_at.unwrap_or(row.now)),
             is_in_gap: wait.is_in_gap,
-            is_outdated: row.expired() || row.behind || row.content_erased || channel.is_none(),
+            is_outdated: row.expired() || row.behind || row.content_erased,
+            is_channel_unknown: channel.is_none(),
             is_resolvable: capability.dedupe.window().is_some()
                 || capability.look_up.proves_absence()
                 || channel.is_some_and(|it| it.allows_duplicates()),

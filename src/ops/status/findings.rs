@@ -463,14 +463,15 @@ mod tests {
     use crate::ops::status::queues::ChannelQueues;
 
     #[test]
-    fn a_post_takes_no_command_that_names_a_domain_or_a_number() {
+    fn a_post_takes_no_command_that_releases_messages_or_names_a_domain_or_a_number() {
         for (command, is_posted) in [
             (
                 "nuncio list --country FR --ended-since 2026-02-11T04:12Z",
                 true,
             ),
             ("nuncio list --domain ann.example", false),
-            ("nuncio block add +4477009", false),
+            ("nuncio list --prefix +4477009", false),
+            ("nuncio resume --channel news", false),
         ] {
             let finding = HealthFinding::new(
                 FindingCode::Undelivered,

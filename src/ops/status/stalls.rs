@@ -182,10 +182,7 @@ fn parked(group: &StuckGroup) -> Option<HealthFinding> {
     let cause = Doubt::from_name(&group.cause).map_or("for an unknown cause", describe_doubt);
     let channel = format::name(&group.channel);
     let details = text![
-        format!(
-            "{} parked for your decision, in doubt since ",
-            notifications(group.parked)
-        ),
+        format!("{} parked, in doubt since ", notifications(group.parked)),
         RichText::since(group.oldest, group.now),
         format!(": {cause}."),
     ];

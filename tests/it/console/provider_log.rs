@@ -62,6 +62,18 @@ async fn after_a_crash_a_settled_log_resends_exactly_what_the_provider_never_got
     worker.kill().await;
     world.advance_time(Duration::from_secs(7 * 60)).await;
 
+    let mut settled = world.start_with_roles(&config("1s"), "console").await;
+    let settled = ConsoleClient::new(address(&mut settled).await);
+    let page = settled
+        .post("/decisions/listing", &ANN[..1], &FORM)
+        .await
+        .text;
+    assert!(
+        page.contains("Trust the log")
+            && page.contains(r#"type="hidden" name="proof_complete" value="yes""#),
+        "{page}"
+    );
+
     let mut early = world
         .start_with_roles(&config("15m"), "worker,console")
         .await;
@@ -83,8 +95,7 @@ async fn after_a_crash_a_settled_log_resends_exactly_what_the_provider_never_got
         "{plan}"
     );
 
-    let mut settled = world.start_with_roles(&config("1s"), "console").await;
-    let console = ConsoleClient::new(address(&mut settled).await);
+    let console = settled;
     let plan = console.post("/decisions/listing", &ANN, &FORM).await.json();
     assert!(plan["count"] == 4 && plan["file"]["absent"] == 3, "{plan}");
 

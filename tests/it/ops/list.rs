@@ -40,7 +40,7 @@ fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
         See runbook.md#task-the-resolver-is-stalled
 
         WARNING: 2 parked on sms
-        2 notifications parked for your decision, in doubt since TIME (SPAN): no complete response within the request timeout.
+        2 notifications parked, in doubt since TIME (SPAN): no complete response within the request timeout.
         Next: Get an export of the log from gateway, and decide from that. nuncio cannot find out by itself what was sent.
         nuncio resolve --channel sms --provider gateway --proof-file FILE --rest resend --reason TEXT
         See runbook.md#task-messages-are-stuck-in-sending
@@ -81,9 +81,25 @@ async fn status_says_that_all_is_well_only_while_a_process_runs() {
         (ended.code == Some(0) && ended.stdout == "All is well.\n").then_some(())
     })
     .await;
+    let pause = [
+        "pause",
+        "--channel",
+        "sms",
+        "--reason",
+        "test",
+        "--by",
+        "ann",
+        "--yes",
+    ];
+    assert_eq!(world.nuncio(&config, &pause).await.code, Some(0));
+    let paused = world.nuncio(&config, &["status"]).await.stdout;
+    assert!(
+        paused.starts_with("WARNING: Sending is paused (1 incident, no action needed)\n"),
+        "{paused}"
+    );
     worker.stop().await;
     let ended = world.nuncio(&config, &["status"]).await;
-    assert!(ended.stdout.starts_with("UNKNOWN: no process"), "{ended:?}");
+    assert!(ended.stdout.starts_with("UNKNOWN: no "), "{ended:?}");
 }
 
 #[test]
