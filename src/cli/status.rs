@@ -64,6 +64,9 @@ pub(super) fn summary(listing: &Listing, health_problem: Option<String>) -> Stri
         [] if !listing.rows.is_empty() || !listing.overdue_rows.is_empty() => {
             "No incident is open, but some notifications are delayed.\n".to_owned()
         }
+        [] if listing.status.channels.iter().any(|it| it.in_doubt > 0) => {
+            "No incident is open, but nuncio is checking notifications in doubt: `nuncio list --phase resolving`.\n".to_owned()
+        }
         [] if !listing.status.queues.unmeasured().is_empty() => {
             "No incident is open, but dead letters could not be checked.\n".to_owned()
         }

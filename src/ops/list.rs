@@ -124,8 +124,12 @@ pub(crate) async fn read(
     if filter.stuck {
         incidents = incident::current(ledger, names, &status, &findings).await?;
         incidents.retain(|one| {
+            let is_wanted =
+                |channel: Option<String>| concerns(&channel, &one.key.provider, names, &filter);
+            // The key of a crash names neither a channel nor a provider.
             !one.findings.is_empty()
-                || concerns(&one.key.channel, &one.key.provider, names, &filter)
+                || one.key.provider.is_some() && is_wanted(one.key.channel.clone())
+                || one.channels.iter().cloned().map(Some).any(is_wanted)
         });
     }
     let acknowledgements = &mut status.health.acknowledgements;

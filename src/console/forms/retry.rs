@@ -98,7 +98,8 @@ mod tests {
                 let code = std::fs::read_to_string(&path).unwrap_or_default();
                 let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
                 // A whole command line is not an option of the form.
-                let lines = lines.filter_map(|line| line.split("`nuncio ").next());
+                let lines = lines
+                    .filter_map(|line| line.split("`nuncio ").next()?.split("`journalctl ").next());
                 for word in lines.flat_map(|line| line.split([' ', '"', '('])) {
                     let Some(flag) = word.strip_prefix("--") else {
                         continue;

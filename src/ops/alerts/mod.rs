@@ -24,8 +24,10 @@ pub(crate) fn finding_body(change: &FindingChange, incident: Option<&Incident>) 
     let sentence = incident
         .and_then(Incident::describe_cause)
         .map(|cause| format!(" Cause: {cause}."));
+    // Receivers of this format may match the released text.
+    let command = change.next_command().replace("status", "list --stuck");
     json!({
-        "text": format!("{}{} Next: `{}`", change.summary(), sentence.unwrap_or_default(), change.next_command()),
+        "text": format!("{}{} Next: `{command}`", change.summary(), sentence.unwrap_or_default()),
         "event": change.event.as_str(),
         "at": change.at,
         "finding": change.finding,

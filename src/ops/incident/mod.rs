@@ -30,6 +30,9 @@ pub(crate) struct IncidentView<F> {
     pub title: String,
     pub fault: Option<Fault>,
     pub cause: Option<Cause>,
+    /// The channels whose messages it counts.
+    #[serde(skip)]
+    pub channels: Vec<String>,
     /// It can have several findings. Any other is shown as its finding.
     pub is_group: bool,
     pub began_at: DateTime<Utc>,
@@ -56,6 +59,7 @@ impl<F> IncidentView<F> {
             title: title(incident, now).replace('`', ""),
             fault: incident.fault(),
             cause: incident.cause.clone(),
+            channels: incident.channels.keys().cloned().collect(),
             is_group: incident.is_group(),
             began_at: incident.began_at,
             ended_at: incident.ended_at,
@@ -68,8 +72,8 @@ impl<F> IncidentView<F> {
     }
 }
 
-/// Groups the current `findings`, critical ones first. Includes a provider that has yet to prove its recovery. A finding
-/// that shows several faults is in each of their incidents.
+/// Groups the current `findings`, critical ones first. Includes a provider that has yet to prove its recovery, and a
+/// crash whose doubts are too few and too recent for a finding. A finding that shows several faults is in each of their incidents.
 pub(crate) async fn current<F: From<HealthFinding>>(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -115,7 +119,11 @@ pub(crate) async fn current<F: From<HealthFinding>>(
         }
     }
     groups.sort_by_key(|(level, ..)| *level);
-    incidents.retain(|it| it.failing_provider().is_some() && it.recovered_at.is_none());
+    incidents.retain(|it| {
+        let is_crash = matches!(it.fault, Some(Fault::Crash { .. }));
+        it.failing_provider().is_some() && it.recovered_at.is_none()
+            || is_crash && !it.id.is_nil() && groups.iter().all(|(_, shown, _)| shown.id != it.id)
+    });
     groups.extend(
         incidents
             .into_iter()
@@ -131,6 +139,10 @@ pub(crate) async fn current<F: From<HealthFinding>>(
             }
             result => result?,
         };
+        let has_doubt = step.as_ref().is_some_and(NextStep::has_messages);
+        if own.is_empty() && incident.failing_provider().is_none() && !has_doubt {
+            continue;
+        }
         views.push(IncidentView {
             level,
             next_step: Some(step.unwrap_or_else(next_step::await_recovery)),

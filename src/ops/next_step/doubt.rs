@@ -119,7 +119,7 @@ fn describe(outlook: Outlook, provider: &str, row: &Row) -> RichText {
             last_request,
             format!(". Publish any message on {}. ", plain_name(&row.channel)),
             if is_automatic {
-                "Then decide from the log, or nuncio does so within 15 min."
+                "nuncio then decides from the log within 15 min, or you can do so at once."
             } else {
                 "Then decide from the log."
             },

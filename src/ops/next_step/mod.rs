@@ -81,6 +81,10 @@ impl NextStep {
         }
     }
 
+    pub(crate) fn has_messages(&self) -> bool {
+        !self.filter.is_empty()
+    }
+
     /// The lines that a command prints.
     pub(crate) fn render(&self) -> String {
         let mut lines = vec![self.text.to_string()];

@@ -324,6 +324,23 @@ async fn the_end_of_a_database_outage_counts_the_refused_requests_to_send() {
     assert!(post.contains(" 2 requests were refused"), "{post}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn status_shows_a_crash_before_its_doubts_make_a_finding() {
+    let site = Site::with(Supports::FuzzyLookup).await;
+    let _resolver = site.world.start_with_roles(&site.config, "resolver").await;
+    site.crash_with(&["a"], Fault::HangBefore).await;
+    wait_for(
+        &site.world,
+        "exists (select from incident where record#>>'{fault,kind}' = 'crash')",
+    )
+    .await;
+    let status = site.world.nuncio(&site.config, &["status"]).await.stdout;
+    assert!(
+        status.contains("a worker died with 1 message in flight\n  Next: Nothing: nuncio looks"),
+        "{status}"
+    );
+}
+
 const COST: &str = "3 messages were sent late, and 1 was lost (expired).";
 
 #[tokio::test(flavor = "multi_thread")]
