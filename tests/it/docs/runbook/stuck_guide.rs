@@ -10,9 +10,7 @@ use crate::docs::references::{assert_quotes, blocks, page};
 use crate::harness::body;
 
 fn guide() -> String {
-    page("docs/guides/stuck.md")
-        .replace("sms-transactional", "sms")
-        .replace("sms-marketing", "sms")
+    page("docs/guides/stuck.md").replace("sms-marketing", "sms")
 }
 
 async fn run(system: &mut System, command: &str) -> String {
@@ -38,7 +36,7 @@ async fn backdate(system: &System, id: Uuid) {
 async fn a_message_in_doubt_looks_as_shown() {
     let mut system = System::new().await;
     let worker = system.world.start(&system.config).await;
-    let id = system.ledger.doubtful("order/42").await;
+    let id = system.ledger.doubtful("spring/7").await;
     backdate(&system, id).await;
     let details = "recipient = '+442079460018', doubt_cause = 'server_error'";
     system.ledger.set(id, details).await;
