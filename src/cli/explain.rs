@@ -17,13 +17,13 @@ use crate::ledger::Ledger;
 use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::ledger::traffic::intake_refusals::DROPPED_EVENT;
-use crate::ops::applications::{COPIES_MAY_BE_LOST, may_lack_copies, representative};
+use crate::ops::applications::{COPIES_MAY_BE_LOST, may_lack_copies};
 use crate::ops::explain::elsewhere::{Elsewhere, ElsewhereJson};
 use crate::ops::explain::requests::RequestList;
 use crate::ops::explain::status::{actions, status_lines};
 use crate::ops::explain::timeline::timeline;
 use crate::ops::explain::{self, Explanation, ExplanationJson, describe_rule};
-use crate::ops::list::row_table;
+use crate::ops::list::row_table_with;
 use crate::ops::outcome::OutcomeSummary;
 use crate::ops::status::outages::{Outages, describe_pause_with_command};
 use crate::ops::status::queues::BrokerConfigLoader;
@@ -173,12 +173,23 @@ async fn summarize_messages(ledger: &Ledger, rows: &mut Vec<Row>) -> Result<Vec<
     let mut summaries = Vec::new();
     for (channel, key) in messages.collect::<BTreeMap<_, _>>() {
         let is_copy = |row: &Row| row.channel == channel;
-        let all = rows.iter().filter(|row| is_copy(row));
-        let (2.., Some(status)) = (all.clone().count(), representative(all)) else {
+        if rows.iter().filter(|row| is_copy(row)).count() < 2 {
             continue;
-        };
-        let outcome = OutcomeSummary::of(status, &RequestList::new(status, Vec::new())).label;
+        }
         let copies: Vec<Row> = rows.extract_if(.., |row| is_copy(row)).collect();
+        let ids: Vec<_> = copies.iter().map(|row| row.id).collect();
+        let requests = ledger.requests(&ids).await?;
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for row in &copies {
+            let own = RequestList::new(row, requests.get(&row.id).cloned().unwrap_or_default());
+            *counts
+                .entry(OutcomeSummary::of(row, &own).label)
+                .or_default() += 1;
+        }
+        let counts: Vec<_> = counts
+            .iter()
+            .map(|(label, count)| format!("{count} {}", label.to_lowercase()))
+            .collect();
         let rule = ledger.content_origin(copies[0].id).await?.rendered_by;
         let mut origin = rule.map_or(String::new(), |it| {
             format!("  rule  {}\n", describe_rule(&it))
@@ -189,11 +200,12 @@ async fn summarize_messages(ledger: &Ledger, rows: &mut Vec<Row>) -> Result<Vec<
             }
         }
         summaries.push(format!(
-            "{} on {}: {outcome}, with {} copies\n{origin}\n{}\nFor one copy's details: nuncio explain KEY\n",
+            "{} on {}: {} copies ({})\n{origin}\n{}\nFor one copy's details: nuncio explain KEY\n",
             format::key(&key),
             format::name(&channel),
             copies.len(),
-            indented(&row_table(&copies, false)),
+            counts.join(", "),
+            indented(&row_table_with(&copies, &[], &requests, false)),
         ));
     }
     Ok(summaries)

@@ -85,6 +85,8 @@ struct CountCell {
     /// `None` if it is unknown.
     value: Option<u64>,
     is_partial: bool,
+    /// Its column is left out while it is zero on every channel.
+    is_optional: bool,
     /// Its CSS class, unless it is zero.
     tone: &'static str,
     href: Option<String>,
@@ -359,12 +361,16 @@ fn count_cells(balance: &Balance, totals: &Totals) -> Vec<CountCell> {
             Some(balance.refused_at_intake),
             "watch",
         ),
+        (Count::Spam, reported(Count::Spam), "watch"),
+        (Count::Resent, ended(totals.resent), ""),
+        (Count::SentTwice, ended(totals.sent_twice), "watch"),
     ]
     .map(|(count, value, tone)| CountCell {
         label: count.label(),
         value,
         is_partial: balance.waiting_is_partial
             && matches!(count, Count::Waiting | Count::WaitingTooLong),
+        is_optional: matches!(count, Count::Spam | Count::Resent | Count::SentTwice),
         tone,
         href: count_link(count, (conditions.as_slice(), since.as_str())),
     })

@@ -12,13 +12,16 @@ use crate::domain::health::balance::{FinalClass, classify_suppressed};
 use crate::domain::phase::Phase;
 use crate::domain::stats::{Dimension, GroupKey, Totals};
 use crate::ledger::query::filter::{Filter, Moment, Subset};
-use crate::ledger::stats::{StatsQuery, StatsReport};
+use crate::ledger::stats::{Coverage, StatsQuery, StatsReport};
 use crate::ledger::{Ledger, LedgerError};
 
 /// A page reads each unconfirmed notification of its period, so it gives up if there are more than this.
 const MAX_UNCONFIRMED: u32 = 10_000;
 
-const TOO_MANY: &str = "Too many messages ended in doubt to check which were closed on purpose, so the statistics count all of them as lost.";
+/// The other figures come from rollups, and must not wait long for these rows.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+const TOO_MANY: &str = "Too many messages ended in doubt to check which were closed on purpose, so the statistics may count those as lost.";
 
 /// Fills in [`Totals::on_purpose`] for one query.
 pub(crate) struct StoppedMessages<'a> {
@@ -55,8 +58,17 @@ impl<'a> StoppedMessages<'a> {
         if total.unconfirmed > u64::from(MAX_UNCONFIRMED) {
             stopped.warning = Some(TOO_MANY.to_owned());
         } else if total.unconfirmed > 0 {
-            let filter = closed_filter(names, &query.scope, report.coverage.since);
-            for row in ledger.rows(&filter, MAX_UNCONFIRMED).await? {
+            let filter = closed_filter(names, &query.scope, &report.coverage);
+            let rows =
+                tokio::time::timeout(READ_TIMEOUT, ledger.rows(&filter, MAX_UNCONFIRMED + 1)).await;
+            let rows = rows.ok().transpose()?;
+            if rows
+                .as_ref()
+                .is_none_or(|rows| rows.len() > MAX_UNCONFIRMED as usize)
+            {
+                stopped.warning = Some(TOO_MANY.to_owned());
+            }
+            for row in rows.unwrap_or_default() {
                 let error = row
                     .error_code
                     .clone()
@@ -141,7 +153,7 @@ fn by_cause(query: &StatsQuery) -> StatsQuery {
     query
 }
 
-fn closed_filter(names: &ConfiguredNames, scope: &GroupKey, since: DateTime<Utc>) -> Filter {
+fn closed_filter(names: &ConfiguredNames, scope: &GroupKey, period: &Coverage) -> Filter {
     let lossy = names
         .channels
         .iter()
@@ -152,7 +164,8 @@ fn closed_filter(names: &ConfiguredNames, scope: &GroupKey, since: DateTime<Utc>
         phases: vec![Phase::Unconfirmed],
         subset: Some(Subset::Stopped),
         lossy_opt_outs: lossy.map(|(name, _)| name.clone()).collect(),
-        ended_since: Some(Moment::At(since)),
+        ended_since: Some(Moment::At(period.since)),
+        until: Some(Moment::At(period.until)),
         with_markers: true,
         ..Filter::default()
     }

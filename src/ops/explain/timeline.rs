@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::requests::RequestList;
 use crate::domain::evidence::receipt::Delivery;
-use crate::domain::stored_text::REPLACE_EVENT;
+use crate::domain::stored_text::{REPLACE_EVENT, is_window_closed};
 use crate::ledger::query::row::{HistoryEntry, Row};
 use crate::output::format;
 use crate::output::rich_text::{RichText, text};
@@ -47,7 +47,7 @@ pub(crate) fn details(
         );
         fields.push(("error code", code.into()));
     }
-    if let Some(response) = row.current_text() {
+    if let Some(response) = row.current_text().filter(|text| !is_window_closed(text)) {
         let response = format::text(response, &row.recipient);
         fields.push(("last response", format!("\"{response}\"").into()));
     }

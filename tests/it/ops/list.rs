@@ -251,7 +251,7 @@ fn a_list_shows_the_cause_of_rows_that_have_no_text() {
             h.apply(end.unwrap().caused_by(None)).await;
         }
         let text = h.list(&[]).await;
-        for cause in ["on the suppression list", "attempts_exhausted"] {
+        for cause in ["on the suppression list", "every attempt failed"] {
             assert!(text.contains(cause), "{text}");
         }
     });

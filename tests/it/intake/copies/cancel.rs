@@ -60,7 +60,7 @@ async fn a_marker_is_listed_until_its_message_has_copies() {
         intake.result(&invoice(json!({})), &[ANN, BOB]).await;
         assert_eq!(listed_phases(&office).await, [phase; 2]);
         let summary = office.print("explain invoice/1", 0).await;
-        assert!(summary.contains("with 2 copies"), "{summary}");
+        assert!(summary.contains(": 2 copies"), "{summary}");
     }
 }
 

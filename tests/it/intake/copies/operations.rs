@@ -77,7 +77,7 @@ async fn a_message_is_summarized_by_its_key_and_each_copy_is_decided_by_its_own(
 
     let summary = office.print("explain invoice/1", 0).await;
     assert!(
-        summary.starts_with("invoice/1 on mail: Not sent yet, with 3 copies"),
+        summary.starts_with("invoice/1 on mail: 3 copies (2 not sent, 1 not sent yet)"),
         "{summary}"
     );
     assert!(!summary.contains("History"), "{summary}");
