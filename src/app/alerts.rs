@@ -171,19 +171,13 @@ impl RunningProcess {
                     tracing::warn!(%error, "cannot count the messages of an incident");
                     None
                 });
-            let leading = next_step::leading_for_post(incident, &self.findings.borrow());
-            let step = next_step::of_incident(
-                &self.ledger,
-                &self.config.names,
-                incident,
-                leading.as_ref(),
-                cost.as_ref(),
-            )
-            .await
-            .unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot find the next step of an incident");
-                None
-            });
+            let step =
+                next_step::of_incident(&self.ledger, &self.config.names, incident, cost.as_ref())
+                    .await
+                    .unwrap_or_else(|error| {
+                        tracing::warn!(%error, "cannot find the next step of an incident");
+                        None
+                    });
             let console = self
                 .config
                 .console

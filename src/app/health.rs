@@ -136,7 +136,6 @@ impl RunningProcess {
             let scope = [&one.channel, &one.provider, &one.country, &one.outbox];
             (one.code, one.level, scope.map(Option::as_deref))
         }));
-        self.findings.send_replace(findings.clone());
         gauges.set_recent(&data.cohorts, data.now.unwrap_or_default());
         gauges.set_outboxes(&data.outboxes);
         gauges.set_reconciliations(&data.reconciliations);

@@ -36,7 +36,6 @@ use crate::http::probes::Health;
 use crate::http::server::BindError;
 use crate::intake::refusals::RefusalLog;
 use crate::ledger::{Ledger, LedgerError, LedgerSettings};
-use crate::ops::status::findings::HealthFinding;
 use crate::ops::status::queues::QueueDepths;
 use crate::periodic::{Pass, repeat};
 use crate::provider::client::{Client, ClientBuildError};
@@ -116,8 +115,6 @@ struct RunningProcess {
     refusals: Arc<RefusalLog>,
     /// The last evaluation saw a running process of 0.6.0 or earlier.
     has_older_process: watch::Sender<bool>,
-    /// Those of the last evaluation, from which a post takes its next step.
-    findings: watch::Sender<Vec<HealthFinding>>,
     /// The housekeeping that this process is configured for, and whether it holds each lease.
     leases: watch::Sender<BTreeMap<String, bool>>,
     wakeups: Wakeups,
@@ -194,7 +191,6 @@ pub async fn run(
         database_failed_at: watch::Sender::default(),
         refusals: Arc::default(),
         has_older_process: watch::Sender::default(),
-        findings: watch::Sender::default(),
         config: Arc::new(config),
         metrics,
         queues: watch::Sender::default(),

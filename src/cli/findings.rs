@@ -88,7 +88,7 @@ async fn add_details(
 ) -> Result<(), LedgerError> {
     view.messages = IncidentCost::read(ledger, incident).await?;
     view.next_step =
-        next_step::of_incident(ledger, names, incident, None, view.messages.as_ref()).await?;
+        next_step::of_incident(ledger, names, incident, view.messages.as_ref()).await?;
     Ok(())
 }
 

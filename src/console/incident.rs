@@ -52,15 +52,9 @@ pub(super) async fn show(
     let live = console.current_view(&record).await?;
     incident.next_step = match &live {
         Some(live) => live.next_step.clone(),
-        None => next_step::of_incident(
-            ledger,
-            &console.names,
-            &record,
-            None,
-            incident.messages.as_ref(),
-        )
-        .await?
-        .or_else(|| record.ended_at.is_none().then(next_step::await_recovery)),
+        None => next_step::of_incident(ledger, &console.names, &record, incident.messages.as_ref())
+            .await?
+            .or_else(|| record.ended_at.is_none().then(next_step::await_recovery)),
     };
     let runbook = match FindingCode::from_name(&incident.key.code) {
         Some(code) if incident.ended_at.is_none() || !incident.is_group => {

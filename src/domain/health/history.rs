@@ -95,6 +95,8 @@ pub struct Observation {
 /// The result of one successful evaluation.
 #[derive(Clone, Debug, Default)]
 pub struct Evaluation {
+    /// The findings, most urgent first, each with its command if a post may have it.
+    pub commands: Vec<(FindingKey, Option<String>)>,
     pub findings: BTreeMap<FindingKey, Observation>,
     /// The sources that it has read.
     pub sources: BTreeSet<String>,

@@ -131,7 +131,7 @@ pub(crate) async fn current<F: From<HealthFinding>>(
     );
     let mut views = Vec::new();
     for (level, incident, mut own) in groups {
-        next_step::put_leading_first(&incident, &mut own);
+        own.sort_by_key(|it| incident.is_symptom(it.code.as_str()));
         let step = match next_step::of_open(ledger, names, &incident, own.first()).await {
             // A slow ledger must not hide the findings.
             Err(error) if error.is_timeout() && !own.is_empty() => {

@@ -117,9 +117,9 @@ fn describe(outlook: Outlook, provider: &str, row: &Row) -> RichText {
                 "{provider}'s log cannot be proved current, because {provider} has accepted no message since "
             ),
             last_request,
-            format!(". Publish any message on {}. ", plain_name(&row.channel)),
+            format!(". Send any message through {provider} with nuncio. "),
             if is_automatic {
-                "nuncio then decides from the log within 15 min, or you can do so at once."
+                "It then decides from the log within 15 min, or you can do so at once."
             } else {
                 "Then decide from the log."
             },

@@ -23,7 +23,8 @@ use crate::output::rich_text::RichText;
 const MAX_DOUBTS: u32 = 500;
 
 /// The findings' commands that anyone may paste from a chat. `resume`, for example, could release a wrong campaign.
-const POSTED_COMMANDS: [&str; 6] = [
+const POSTED_COMMANDS: [&str; 7] = [
+    "nuncio check",
     "nuncio list",
     "nuncio stats",
     "nuncio workers",
@@ -94,28 +95,19 @@ impl NextStep {
     }
 }
 
-/// Moves the finding that stands for an incident's cause to the front. Without it, the most urgent one leads.
-pub(crate) fn put_leading_first(incident: &Incident, findings: &mut [HealthFinding]) {
-    findings.sort_by_key(|it| it.code.as_str() != incident.key.code);
-}
-
-/// The leading finding among the `current` ones, unless its command is unfit for a chat, or may name a recipient's domain or number.
-pub(crate) fn leading_for_post(
-    incident: &Incident,
-    current: &[HealthFinding],
-) -> Option<HealthFinding> {
-    let mut own = current.to_vec();
-    own.retain(|one| incident.findings.iter().any(|it| it.key == one.key()));
-    put_leading_first(incident, &mut own);
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || " -_:".contains(c);
-    own.into_iter().next().filter(|it| {
-        it.domain.is_none()
-            && it.prefix.is_none()
-            && POSTED_COMMANDS
-                .iter()
-                .any(|start| it.command.starts_with(start))
-            && it.command.chars().all(is_plain)
-    })
+/// A finding's command, unless it is unfit for a chat, may name a recipient's domain or number, or is not the step.
+pub(crate) fn posted_command(finding: &HealthFinding) -> Option<String> {
+    let command = &finding.command;
+    let is_fit = POSTED_COMMANDS
+        .iter()
+        .any(|start| command.starts_with(start))
+        && finding.domain.is_none()
+        && finding.prefix.is_none()
+        && command
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || " -_:".contains(c))
+        && !matches!(finding.code, FindingCode::InDoubt | FindingCode::Parked);
+    is_fit.then(|| command.clone())
 }
 
 /// The step of an open incident, whose `leading` finding the caller may know. `None` if it depends on that finding.
@@ -143,12 +135,23 @@ pub(crate) async fn of_open(
         };
         if let Some(step) = Box::pin(of_matching(ledger, names, filter, id)).await? {
             return Ok(Some(step));
+        } else if has_own_messages && leading.is_none() {
+            let text = "Nothing: none of its messages needs a decision now.";
+            return Ok(Some(NextStep::new(StepKind::Wait, text, AFTER_OUTAGE)));
         }
     }
-    let is_gone = incident.recovered_at.or(incident.absent_since).is_some();
-    Ok(leading
-        .map(NextStep::of_finding)
-        .or_else(|| is_gone.then(await_recovery)))
+    if let Some(finding) = leading {
+        return Ok(Some(NextStep::of_finding(finding)));
+    }
+    if incident.recovered_at.or(incident.absent_since).is_some() {
+        return Ok(Some(await_recovery()));
+    }
+    let runbook = FindingCode::from_name(&incident.key.code)
+        .map_or(AFTER_OUTAGE, |it| it.definition().runbook);
+    Ok(incident.command.clone().map(|command| NextStep {
+        command: Some(command),
+        ..NextStep::new(StepKind::Finding, "", runbook)
+    }))
 }
 
 /// The step of an open incident that no finding shows any more.
@@ -162,11 +165,10 @@ pub(crate) async fn of_incident(
     ledger: &Ledger,
     names: &ConfiguredNames,
     incident: &Incident,
-    leading: Option<&HealthFinding>,
     cost: Option<&IncidentCost>,
 ) -> Result<Option<NextStep>, LedgerError> {
     if incident.ended_at.is_none() {
-        return of_open(ledger, names, incident, leading).await;
+        return of_open(ledger, names, incident, None).await;
     }
     let Some(cost) = cost else {
         return Ok(None);

@@ -7,6 +7,7 @@ use crate::domain::health::FindingCode as Code;
 use crate::domain::health::catalogue::Input;
 use crate::domain::health::history::{Evaluation, FindingKey, Observation, Source};
 use crate::domain::health::runs::STATS_STALE_AFTER;
+use crate::ops::next_step::posted_command;
 
 /// A process without this migration knows no incident of a route, a crash or an intake.
 const FAULTS_MIGRATION: i64 = 100;
@@ -47,6 +48,10 @@ impl StatusSnapshot {
     ) -> Evaluation {
         let mut evaluation = Evaluation {
             sources: sources.iter().map(Source::to_string).collect(),
+            commands: findings
+                .iter()
+                .map(|it| (it.key(), posted_command(it)))
+                .collect(),
             providers: self.provider_states(names),
             signs: self.fault_signs(names, findings),
             has_older_process: self.has_process_before(FAULTS_MIGRATION),

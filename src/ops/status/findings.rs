@@ -456,10 +456,9 @@ mod tests {
     use super::*;
     use crate::broker::queue_depth::QueueDepth;
     use crate::domain::health::Level::{Critical, Warning};
-    use crate::domain::health::incident::{Incident, IncidentFinding};
     use crate::ledger::unsent::missing_template::MissingTemplate;
     use crate::ledger::unsent::unsendable::UnsendableRun;
-    use crate::ops::next_step::leading_for_post;
+    use crate::ops::next_step::posted_command;
     use crate::ops::status::queues::ChannelQueues;
 
     #[test]
@@ -477,14 +476,7 @@ mod tests {
                 FindingCode::Undelivered,
                 ["", "", command].map(str::to_owned),
             );
-            let (id, key) = (uuid::Uuid::nil(), finding.key());
-            let mut incident = Incident::new(id, key.clone(), Warning, DateTime::UNIX_EPOCH);
-            incident.findings.push(IncidentFinding { id, key });
-            assert_eq!(
-                leading_for_post(&incident, &[finding]).is_some(),
-                is_posted,
-                "{command}"
-            );
+            assert_eq!(posted_command(&finding).is_some(), is_posted, "{command}");
         }
     }
 

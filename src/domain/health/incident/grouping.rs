@@ -55,6 +55,7 @@ impl Evaluation {
                 incident.id = new_id();
             }
             self.refresh(incident);
+            self.update_command(incident);
             let is_failing =
                 incident.failing_provider().is_some() && incident.recovered_at.is_none();
             let mut levels = Vec::new();
@@ -299,6 +300,17 @@ impl Evaluation {
         }
         self.refresh(&mut incident);
         incident
+    }
+
+    fn update_command(&self, incident: &mut Incident) {
+        let leading = self
+            .commands
+            .iter()
+            .filter(|(key, _)| incident.findings.iter().any(|it| it.key == *key))
+            .min_by_key(|(key, _)| incident.is_symptom(&key.code));
+        if let Some((_, command)) = leading {
+            incident.command.clone_from(command);
+        }
     }
 
     /// Updates an incident's cause, and the channels whose messages it counts.

@@ -59,6 +59,8 @@ pub struct Incident {
     /// The channels whose messages it affects. Empty if it does not count messages.
     pub channels: BTreeMap<String, ChannelState>,
     pub findings: Vec<IncidentFinding>,
+    /// The command of its leading finding, if a post may have it. The process that posts may not see that finding.
+    pub command: Option<String>,
     /// The findings that outlasted it.
     pub remaining: Vec<FindingKey>,
     /// What is posted. Empty if another post has covered the incident, or if it needs no [`attention`].
@@ -142,6 +144,7 @@ impl Incident {
             recovered_at: None,
             channels: BTreeMap::new(),
             findings: Vec::new(),
+            command: None,
             remaining: Vec::new(),
             changes: Vec::new(),
             reported: None,
@@ -205,6 +208,13 @@ impl Incident {
             .provider
             .as_deref()
             .filter(|_| self.key.code == FindingCode::ProviderUnavailable.as_str())
+    }
+
+    /// Whether a finding with this code does not stand for its cause. The *leading* finding is the one that does, or
+    /// else the most urgent symptom.
+    #[must_use]
+    pub fn is_symptom(&self, code: &str) -> bool {
+        code != self.key.code
     }
 
     /// Whether it can absorb other findings.

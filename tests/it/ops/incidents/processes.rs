@@ -209,8 +209,8 @@ async fn each_crash_is_one_incident_that_ends_when_none_of_its_messages_is_left(
     // On a busy machine, other findings can last for two evaluations.
     posts.retain(|post| post.contains("parked") || post.contains("doubt"));
     insta::assert_snapshot!(posts.join("\n"), @r#"
-    "nuncio WARNING: a worker died with 3 messages in flight at TIME UTC. 3 messages are parked. Next: `nuncio list --stuck`"
-    "nuncio WARNING: a worker died with 1 message in flight at TIME UTC. 1 message is parked. Next: `nuncio list --stuck`"
+    "nuncio WARNING: a worker died with 3 messages in flight at TIME UTC. 3 messages are parked. Next: Decide from sms's log when it has settled, at TIME, in TIME. `nuncio resolve --incident ID --provider sms --proof-listing --rest resend --reason TEXT` (details: `nuncio status`)"
+    "nuncio WARNING: a worker died with 1 message in flight at TIME UTC. 1 message is parked. Next: Decide from sms's log when it has settled, at TIME, in TIME. `nuncio resolve --incident ID --provider sms --proof-listing --rest resend --reason TEXT` (details: `nuncio status`)"
     "nuncio RESOLVED: a worker died with 3 messages in flight, and none is left to settle. 3 messages may have been sent. Still open: Notifications are parked. Next: `nuncio findings`"
     "#);
 }

@@ -278,8 +278,9 @@ pub async fn wait_for(world: &World, condition: &str) {
 
 /// One post a line, without times, ids and paths.
 pub fn stable(posts: &[Value]) -> String {
-    static TIMES: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"(\d{4}-\d\d-\d\d )?\d\d:\d\d\b|\b\d+ (min|s)\b").unwrap());
+    static TIMES: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(:\d\d|Z)?\b|\b\d+ (min|s)\b").unwrap()
+    });
     let lines = posts
         .iter()
         .map(|post| normalize(&TIMES.replace_all(&post.to_string(), "TIME")));
