@@ -39,7 +39,7 @@ const AFTER_OUTAGE: &str = "runbook.md#task-messages-failed-during-an-outage";
 pub(crate) struct NextStep {
     pub kind: StepKind,
     pub needs_operator: bool,
-    /// Whole sentences, without keys or recipients. Empty for [`StepKind::Finding`].
+    /// Whole sentences, without keys or recipients. Usually empty for [`StepKind::Finding`].
     pub text: RichText,
     pub command: Option<String>,
     pub runbook: &'static str,
@@ -141,7 +141,13 @@ pub(crate) async fn of_open(
         }
     }
     if let Some(finding) = leading {
-        return Ok(Some(NextStep::of_finding(finding)));
+        let mut step = NextStep::of_finding(finding);
+        if let Some(provider) = incident.failing_provider()
+            && Box::pin(holds_resends(ledger, provider)).await?
+        {
+            step.text = "Check the provider. Its API fails nuncio's test, so further resends are held until it responds again, for up to an hour each.".into();
+        }
+        return Ok(Some(step));
     }
     if incident.recovered_at.or(incident.absent_since).is_some() {
         return Ok(Some(await_recovery()));
@@ -224,6 +230,23 @@ pub(crate) async fn needing_operator(
         .filter(|(outlook, _)| outlook.needs_operator())
         .map(|(_, row)| row.id)
         .collect())
+}
+
+async fn holds_resends(ledger: &Ledger, provider: &str) -> Result<bool, LedgerError> {
+    if !ledger.api_record(provider).await?.is_down {
+        return Ok(false);
+    }
+    let filter = Filter {
+        provider: Some(provider.to_owned()),
+        phases: vec![Phase::Sending],
+        ..Filter::default()
+    };
+    let ids = ledger.open_ids(&filter, MAX_DOUBTS).await?;
+    Ok(ledger
+        .doubt_waits(&ids)
+        .await?
+        .iter()
+        .any(|it| it.is_resend_held))
 }
 
 async fn of_matching(

@@ -29,12 +29,12 @@ async fn the_forms_accept_proof_file_options_and_national_numbers() {
     ];
     let mut body = fields.map(part).concat();
     for (field, response) in [
-        (("rest", "resend"), "--proof-status"),
+        (("rest", "resend"), "“Status meanings”"),
         (
             ("proof_status", "spamreport=sent\r\nother=failed"),
-            "--proof-zone",
+            "“Time zone”",
         ),
-        (("proof_zone", "UTC"), "--proof-complete"),
+        (("proof_zone", "UTC"), "“It lists every message”"),
         (("proof_complete", "yes"), "3 sent, 2 to resend"),
     ] {
         assert!(page.text.contains(&format!("name=\"{}\"", field.0)));
