@@ -55,7 +55,12 @@ impl ProofRequest {
     /// A request to use the provider's listing. `is_complete`: the operator confirms that it has every message.
     pub(crate) fn listing(logs: ProviderLogs, is_complete: bool, rest: RestAction) -> Self {
         Self {
-            name: "the provider's log".to_owned(),
+            name: if is_complete {
+                "the provider's log (trusted to be complete)"
+            } else {
+                "the provider's log"
+            }
+            .to_owned(),
             source: ProofSource::Listing(Box::new(logs)),
             hints: ProofOptions {
                 is_complete,

@@ -234,6 +234,25 @@ async fn the_next_step_says_who_decides_from_the_log_and_its_command_works() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_next_step_says_when_a_resend_is_held_for_the_api() {
+    let campaign = Campaign::with_lost(&["lost"]).await;
+    campaign.advance(6).await;
+    let wait = "update entry set possible_duplicates = 1;
+        insert into recovery_wait (notification_id, attempt, checks, spares, delay, deadline, has_resend)
+        select id, attempt, 0, '{}', '1 min', now() + interval '1 hour', true from entry";
+    let outage = "delete from credentials_test;
+        insert into credentials_test (provider, api_passes_needed, api_known_until) values ('sms', 3, now() + interval '1 hour')";
+    for (sql, expected) in [
+        (wait, "unless evidence comes first"),
+        (outage, "the resend is held"),
+    ] {
+        execute(&campaign.world, sql).await;
+        let step = campaign.next_step().await.to_string();
+        assert!(step.contains(expected), "{step}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn trust_is_offered_only_for_a_settled_log_with_no_later_acceptance() {
     let campaign = Campaign::with_lost(&["lost"]).await;
     let preview = async |flag: &str| {
