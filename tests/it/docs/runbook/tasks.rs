@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::system::System;
 use super::{delivery, destinations, incidents, maintenance};
-use crate::harness::{Channel, Supports, body};
+use crate::harness::{Channel, Supports, body, wait_until};
 use crate::intake::dead_letters::dead;
 use crate::ops::harness::notification;
 use crate::ops::health::collect;
@@ -231,9 +231,19 @@ pub async fn prepare(task: &str, system: &mut System) {
             )
             .await;
         }
+        "drain and deploy" => {
+            let (world, config) = (&system.world, &system.config);
+            let worker = world.start(config).await;
+            wait_until("the worker has evaluated its channels", async || {
+                let status = world.nuncio(config, &["status"]).await;
+                (!status.stdout.starts_with("UNKNOWN")).then_some(())
+            })
+            .await;
+            system.workers.push(worker);
+        }
         // These tasks need no setup.
         "rotate a key" | "pause a channel" => {}
-        "upgrade" | "drain and deploy" => {
+        "upgrade" => {
             drop(system.world.publisher(&system.config).await); // declares the queues, as the old program did
             let server = "postgres://nuncio@server:5432/nuncio";
             system
