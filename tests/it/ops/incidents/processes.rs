@@ -331,7 +331,7 @@ async fn status_shows_a_crash_before_its_doubts_make_a_finding() {
     site.crash_with(&["a"], Fault::HangBefore).await;
     wait_for(
         &site.world,
-        "exists (select from incident where record#>>'{fault,kind}' = 'crash')",
+        "exists (select from incident where record#>>'{cause,kind}' = 'crash')",
     )
     .await;
     let status = site.world.nuncio(&site.config, &["status"]).await.stdout;
