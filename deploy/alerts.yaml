@@ -356,6 +356,13 @@ groups:
           summary: "SMS pumping is likely{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
           runbook_url: runbook.md#task-sms-pumping
 
+      - alert: NuncioRepeatedMessages
+        expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="repeated_messages"}) > 0
+        labels: { severity: ticket, code: repeated_messages }
+        annotations:
+          summary: "One person keeps getting the same message{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-a-producer-repeats-a-message
+
       - alert: NuncioRefusals
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="refusals",level="warning"}) > 0
         for: 2m
@@ -411,6 +418,14 @@ groups:
         annotations:
           summary: "Receipts are rejected{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
           runbook_url: runbook.md#task-receipts-are-missing
+
+      - alert: NuncioReceiptsRejected
+        expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="lost_callbacks"}) > 0
+        for: 5m
+        labels: { severity: ticket, code: lost_callbacks }
+        annotations:
+          summary: "Callbacks use an old provider name{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-rename-a-channel-or-provider
 
       - alert: NuncioReceiptsStopped
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="receipts_stopped"}) > 0
@@ -474,6 +489,13 @@ groups:
           summary: "A queue or exchange was recreated{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
           runbook_url: runbook.md#task-a-queue-or-exchange-is-missing
 
+      - alert: NuncioForeignConsumers
+        expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="foreign_consumers"}) > 0
+        labels: { severity: ticket, code: foreign_consumers }
+        annotations:
+          summary: "Another program reads a queue{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-another-program-reads-a-queue
+
       - alert: NuncioOverdue
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="no_worker"}) > 0
         for: 5m
@@ -512,7 +534,7 @@ groups:
         labels: { severity: ticket, code: ledger_gap }
         annotations:
           summary: "A gap in the ledger holds messages{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
-          runbook_url: runbook.md#task-move-the-ledger
+          runbook_url: runbook.md#task-a-gap-holds-messages
 
       - alert: NuncioLookupsFailing
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="lookups_failing"}) > 0
