@@ -36,8 +36,11 @@ pub(super) fn summary(listing: &Listing, health_problem: Option<String>) -> Stri
         .processes
         .iter()
         .any(|it| it.is_running_worker());
-    let problem = health_problem
-        .or((!is_running).then(|| "no worker is running: start `nuncio run`.".to_owned()));
+    let problem = if is_running {
+        health_problem
+    } else {
+        Some("no worker is running: start `nuncio run`.".to_owned())
+    };
     let mut steps = listing.incidents.iter().flat_map(|it| &it.next_step);
     let needs_operator = steps.any(|it| it.needs_operator);
     let is_critical = listing

@@ -91,6 +91,9 @@ impl DoubtState {
 
     /// `None` if waiting is unlikely to end the doubt.
     fn without_operator(&self) -> Option<Outlook> {
+        if self.is_paused && self.check_at.or(self.automatic_at).is_some() {
+            return Some(Outlook::Paused);
+        }
         let has_later_acceptance = self.has_later_acceptance;
         let grace = if has_later_acceptance {
             AUTOMATIC_LISTINGS
@@ -99,7 +102,7 @@ impl DoubtState {
         };
         let by_log = self
             .automatic_at
-            .filter(|at| self.now < *at + grace && !self.is_paused)
+            .filter(|at| self.now < *at + grace)
             .map(|at| Outlook::AutomaticLog {
                 at,
                 has_later_acceptance,
@@ -113,8 +116,6 @@ impl DoubtState {
         } else if is_settled && !self.is_resolvable {
             // The resolver's further checks would only park it.
             by_log
-        } else if self.is_paused {
-            Some(Outlook::Paused)
         } else if self.is_resend_held {
             Some(Outlook::HeldResend(self.resend_at))
         } else {
@@ -136,7 +137,7 @@ impl DoubtState {
             Some(at) if at > self.now => Outlook::UnsettledLog(at),
             Some(_) if self.has_later_acceptance => Outlook::SettledLog,
             Some(_) => Outlook::UnprovenLog {
-                is_automatic: self.automatic_at.is_some() && !self.is_paused,
+                is_automatic: self.automatic_at.is_some(),
             },
         }
     }
@@ -190,7 +191,9 @@ mod tests {
             (DoubtState { is_channel_unknown: true, ..resent }, UnknownChannel, true),
             (automatic, by_log(true), false),
             (DoubtState { now: at(30), ..automatic }, SettledLog, true),
-            (DoubtState { is_paused: true, ..automatic }, SettledLog, true),
+            (DoubtState { is_paused: true, ..automatic }, Paused, false),
+            (DoubtState { is_paused: true, ..checked }, Paused, false),
+            (DoubtState { is_paused: true, ..parked }, SettledLog, true),
             (DoubtState { has_resolver: false, ..automatic }, NoResolver, true),
             (DoubtState { now: at(14), has_later_acceptance: false, ..automatic }, by_log(false), false),
             (DoubtState { has_later_acceptance: false, ..automatic }, UnprovenLog { is_automatic: true }, true),

@@ -65,6 +65,8 @@ pub(crate) struct BulkPlan {
     pub refused: BTreeMap<Declined, usize>,
     /// The resends could not be checked against the suppression list.
     pub is_list_unread: bool,
+    /// Some resends are on a channel that is paused.
+    pub has_paused_resends: bool,
     /// For the resend of an incident whose route still fails.
     pub route_warning: Option<String>,
     pub file: Option<ProofReport>,

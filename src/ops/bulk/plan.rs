@@ -14,6 +14,7 @@ use crate::domain::health::incident::effect::Effect;
 use crate::domain::phase::Phase;
 use crate::ledger::Ledger;
 use crate::ledger::operator::decisions::Action;
+use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::filter::{Filter, Subset};
 use crate::ledger::query::row::Row;
 use crate::ops::cancel::QuarantinedMatches;
@@ -40,6 +41,7 @@ pub(crate) async fn plan(
         quarantined: QuarantinedMatches::default(),
         refused: BTreeMap::new(),
         is_list_unread: false,
+        has_paused_resends: false,
         route_warning: None,
         file: None,
         absent_at: BTreeMap::new(),
@@ -86,6 +88,15 @@ pub(crate) async fn plan(
         }
     }
     plan.skip_blocked(ledger, names, request).await?;
+    if plan.count(Action::Resend) > 0 {
+        let pauses = ledger.availability_snapshot().await?.pauses;
+        plan.has_paused_resends = plan.changes.iter().any(|change| {
+            change.action == Action::Resend
+                && pauses
+                    .iter()
+                    .any(|it| it.part == PauseTarget::Channel && it.name == change.row.channel)
+        });
+    }
     for change in &plan.changes {
         let provider = &change.row.provider;
         if change.row.in_doubt_since().is_some() && !plan.evidence.contains_key(provider) {

@@ -165,6 +165,11 @@ impl BulkPlan {
         if self.resend_search.is_some() {
             parts.push("Matching notifications that are already sent will not be resent if their delivery fails.".to_owned());
         }
+        if self.has_paused_resends {
+            parts.push(
+                "The channel is paused, so its resends go out when the pause ends.".to_owned(),
+            );
+        }
         parts.extend(self.quarantined.describe());
         parts.extend(self.is_list_unread.then(|| LIST_UNREAD.to_owned()));
         parts.join(" ").trim_start().to_owned()

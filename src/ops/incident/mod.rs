@@ -11,11 +11,11 @@ use super::next_step::{self, NextStep};
 use super::status::StatusSnapshot;
 use super::status::findings::HealthFinding;
 use crate::config::ConfiguredNames;
-use crate::domain::health::Level;
 use crate::domain::health::history::{FindingEvent, FindingKey};
 use crate::domain::health::incident::Incident;
 use crate::domain::health::incident::cause::Cause;
 use crate::domain::health::incident::fault::Fault;
+use crate::domain::health::{FindingCode, Level};
 use crate::ledger::{Ledger, LedgerError};
 use crate::output::format;
 
@@ -129,10 +129,14 @@ pub(crate) async fn current<F: From<HealthFinding>>(
             .into_iter()
             .map(|it| (Level::Warning, it, Vec::new())),
     );
+    let is_stopped = !status.processes.iter().any(|it| it.is_running());
     let mut views = Vec::new();
     for (level, incident, mut own) in groups {
         own.sort_by_key(|it| incident.is_symptom(it.code.as_str()));
         let step = match next_step::of_open(ledger, names, &incident, own.first()).await {
+            _ if is_stopped && incident.key.code == FindingCode::ReconcileStale.as_str() => {
+                Some(next_step::start_process())
+            }
             // A slow ledger must not hide the findings.
             Err(error) if error.is_timeout() && !own.is_empty() => {
                 own.first().map(NextStep::of_finding)

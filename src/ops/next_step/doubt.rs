@@ -139,7 +139,9 @@ fn describe(outlook: Outlook, provider: &str, row: &Row) -> RichText {
             "Start a process with the role `resolver`. None is running, so no doubt is being settled."
         ],
         Outlook::Paused => {
-            text!["Nothing until the pause ends. nuncio looks for evidence meanwhile."]
+            text![
+                "Nothing until the pause ends. nuncio then continues to settle the doubt, and may resend."
+            ]
         }
         Outlook::HeldResend(until) => text![
             format!(

@@ -63,11 +63,16 @@ pub(crate) enum StepKind {
 
 impl NextStep {
     pub(crate) fn of_finding(finding: &HealthFinding) -> Self {
+        let is_pause = finding.code == FindingCode::Paused;
+        let text = if is_pause {
+            "Nothing while the pause is intended. To end it:"
+        } else {
+            ""
+        };
         Self {
             command: Some(finding.command.clone()),
-            // An operator has chosen the pause.
-            needs_operator: finding.code != FindingCode::Paused,
-            ..Self::new(StepKind::Finding, "", finding.runbook)
+            needs_operator: !is_pause,
+            ..Self::new(StepKind::Finding, text, finding.runbook)
         }
     }
 
@@ -158,6 +163,19 @@ pub(crate) async fn of_open(
         command: Some(command),
         ..NextStep::new(StepKind::Finding, "", runbook)
     }))
+}
+
+/// The step for periodic work that is overdue because no process runs.
+pub(crate) fn start_process() -> NextStep {
+    let runbook = FindingCode::NoWorker.definition().runbook;
+    NextStep {
+        command: Some("nuncio run".to_owned()),
+        ..NextStep::new(
+            StepKind::Finding,
+            "Start a worker. No process is running.",
+            runbook,
+        )
+    }
 }
 
 /// The step of an open incident that no finding shows any more.

@@ -283,6 +283,9 @@ async fn trust_is_offered_only_for_a_settled_log_with_no_later_acceptance() {
     );
 
     campaign.send(&["control"]).await;
+    campaign.operate("pause --channel sms").await;
+    let paused = preview("").await;
+    assert!(paused.contains("The channel is paused"), "{paused}");
     campaign.fake.state().accepted.clear();
     let behind = preview("").await;
     assert!(
