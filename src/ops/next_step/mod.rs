@@ -57,12 +57,15 @@ pub(crate) enum StepKind {
     Review,
     /// Resend what failed.
     Resend,
-    /// Run the command of the incident's leading finding.
+    /// Deal with the incident's leading finding, usually by running its command.
     Finding,
 }
 
 impl NextStep {
     pub(crate) fn of_finding(finding: &HealthFinding) -> Self {
+        if finding.code == FindingCode::IntakeRefused {
+            return search_intake_log();
+        }
         let is_pause = finding.code == FindingCode::Paused;
         let text = if is_pause {
             "Nothing while the pause is intended. To end it:"
@@ -157,12 +160,22 @@ pub(crate) async fn of_open(
     if incident.recovered_at.or(incident.absent_since).is_some() {
         return Ok(Some(await_recovery()));
     }
+    if incident.key.code == FindingCode::IntakeRefused.as_str() {
+        return Ok(Some(search_intake_log()));
+    }
     let runbook = FindingCode::from_name(&incident.key.code)
         .map_or(AFTER_OUTAGE, |it| it.definition().runbook);
     Ok(incident.command.clone().map(|command| NextStep {
         command: Some(command),
         ..NextStep::new(StepKind::Finding, "", runbook)
     }))
+}
+
+/// No command lists what the intake has refused or dropped, because it was not stored.
+fn search_intake_log() -> NextStep {
+    let text = "Search nuncio's log for `refused at intake` or `dropped recipients`, and fix the cause. Then send again, only to those who were left out.";
+    let runbook = FindingCode::IntakeRefused.definition().runbook;
+    NextStep::new(StepKind::Finding, text, runbook)
 }
 
 /// The step for periodic work that is overdue because no process runs.

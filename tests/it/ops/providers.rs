@@ -46,9 +46,9 @@ async fn providers_try_probes_at_once_and_reports_the_result() {
 
     let failed = run(&["providers", "try", "sms"]).await;
     assert_eq!(failed.code, Some(1), "{failed:?}");
-    // The next step depends on how much of the pause is left.
+    // The rest of the line depends on how much of the pause is left.
     let result = last_line(&failed.stdout);
-    insta::assert_snapshot!(result.split(" Next:").next().expect("a result"), @"The test failed. Provider sms has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL.");
+    insta::assert_snapshot!(result.split(" Recovery:").next().expect("a result"), @"The test failed. Provider sms has been unavailable since TIME (SPAN): it refuses the account (HTTP 401); check credentials, account and URL.");
     postpone_probe().await;
     world.sandbox.plan(FaultPlan::default()).await;
     let recovered = run(&["providers", "try", "sms"]).await;
