@@ -77,7 +77,7 @@ impl StatusSnapshot {
             let details = text![
                 format!("Provider {name} has {} since ", cause.describe()),
                 RichText::since(run.since.unwrap_or(run.now), run.now),
-                ", and has accepted nothing. Its circuit breaker has not tripped, so requests continue.",
+                ", and has confirmed no request. Its circuit breaker has not tripped, so requests continue.",
             ];
             let (headline, command) = (format!("Provider {name} is unavailable"), "nuncio check".to_owned());
             let level = if self.holds_messages(names, name) { Level::Critical } else { Level::Warning };
@@ -145,8 +145,19 @@ impl StatusSnapshot {
             return None;
         }
         let is_own = |channel: &str| names.providers_of(channel) == [name];
-        // An outage that has just ended is one run, and so counts as one minute.
-        let until = run.began_at.min(self.health.counted_until)?;
+        // An outage that has just ended is one run, and so counts as one minute: that of its first failure, which can
+        // be later than the minute in which the request began.
+        let began_at = run.began_at?;
+        let first_failure = self
+            .faults
+            .failed_minutes
+            .iter()
+            .filter(|it| is_own(&it.channel) && it.start + TimeDelta::minutes(1) > began_at)
+            .map(|it| it.start)
+            .min();
+        let until = first_failure
+            .unwrap_or(began_at)
+            .min(self.health.counted_until?);
         let mut minutes = BTreeMap::<_, (u64, u64)>::new();
         for failed in &self.faults.failed_minutes {
             if is_own(&failed.channel) && failed.start <= until {
@@ -256,13 +267,15 @@ mod tests {
         let ago = |minutes| DateTime::UNIX_EPOCH - TimeDelta::minutes(minutes);
         // Ten messages fail in each of these minutes. `run` is the period of the latest unbroken failures.
         for (minutes, sent, late, run, expected) in [
-            (0..4, 20, 1, (0, 0), Some(Level::Critical)),
-            (0..4, 50, 0, (0, 0), Some(Level::Warning)),
-            (0..4, 51, 1, (0, 0), None),
-            (0..3, 20, 9, (0, 0), None),
-            (0..9, 0, 9, (8, 0), None),
-            (2..9, 20, 9, (2, 2), None),
-            (5..9, 20, 9, (0, 0), None),
+            (Vec::from_iter(0..4), 20, 1, (0, 0), Some(Level::Critical)),
+            // The request began in the minute before its failure.
+            (vec![0, 2, 3, 4], 20, 1, (1, 1), Some(Level::Critical)),
+            (Vec::from_iter(0..4), 50, 0, (0, 0), Some(Level::Warning)),
+            (Vec::from_iter(0..4), 51, 1, (0, 0), None),
+            (Vec::from_iter(0..3), 20, 9, (0, 0), None),
+            (Vec::from_iter(0..9), 0, 9, (8, 0), None),
+            (Vec::from_iter(2..9), 20, 9, (2, 2), None),
+            (Vec::from_iter(5..9), 20, 9, (0, 0), None),
         ] {
             let mut status = StatusSnapshot::default();
             status.health.counted_until = Some(ago(0));
@@ -272,7 +285,7 @@ mod tests {
                 last_at: Some(ago(run.1)),
                 ..FailureRun::default()
             });
-            for start in minutes.clone().map(ago) {
+            for start in minutes.iter().copied().map(ago) {
                 status.faults.failed_minutes.push(FailedMinute {
                     channel: "sms".into(),
                     start,
