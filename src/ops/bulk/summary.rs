@@ -13,9 +13,9 @@ use crate::ledger::query::row::Row;
 use crate::ops::decision::{FAILED_RESEND_WARNING, Remedy};
 use crate::ops::list::row_table;
 use crate::ops::resend::LIST_UNREAD;
-use crate::output::format;
 use crate::output::rich_text::{RichText, text};
 use crate::output::table::{indented, table};
+use crate::output::{format, plural};
 
 /// Example notifications in the description.
 const SAMPLES: usize = 3;
@@ -180,21 +180,24 @@ impl BulkPlan {
         let count = self.changes.len();
         let has_sent = |phase| self.changes.iter().any(|change| change.row.phase == phase);
         if let Some(file) = &self.file {
-            let noun = file.noun();
+            let (noun, recipients_get) = (file.noun(), recipients_get(again));
             return match (again, file.failed) {
                 (0, _) => "No recipient gets a duplicate.".to_owned(),
                 (_, failed) if failed == again => {
-                    format!(
-                        "{again} recipients get a message that the {noun} reports as not delivered."
-                    )
+                    format!("{recipients_get} a message that the {noun} reports as not delivered.")
                 }
                 _ if file.is_trusted => format!(
-                    "You are trusting the log without proof that it is current: if it is behind, up to {again} recipients get a duplicate."
+                    "You are trusting the log without proof that it is current: if it is behind, up to {recipients_get} a duplicate."
                 ),
                 _ => format!(
-                    "{} of these are missing from the {noun}, although it covers their period: if it is wrong, up to {again} \
-                     recipients get a duplicate.",
-                    file.absent.min(again)
+                    "{} of these {} missing from the {noun}, although it covers their period: if it is wrong, up to \
+                     {recipients_get} a duplicate.",
+                    file.absent.min(again),
+                    if file.absent.min(again) == 1 {
+                        "is"
+                    } else {
+                        "are"
+                    }
                 ),
             };
         }
@@ -205,7 +208,7 @@ impl BulkPlan {
             }
             Some(Action::Resend) if self.resends_failed() => FAILED_RESEND_WARNING.to_owned(),
             Some(Action::Resend) => {
-                format!("These may have been sent: up to {count} recipients get a duplicate.")
+                format!("These may have been sent: up to {} a duplicate.", recipients_get(count))
             }
             Some(Action::Cancel) => {
                 let doubtful = self.changes.iter().filter(|it| it.row.in_doubt_since().is_some() || it.row.phase == Phase::Sent);
@@ -233,15 +236,17 @@ impl BulkPlan {
     pub(crate) fn action_label(&self) -> String {
         let count = |action| Some(self.count(action)).filter(|count| *count > 0);
         let parts = [
-            count(Action::Sent).map(|count| format!("mark {count} notifications as sent")),
-            count(Action::Resend).map(|count| format!("send {count} notifications again")),
-            count(Action::Close).map(|count| format!("close {count} notifications")),
-            count(Action::Cancel).map(|count| format!("cancel {count} notifications")),
-            count(Action::LiftBounces).map(|count| format!("lift {count} bounces")),
+            count(Action::Sent)
+                .map(|count| format!("mark {} as sent", plural(count, "notification"))),
+            count(Action::Resend)
+                .map(|count| format!("send {} again", plural(count, "notification"))),
+            count(Action::Close).map(|count| format!("close {}", plural(count, "notification"))),
+            count(Action::Cancel).map(|count| format!("cancel {}", plural(count, "notification"))),
+            count(Action::LiftBounces).map(|count| format!("lift {}", plural(count, "bounce"))),
             (!self.future_resends.is_empty()).then(|| {
                 format!(
-                    "stop the resends of {} sent notifications",
-                    self.future_resends.len()
+                    "stop the resends of {}",
+                    plural(self.future_resends.len(), "sent notification")
                 )
             }),
             (!self.quarantined.ids.is_empty())
@@ -254,6 +259,12 @@ impl BulkPlan {
         }
         label
     }
+}
+
+/// "1 recipient gets", "2 recipients get".
+fn recipients_get(count: usize) -> String {
+    let verb = if count == 1 { "gets" } else { "get" };
+    format!("{} {verb}", plural(count, "recipient"))
 }
 
 impl ProofReport {

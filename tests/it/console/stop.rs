@@ -52,7 +52,7 @@ async fn stop_on_the_queued_list_also_stops_what_is_in_doubt_or_in_quarantine() 
     let listing = [&common[..], &[("decision", "proof_listing")]].concat();
     let plan = console.post("/decisions/listing", &ann, &listing).await;
     assert!(
-        plan.text.contains("Mark 1 notifications as sent"),
+        plan.text.contains("Mark 1 notification as sent"),
         "{}",
         plan.text
     );
