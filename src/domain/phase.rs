@@ -95,7 +95,7 @@ impl Phase {
                 Self::Expired,
                 Self::Superseded,
                 Self::Suppressed,
-                // a rule cancelled it during a claim that sent nothing
+                // it was cancelled during a claim that sent nothing
                 Self::Cancelled,
                 Self::Unconfirmed,
             ],

@@ -202,10 +202,24 @@ pub(crate) fn require_parked(row: &Row, decision: &Decision) -> Result<(), Decli
     Ok(())
 }
 
+/// Whether a worker or a request holds the row, so that no decision can change its phase.
+pub(super) fn is_in_flight(row: &Row) -> bool {
+    row.phase == Phase::Sending && (row.in_doubt_since().is_none() || row.request_in_flight())
+}
+
+/// The result of a cancel that was recorded for a row in flight.
+pub(super) fn cancelled_in_flight() -> Declined {
+    let cause = "A request in flight may still send it, but it will not be retried or resent.";
+    Declined {
+        has_effect: true,
+        ..Declined::new(cause, &[])
+    }
+}
+
 fn applies(row: &Row, decision: &Decision) -> bool {
     match (row.phase, decision) {
         (_, Decision::LiftBounces) => false,
-        (Phase::Sending, _) => row.in_doubt_since().is_some() && !row.request_in_flight(),
+        (Phase::Sending, _) => !is_in_flight(row),
         // An attempt that was recorded as not sent may have been sent after all.
         (Phase::Queued, Decision::Sent { .. }) => row.attempt > 0,
         (Phase::Sent, Decision::Resend) => row.has_failed_delivery(),

@@ -43,7 +43,7 @@ pub(super) struct ResendCheck {
     /// This process lacks the secret for the keyed hashes.
     pub is_list_unread: bool,
     blocks: Vec<BlockedRange>,
-    /// The notifications of the current page whose key a rule has cancelled.
+    /// The notifications of the current page that have a recorded cancellation.
     cancelled: Vec<Uuid>,
     /// Resends that have passed and will newly count against `per_recipient`, by recipient.
     counted: HashMap<String, u32>,
@@ -92,7 +92,7 @@ impl ResendCheck {
             let periods = periods.filter(|_| !channel.ignores_suppression);
             let periods = periods.unwrap_or_default();
             let ids: Vec<Uuid> = page.iter().map(|row| row.id).collect();
-            check.cancelled = ledger.cancelled_by_rule(&ids).await?;
+            check.cancelled = ledger.find_cancelled(&ids).await?;
             for row in page {
                 let cause = suppression_cause(row, &periods);
                 let declined = match cause.zip(suppressed_by) {

@@ -4,8 +4,8 @@
 //! resolver's checks change the attempt, but not the sends. If the row has changed, nothing is done.
 
 use super::decision::{
-    Decision, Declined, FAILED_RESEND_WARNING, Remedy, decide, decide_checked, expired,
-    not_delivered, require_parked,
+    Decision, Declined, FAILED_RESEND_WARNING, Remedy, cancelled_in_flight, decide, decide_checked,
+    expired, is_in_flight, not_delivered, require_parked,
 };
 use super::resend::{LIST_UNREAD, ResendCheck};
 use super::{OpsError, applications, lookup};
@@ -35,6 +35,17 @@ impl ResolveRequest {
     /// Whether it comes too late for the row, and can only stop its delivery resend.
     pub(crate) fn cancels_resend_of(&self, row: &Row) -> bool {
         self.decision == Decision::Cancel && row.phase == Phase::Sent
+    }
+
+    /// Whether it cannot end the row yet, and can only prevent further requests.
+    pub(crate) fn cancels_in_flight(&self, row: &Row) -> bool {
+        self.decision == Decision::Cancel && is_in_flight(row) && !self.is_stale(row)
+    }
+
+    /// Whether the row has left the state that the operator named.
+    fn is_stale(&self, row: &Row) -> bool {
+        let differs = |seen: Option<u32>, actual: u32| seen.is_some_and(|seen| seen != actual);
+        differs(self.attempt, row.attempt) || differs(self.sends, row.sends)
     }
 
     /// Whether it names the state that the operator saw.
@@ -73,8 +84,7 @@ pub(crate) async fn plan(
     request: &ResolveRequest,
     row: &Row,
 ) -> Result<Result<(Move, Vec<&'static str>), Declined>, OpsError> {
-    let differs = |seen: Option<u32>, actual| seen.is_some_and(|seen| seen != actual);
-    if differs(request.attempt, row.attempt) || differs(request.sends, row.sends) {
+    if request.is_stale(row) {
         return Ok(Err(changed_meanwhile(row)));
     }
     let change = require_parked(row, &request.decision)
@@ -125,10 +135,17 @@ pub(crate) async fn apply(
     row: Row,
 ) -> Result<ResolveOutcome, OpsError> {
     super::restored::require_recorded(ledger).await?;
-    apply_verified(ledger, names, request, row).await
+    let mut outcome = apply_verified(ledger, names, request, row).await?;
+    if request.cancels_in_flight(&outcome.row) {
+        ledger
+            .cancel_in_flight(&[outcome.row.id], &request.by, &request.reason)
+            .await?;
+        outcome.result = Err(cancelled_in_flight());
+    }
+    Ok(outcome)
 }
 
-/// [`apply`] for a caller that has made sure that any gap is recorded.
+/// [`apply`] for a caller that has made sure that any gap is recorded. It leaves a row in flight as it is.
 pub(super) async fn apply_verified(
     ledger: &Ledger,
     names: &ConfiguredNames,

@@ -118,7 +118,7 @@ pub(super) async fn run(
         plan.require_complete_file()?;
     }
     let mut decision = None;
-    // A plan that only stops future resends or drops from the quarantine is no error without a terminal, or with another `--expect`.
+    // A plan that only stops retries and resends or drops from the quarantine is no error without a terminal, or with another `--expect`.
     let may_confirm =
         args.shared.expect.unwrap_or(0) == 0 && (args.shared.yes || terminal.is_interactive(json));
     if (!plan.changes.is_empty() || has_items && may_confirm) && !dry_run {
@@ -171,7 +171,12 @@ pub(super) async fn run(
             }));
         }
     }
-    // The decision's other items are future resends.
+    // A row whose request has ended since the plan is done, but is no stopped resend.
+    let mut ended: HashSet<Uuid> = plan.in_flight.iter().map(|it| it.row.id).collect();
+    for item in &skipped {
+        ended.remove(&item.id);
+    }
+    // The decision's other items were in flight, or are future resends.
     let planned: HashSet<Uuid> = plan.changes.iter().map(|it| it.row.id).collect();
     skipped.retain(|item| planned.contains(&item.id));
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
@@ -179,7 +184,7 @@ pub(super) async fn run(
         count(plan.changes.len().saturating_sub(skipped.len()))
     });
     let stopped = match decision {
-        Some(decision) => decision.done.saturating_sub(changed),
+        Some(decision) => decision.done.saturating_sub(changed + count(ended.len())),
         None if dry_run => count(plan.future_resends.len()),
         None => 0,
     };

@@ -324,7 +324,16 @@ async fn decide_one(
     if args.dry_run {
         return resolve::preview(ledger, names, request, row).await;
     }
-    if !(yes || request.is_fenced() || request.cancels_resend_of(&row)) {
+    let mut is_confirmed = yes || request.is_fenced() || request.cancels_resend_of(&row);
+    if !is_confirmed && request.cancels_in_flight(&row) && terminal.is_interactive(json) {
+        is_confirmed = terminal.confirm(&Confirmation {
+            yes,
+            json,
+            question: "A request in flight may still send it. Stop any retry or resend?",
+            remedy: "give --yes",
+        })?;
+    }
+    if !is_confirmed {
         let (change, warnings) = match resolve::plan(ledger, names, request, &row).await? {
             Ok(planned) => planned,
             Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),

@@ -47,7 +47,7 @@ pub enum Verdict {
     Superseded,
     /// `suppressed`: proved absent, and the recipient is suppressed.
     Suppressed,
-    /// `cancelled`: proved absent, and a rule has cancelled its key.
+    /// `cancelled`: proved absent, and its key was cancelled.
     Cancelled,
     /// `queued`: proved absent, so sending again cannot make a duplicate.
     Requeue {

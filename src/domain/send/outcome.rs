@@ -150,7 +150,7 @@ codes! {
         Suppressed = "suppressed",
         /// A newer notification of its stream was claimed meanwhile: no request was made.
         Superseded = "superseded",
-        /// A rule cancelled its key after the claim: no request was made.
+        /// Its key was cancelled after the claim: no request was made.
         Cancelled = "cancelled",
         /// This version cannot decode the stored content: no request was made.
         Undecodable = "undecodable",

@@ -1,11 +1,10 @@
-//! Cancellation by a rule. Its producer cannot repeat it, so it must also stop a notification that is in flight.
+//! Cancellations that outlast a request in flight: every one by a rule, and an operator's that cannot end its row yet.
 //!
 //! The record is a history line with the event `cancel`. The due claim, the resolver's takeover and the gate read it.
 
 use uuid::Uuid;
 
 use super::ClaimTerms;
-use crate::domain::gate::CANCELLED;
 use crate::domain::message::identity::notification_id;
 use crate::domain::phase::Phase;
 use crate::ledger::transition::{DoubtAfter, Move};
@@ -57,7 +56,7 @@ impl Ledger {
             &copies,
             &ids,
             &rules as &[&str],
-            CANCELLED,
+            "a rule has cancelled its key",
         );
         let waiting = self.fetch_all(query).await?;
         let moves = waiting.iter().filter_map(|row| {
@@ -81,8 +80,30 @@ impl Ledger {
         Ok(())
     }
 
-    /// Those of these notifications whose key a rule has cancelled.
-    pub(crate) async fn cancelled_by_rule(&self, ids: &[Uuid]) -> Result<Vec<Uuid>, LedgerError> {
+    /// Records an operator's cancellation of notifications that a request may still send. Safe to retry.
+    pub(crate) async fn cancel_in_flight(
+        &self,
+        ids: &[Uuid],
+        by: &str,
+        reason: &str,
+    ) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "insert into history (notification_id, attempt, actor, event, detail)
+             select e.id, e.attempt, $2::text, 'cancel', 'cancelled in flight, so no further request starts. Reason: ' || $3::text
+             from unnest($1::uuid[]) as u(id), lateral (select id, attempt, phase from entry where id = u.id offset 0) e
+             -- The request may have ended since the row was read.
+             where e.phase in ('queued', 'sending', 'parked', 'sent')
+                and (select true from history where notification_id = e.id and event = 'cancel' limit 1) is null",
+            ids,
+            by,
+            reason,
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Those of these notifications that have a recorded cancellation.
+    pub(crate) async fn find_cancelled(&self, ids: &[Uuid]) -> Result<Vec<Uuid>, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select u.id as "id!" from unnest($1::uuid[]) as u(id)
                where (select true from history where notification_id = u.id and event = 'cancel' limit 1)"#,

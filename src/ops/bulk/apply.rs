@@ -18,7 +18,9 @@ use crate::ledger::operator::decisions::{
 use crate::ledger::query::row::Row;
 use crate::ledger::transition::Move;
 use crate::ledger::transition::resend::OperatorResend;
-use crate::ops::decision::{Decision, Declined, Remedy, decide_checked, not_delivered};
+use crate::ops::decision::{
+    Decision, Declined, Remedy, cancelled_in_flight, decide_checked, is_in_flight, not_delivered,
+};
 use crate::ops::resend::ResendCheck;
 use crate::ops::resolve::advance_stream;
 use crate::ops::restored::require_recorded;
@@ -231,6 +233,7 @@ impl Applier<'_> {
             changed.extend(self.ledger.changed_by(self.decision, &others).await?);
         }
         self.record_absences(page, &changed).await?;
+        self.cancel_in_flight(&present, &changed).await?;
         for (item, row) in tried {
             let is_applied = changed.contains(&item.id);
             let result = if is_applied {
@@ -266,6 +269,31 @@ impl Applier<'_> {
             requests.record_absence(&self.provider, ended_by, at);
         };
         Ok(self.ledger.edit_requests(&ids, &mut record).await?)
+    }
+
+    /// Whether the operator asked to cancel the item. A proof file's cancel applies only to a row that still waits.
+    fn cancels(&self, item: &DecisionItem) -> bool {
+        item.action == Action::Cancel && self.provider.is_empty()
+    }
+
+    /// Prevents further requests for the open rows that a cancel could not end, including those claimed just now.
+    async fn cancel_in_flight(
+        &self,
+        present: &[(&DecisionItem, Row)],
+        changed: &HashSet<Uuid>,
+    ) -> Result<(), OpsError> {
+        let mut ids = Vec::new();
+        for (item, row) in present {
+            if self.cancels(item) && !changed.contains(&row.id) {
+                ids.push(row.id);
+            }
+        }
+        if !ids.is_empty() {
+            self.ledger
+                .cancel_in_flight(&ids, &self.decision.by, &self.reason)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Stops the delivery resends of the items to cancel that are sent.
@@ -336,6 +364,9 @@ impl Applier<'_> {
     }
 
     fn change(&self, item: &DecisionItem, row: &Row) -> Result<Move, Declined> {
+        if self.cancels(item) && is_in_flight(row) {
+            return Err(cancelled_in_flight());
+        }
         let decision = Decision::new(item.action, item.proof.clone(), item.provider_id.clone());
         let change = decide_checked(self.names, row, &decision, &self.decision.by, &self.reason)?;
         Ok(match &item.failure {

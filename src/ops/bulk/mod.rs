@@ -55,6 +55,8 @@ pub(crate) enum BulkAction {
 
 pub(crate) struct BulkPlan {
     pub changes: Vec<PlannedChange>,
+    /// For a cancel: notifications in flight, which must get no further request. `--expect` does not count them.
+    pub in_flight: Vec<PlannedChange>,
     /// For a cancel: sent notifications that have no delivery resend yet, and must get none. `--expect` does not count them.
     pub future_resends: Vec<PlannedChange>,
     /// Takes the place of `future_resends`, which are then found after the changes are applied.
@@ -92,7 +94,10 @@ pub(crate) struct PlannedChange {
 impl BulkPlan {
     /// What a stored decision consists of.
     pub(crate) fn items(&self) -> impl Iterator<Item = &PlannedChange> {
-        self.changes.iter().chain(&self.future_resends)
+        self.changes
+            .iter()
+            .chain(&self.in_flight)
+            .chain(&self.future_resends)
     }
 
     /// Whether confirming it changes anything.

@@ -18,7 +18,7 @@ use crate::ledger::operator::pauses::PauseTarget;
 use crate::ledger::query::filter::{Filter, Subset};
 use crate::ledger::query::row::Row;
 use crate::ops::cancel::QuarantinedMatches;
-use crate::ops::decision::{Decision, Declined, Remedy, decide_checked};
+use crate::ops::decision::{Decision, Declined, Remedy, decide_checked, is_in_flight};
 use crate::ops::resend::ResendCheck;
 use crate::ops::restored::require_recorded;
 use crate::ops::{OpsError, filter};
@@ -36,6 +36,7 @@ pub(crate) async fn plan(
     require_recorded(ledger).await?;
     let mut plan = BulkPlan {
         changes: Vec::new(),
+        in_flight: Vec::new(),
         future_resends: Vec::new(),
         resend_search: None,
         quarantined: QuarantinedMatches::default(),
@@ -70,13 +71,23 @@ pub(crate) async fn plan(
             let cancels_resends = *decision == Decision::Cancel && includes_resendable(filter);
             let mut selected = Vec::new();
             if !cancels_resends || filter.phases != [Phase::Sent] {
-                selected = rows(ledger, filter, phases(decision.action(), request)).await?;
+                selected = all_rows(ledger, filter, phases(decision.action(), request)).await?;
             }
             if *decision == Decision::Resend {
                 add_withheld_failures(ledger, filter, &mut selected).await?;
             }
             for row in selected {
-                plan.add(names, request, row, decision.clone());
+                if *decision == Decision::Cancel && is_in_flight(&row) {
+                    plan.in_flight.push(PlannedChange {
+                        row: row.clone(),
+                        action: Action::Cancel,
+                        proof: None,
+                        provider_id: None,
+                    });
+                }
+                if !is_being_sent(&row) {
+                    plan.add(names, request, row, decision.clone());
+                }
             }
             if cancels_resends {
                 plan.add_resends(ledger, filter).await?;
@@ -295,7 +306,23 @@ fn phases(action: Action, request: &BulkRequest) -> &'static [Phase] {
     }
 }
 
+/// A first request in flight is neither in doubt nor waiting.
+fn is_being_sent(row: &Row) -> bool {
+    row.phase == Phase::Sending && row.in_doubt_since().is_none()
+}
+
+/// The matching rows, except those that a worker is sending.
 pub(super) async fn rows(
+    ledger: &Ledger,
+    filter: &Filter,
+    possible: &[Phase],
+) -> Result<Vec<Row>, OpsError> {
+    let mut rows = all_rows(ledger, filter, possible).await?;
+    rows.retain(|row| !is_being_sent(row));
+    Ok(rows)
+}
+
+async fn all_rows(
     ledger: &Ledger,
     filter: &Filter,
     possible: &[Phase],
@@ -315,13 +342,11 @@ pub(super) async fn rows(
             possible.join(" or ")
         )));
     }
-    let mut rows = ledger.rows(&filter, MAX_NOTIFICATIONS + 1).await?;
+    let rows = ledger.rows(&filter, MAX_NOTIFICATIONS + 1).await?;
     if rows.len() > MAX_NOTIFICATIONS as usize {
         return Err(OpsError::Usage(format!(
             "more than {MAX_NOTIFICATIONS} notifications match: narrow the selection with --since and --until"
         )));
     }
-    // A first request in flight is neither in doubt nor waiting.
-    rows.retain(|row| row.phase != Phase::Sending || row.in_doubt_since().is_some());
     Ok(rows)
 }

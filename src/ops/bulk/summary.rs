@@ -156,6 +156,11 @@ impl BulkPlan {
                 "Some were not sent, and the provider reports the others as not delivered. Any that did arrive will be duplicated. {FAILED_RESEND_WARNING}"
             )];
         }
+        if let count @ 1.. = self.in_flight.len() {
+            parts.push(format!(
+                "{count} in flight may still be sent, but will not be retried or resent."
+            ));
+        }
         if let count @ 1.. = self.future_resends.len() {
             parts.push(format!(
                 "{count} that are already sent have no final receipt. They will not be resent if their delivery fails."
@@ -243,6 +248,8 @@ impl BulkPlan {
             count(Action::Close).map(|count| format!("close {}", plural(count, "notification"))),
             count(Action::Cancel).map(|count| format!("cancel {}", plural(count, "notification"))),
             count(Action::LiftBounces).map(|count| format!("lift {}", plural(count, "bounce"))),
+            (!self.in_flight.is_empty())
+                .then(|| format!("stop the retries of {} in flight", self.in_flight.len())),
             (!self.future_resends.is_empty()).then(|| {
                 format!(
                     "stop the resends of {}",

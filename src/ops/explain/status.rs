@@ -264,11 +264,15 @@ pub(crate) fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
         }
         Phase::Queued => vec![action("cancel", "To stop it from being sent:")],
         Phase::Sending if row.in_doubt_since().is_none() => {
-            vec![advice("Nothing for now: a worker is sending it.")]
+            vec![action(
+                "cancel",
+                "A worker is sending it. To stop any retry or resend:",
+            )]
         }
         Phase::Sending if row.request_in_flight() => {
-            vec![advice(
-                "Nothing for now: a request that may settle it is in flight.",
+            vec![action(
+                "cancel",
+                "A request that may settle it is in flight. To stop any retry or resend:",
             )]
         }
         Phase::Sending if !has_channel => vec![sent, close],

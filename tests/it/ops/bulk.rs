@@ -162,7 +162,7 @@ fn without_a_terminal_the_count_must_be_confirmed() {
 }
 
 #[test]
-fn a_bulk_cancel_leaves_requests_in_flight_alone() {
+fn a_bulk_cancel_is_recorded_for_a_row_in_flight_and_keeps_its_phase() {
     on_a_fresh_ledger(async |h| {
         let mut waiting = Vec::new();
         for n in 0..3 {
@@ -174,6 +174,8 @@ fn a_bulk_cancel_leaves_requests_in_flight_alone() {
         let (code, output) = h.resolve(&["--cancel", "--yes", "--expect", "3"]).await;
         assert_eq!(code, 0, "{output}");
         assert_eq!(phases(&h, &waiting).await, [Phase::Cancelled; 3]);
+        let history = h.ledger.history(sending).await.unwrap();
+        assert!(history.iter().any(|line| line.event == "cancel"));
         assert_eq!(h.row(sending).await.phase, Phase::Sending);
     });
 }

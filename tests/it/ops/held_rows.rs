@@ -75,7 +75,7 @@ fn no_decision_applies_while_a_request_is_in_flight() {
                 .await
                 .unwrap()
         );
-        for decision in [&["--close"][..], &["--cancel"], &PROOF] {
+        for decision in [&["--close"][..], &PROOF] {
             let (code, text) = h
                 .resolve(&[&["k", "--sends", "1"], decision].concat())
                 .await;
@@ -84,6 +84,9 @@ fn no_decision_applies_while_a_request_is_in_flight() {
             insta::assert_snapshot!(normalize(&text), @"k on sms: Nothing was changed. A request may be in flight, and may settle it. If not, you can decide in SPAN.");
             }
         }
+        let (code, text) = h.resolve(&["k", "--sends", "1", "--cancel"]).await;
+        assert_eq!(code, 3);
+        assert!(text.contains("will not be retried or resent"), "{text}");
         // Nor if the request started after the row was read.
         assert!(
             h.ledger

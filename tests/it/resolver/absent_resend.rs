@@ -456,6 +456,38 @@ async fn a_pause_a_cancel_and_an_opt_out_stop_the_resend() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_during_a_request_in_flight_stops_the_resend() {
+    let campaign = Campaign::with_lost(&["lost", "bad/1", "single"]).await;
+    let (world, config) = (&campaign.world, campaign.config());
+    // The requests count as in flight until this is reversed.
+    let prolong = "update entry set last_request_at = last_request_at + interval '1 hour', due_at = due_at + interval '1 hour'";
+    execute(world, prolong).await;
+    campaign.operate("pause --channel sms").await;
+    for (selection, code) in [
+        ("--key-prefix bad/ --yes --expect 0", 3),
+        ("single --yes", 3),
+        ("--key-prefix lost --dry-run", 0),
+        ("lost --dry-run", 3),
+    ] {
+        let line = format!("cancel {selection} --channel sms --reason wrong --by ann");
+        let arguments: Vec<&str> = line.split(' ').collect();
+        let ended = world.nuncio(&config, &arguments).await;
+        assert_eq!(ended.code, Some(code), "{ended:?}");
+    }
+    campaign.operate("resume --channel sms").await;
+    execute(world, &prolong.replace('+', "-")).await;
+
+    campaign.settle("control").await;
+    assert_eq!(campaign.resolve().await, ["lost"]);
+    campaign.send(&[]).await;
+    assert_eq!(campaign.outcome("lost").await, (Sent, 1, 1));
+    for key in ["bad/1", "single"] {
+        let (_, possible_duplicates, copies) = campaign.outcome(key).await;
+        assert_eq!((possible_duplicates, copies), (0, 0), "{key}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_log_with_references_decides_a_parked_message_once_a_later_one_is_listed() {
     let world = World::with_short_intervals().await;
     let mut channel =

@@ -125,6 +125,6 @@ async fn an_operators_resend_of_a_cancelled_key_is_declined() {
     let arguments: Vec<&str> = resend.split(' ').collect();
     let ended = world.nuncio(&config, &arguments).await;
     let output = ended.stdout + &ended.stderr;
-    assert!(output.contains("a rule has cancelled its key"), "{output}");
+    assert!(output.contains("its key was cancelled"), "{output}");
     assert_eq!(world.row("sms", "k").await.phase, Suppressed);
 }
