@@ -550,6 +550,18 @@ CREATE FUNCTION public.is_request_lease(due_at timestamp with time zone, last_re
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$ select coalesce(due_at, last_request_at) = last_request_at $$;
 
+CREATE FUNCTION public.is_scheduled_after_short_gaps(id uuid, requested_at timestamp with time zone) RETURNS boolean
+    LANGUAGE sql STABLE
+    AS $$
+    select exists (
+        select from gap_row r
+        where r.notification_id = id and r.scheduled and r.last_request_at = requested_at
+            and (select bool_and(g.released is not null or g.survived is true and g.until - g.since < interval '1 minute')
+                from gap g where g.until >= r.since))
+$$;
+
+COMMENT ON FUNCTION public.is_scheduled_after_short_gaps(id uuid, requested_at timestamp with time zone) IS 'Whether a notification with this last_request_at is in doubt only because of short gaps before its time.';
+
 CREATE FUNCTION public.is_sms_recipient(recipient text) RETURNS boolean
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$ select recipient <> '' and strpos(recipient, '@') = 0 $$;
@@ -1882,7 +1894,8 @@ CREATE TABLE public.gap (
     noticed_at timestamp with time zone DEFAULT now() NOT NULL,
     doubted bigint DEFAULT 0 NOT NULL,
     done boolean DEFAULT false NOT NULL,
-    released text
+    released text,
+    survived boolean
 );
 
 ALTER TABLE ONLY public.gap REPLICA IDENTITY FULL;
@@ -1985,7 +1998,9 @@ CREATE TABLE public.last_acceptance (
     failed_at timestamp with time zone,
     failed_ids uuid[],
     failure_cause text,
-    failure_code text
+    failure_code text,
+    lost_callbacks bigint,
+    lost_callback_at timestamp with time zone
 );
 
 COMMENT ON TABLE public.last_acceptance IS 'The start time of each provider''s latest accepted request. Lags by up to a second.';
@@ -2038,7 +2053,12 @@ CREATE TABLE public.monitored_channel (
     channel text NOT NULL,
     keep interval NOT NULL,
     evaluated_at timestamp with time zone DEFAULT now() NOT NULL,
-    dead_lettered_at timestamp with time zone[]
+    dead_lettered_at timestamp with time zone[],
+    repeated_id uuid,
+    repeated_at timestamp with time zone,
+    repeated_copies bigint,
+    foreign_consumers_since timestamp with time zone,
+    foreign_consumers_seen_at timestamp with time zone
 )
 WITH (fillfactor='20');
 
