@@ -61,6 +61,18 @@ async fn a_reset_forgets_messages_keys_limits_opt_outs_and_faults() {
     dev.set_fault("postmark", "bounce").await;
     dev.send_until("email", email("d"), "delivery", "bounced")
         .await;
+    // A bounce is recorded before the suppression that follows from it.
+    let pool = sqlx::PgPool::connect(dev.printed("database"))
+        .await
+        .expect("a connection");
+    wait_until("the address is suppressed", async || {
+        sqlx::query("select from suppression where kind = 'email'")
+            .fetch_optional(&pool)
+            .await
+            .expect("a query")
+    })
+    .await;
+    pool.close().await;
     dev.send_until("email", email("e"), "phase", "suppressed")
         .await;
     dev.set_fault("bird", "fail").await;
