@@ -152,6 +152,9 @@ impl Site {
         let _worker = world.start(config).await;
         publisher.send("sms", "before").await;
         world.wait_until_terminal(1).await;
+        // Waiting for a post moves the outage's start back, and this message must stay before it.
+        self.execute("update entry set accepted_at = accepted_at - interval '7 days'")
+            .await;
         proxy.set_flow(Flow::Refuse);
         proxy.cut();
         self.post_with(title).await;
