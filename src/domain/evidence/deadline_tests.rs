@@ -112,6 +112,11 @@ fn after_a_short_gap_only_the_first_resend_of_at_least_once_has_a_deadline() {
         assert_eq!(decide(&scheduled(5, ABSENT)), wait(15));
         assert_eq!(decide(&scheduled(20, Evidence::None)), Verdict::LookUp);
         assert_eq!(decide(&scheduled(20, ABSENT)), COUNTED);
+        let resent = Case {
+            possible_duplicates: 1,
+            ..scheduled(20, ABSENT)
+        };
+        assert!(resent.next_resend().is_none());
         let verdict = decide(&scheduled(20, found(&["id"])));
         assert!(matches!(verdict, Verdict::Sent { .. }));
         for mutate in [

@@ -229,6 +229,12 @@ async fn the_overview_has_one_row_per_active_channel_and_its_figures_are_links()
 
 #[tokio::test]
 async fn the_overview_the_chart_the_statistics_and_the_lists_agree_on_what_is_lost() {
+    assert_stopped_and_lost(false, 7, 56).await;
+    // Lost doubts could hide an opt-out that is counted among the refusals.
+    assert_stopped_and_lost(true, 23, 40).await;
+}
+
+async fn assert_stopped_and_lost(closes_all_doubts: bool, stopped: u64, lost: u64) {
     let world = World::new().await;
     let config = config(&world, "");
     let h = harness(&world);
@@ -246,14 +252,18 @@ async fn the_overview_the_chart_the_statistics_and_the_lists_agree_on_what_is_lo
         insert into error_detail select id, 0, phase, at, reason, code from ended where reason is not null;
         insert into history (notification_id, at, attempt, actor, event, detail)
         select id, at, 1, 'ann', 'person', 'closed' from ended where is_closed";
-    sqlx::raw_sql(ended).execute(&h.pool).await.unwrap();
+    let ended = format!("{ended} or {closes_all_doubts} and reason is null");
+    sqlx::raw_sql(sqlx::AssertSqlSafe(ended))
+        .execute(&h.pool)
+        .await
+        .unwrap();
     collect(&h).await;
     let mut process = world.start_with_roles(&config, "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     let accept = [("accept", "application/json")];
     for path in ["/", "/stats?by=country"] {
         let html = console.get(path, &[]).await.text;
-        for (label, count) in [("Stopped on purpose", 7), ("Lost", 56)] {
+        for (label, count) in [("Stopped on purpose", stopped), ("Lost", lost)] {
             let marker = format!("data-label=\"{label}\"");
             let cell = html
                 .lines()
@@ -276,7 +286,7 @@ async fn the_overview_the_chart_the_statistics_and_the_lists_agree_on_what_is_lo
     assert!(
         Vec::from_iter(stats.split_whitespace())
             .join(" ")
-            .contains("sms 63 0 0 0 7 56 "),
+            .contains(&format!("sms 63 0 0 0 {stopped} {lost} ")),
         "{stats}"
     );
     process.stop().await;
