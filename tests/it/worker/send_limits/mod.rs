@@ -165,6 +165,7 @@ async fn check_warns_while_an_older_worker_cannot_enforce_a_limit() {
         let warnings = report["warnings"].as_array().expect("an array").iter();
         warnings
             .filter(|text| text.to_string().contains("`per_recipient`"))
+            .filter(|text| !text.to_string().contains("no `purpose`"))
             .count()
     };
     let worker = world.start(&limited).await;
