@@ -192,6 +192,7 @@ fn assert_no_content(channel: &Channel, rejection: &Rejection) {
         Some((start, valid)) if valid.split(", ").all(|name| FIELDS.contains(&name)) => start,
         Some(_) | None => &rejection.detail,
     };
+    text::is_clean(detail, 200);
     // The name alone may be a word of the sentence, such as "email".
     let named = format!("than {},", channel.name);
     let mut said = mask_digits(detail).replace(&named, "than CHANNEL,");

@@ -52,7 +52,7 @@ const scenarios = {
     const page = await logIn(fixture.ann);
     await find(page, "order-1");
     await page.getByRole("heading", { name: "order-1" }).waitFor();
-    assert.match(await page.textContent("main"), /Next step\. .* log\b/);
+    assert.match(await page.textContent("main"), /Next step\. (Decide from sms's log|sms's log cannot be proved current)/);
     assert.ok(!(await page.content()).includes("918273"));
     await page.getByRole("button", { name: "Show recipient and content" }).click();
     assert.match(await page.textContent("pre"), /918273/);

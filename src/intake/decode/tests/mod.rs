@@ -93,7 +93,13 @@ fn reason_in(name: &str, body: &[u8], envelope: &Envelope) -> &'static str {
                 assert!(!detail.contains(mark), "{reason}: {detail}");
             }
             assert!(!detail.chars().any(char::is_control), "{detail:?}");
-            assert!(!detail.is_empty() && detail.len() <= 300, "{detail:?}");
+            // Only the list of valid fields may make it longer, up to what the log keeps.
+            let cause = detail
+                .split(": expected one of ")
+                .next()
+                .unwrap_or_default();
+            assert!(!cause.is_empty() && cause.len() < 200, "{detail:?}");
+            assert!(detail.len() <= 300, "{detail:?}");
             reason
         }
     }
