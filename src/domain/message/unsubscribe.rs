@@ -66,16 +66,29 @@ pub fn neutralize_in_urls(body: &str, is_html: bool) -> String {
 #[must_use]
 pub fn repair_markers(body: &str, is_html: bool, is_from_rule: bool) -> String {
     if is_from_rule {
-        let remove = |body: String, scheme| body.replace(&format!("{scheme}{MARKER}"), MARKER);
-        return SCHEMES.into_iter().fold(body.to_owned(), remove);
+        let remove_scheme = |part: &str| match part.strip_suffix(MARKER) {
+            Some(before) => trim_scheme(before).to_owned() + MARKER,
+            None => part.to_owned(),
+        };
+        return body.split_inclusive(MARKER).map(remove_scheme).collect();
     }
     rewrite_urls(body, is_html, true)
 }
 
 /// Removes the scheme from a URL that has nothing else but the marker and closing punctuation.
 fn strip_scheme(url: &str) -> Option<&str> {
-    let rest = SCHEMES.iter().find_map(|it| url.strip_prefix(it))?;
-    (!rest.strip_prefix(MARKER)?.contains(char::is_alphanumeric)).then_some(rest)
+    let (before, after) = url.split_once(MARKER)?;
+    let is_scheme = SCHEMES.iter().any(|it| it.eq_ignore_ascii_case(before));
+    (is_scheme && !after.contains(char::is_alphanumeric)).then(|| &url[before.len()..])
+}
+
+/// Removes a scheme from the end of a text.
+fn trim_scheme(text: &str) -> &str {
+    let trimmed = SCHEMES.iter().find_map(|scheme| {
+        let (rest, end) = text.split_at_checked(text.len().checked_sub(scheme.len())?)?;
+        end.eq_ignore_ascii_case(scheme).then_some(rest)
+    });
+    trimmed.unwrap_or(text)
 }
 
 fn rewrite_urls(body: &str, is_html: bool, repairs: bool) -> String {
@@ -220,6 +233,7 @@ mod tests {
             (true, r#"<a href="https://LINK">http://LINK</a>"#, r#"<a href="LINK">LINK</a>"#),
             (true, "INERT <a href=INERT>LINK", "INERT <a href=INERT>LINK"),
             (false, "[Stop](https://LINK).", "[Stop](LINK)."),
+            (true, "<a href='HTTPS://LINK'>Http://LINK</a>", "<a href='LINK'>LINK</a>"),
             (false, "https://example.org/へ。配信停止：LINK", "https://example.org/へ。配信停止： LINK"),
             (false, "https://example.org/。https://example.net/LINK", "https://example.org/。https://example.net/INERT"),
             (false, "https://LINK.example.net", "https://INERT.example.net"),
@@ -235,6 +249,13 @@ mod tests {
                 assert_eq!(repair_markers(&stored, is_html, false), expand(expected));
             }
         }
+    }
+
+    #[test]
+    fn a_rules_output_loses_only_the_schemes_before_its_markers() {
+        let body = format!("HTTPS://{MARKER} 配信停止{MARKER} http://{MARKER} https://");
+        let expected = format!("{MARKER} 配信停止{MARKER} {MARKER} https://");
+        assert_eq!(repair_markers(&body, false, true), expected);
     }
 
     #[test]
