@@ -274,7 +274,7 @@ fn format_counts(counts: &ErasureCounts, by: &str) -> String {
         let skipped = plural(skipped, "open notification");
         let _ = writeln!(
             text,
-            "Could not cancel {skipped}: in flight, or changed in the meantime."
+            "Could not cancel {skipped}: in flight, or changed in the meantime. No retry or resend will follow."
         );
     }
     let erased = plural(counts.erased, "notification");

@@ -144,7 +144,7 @@ pub(crate) async fn may_lack_copies(
     Ok(is_from_smtp && ledger.may_lack_rows().await?)
 }
 
-/// Cancels a notification as `nuncio cancel` does: one in doubt ends as `unconfirmed`, unless a request is in flight.
+/// Cancels a notification as `nuncio cancel` does: one in doubt ends as `unconfirmed`, and a request in flight is its last.
 /// Any gap must have been recorded.
 pub async fn cancel(ledger: &Ledger, row: Row, by: &str, reason: &str) -> Result<(), OpsError> {
     let request = ResolveRequest {

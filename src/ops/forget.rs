@@ -138,9 +138,13 @@ pub(crate) async fn apply(
     if cancel_open {
         require_recorded(ledger).await?;
         for row in &plan.open {
-            match cancel(ledger, row, &action).await? {
-                true => counts.cancelled += 1,
-                false => counts.not_cancelled += 1,
+            if cancel(ledger, row, &action).await? {
+                counts.cancelled += 1;
+            } else {
+                ledger
+                    .cancel_in_flight(&[row.id], request.by, request.reason)
+                    .await?;
+                counts.not_cancelled += 1;
             }
         }
     }

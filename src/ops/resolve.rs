@@ -135,17 +135,10 @@ pub(crate) async fn apply(
     row: Row,
 ) -> Result<ResolveOutcome, OpsError> {
     super::restored::require_recorded(ledger).await?;
-    let mut outcome = apply_verified(ledger, names, request, row).await?;
-    if request.cancels_in_flight(&outcome.row) {
-        ledger
-            .cancel_in_flight(&[outcome.row.id], &request.by, &request.reason)
-            .await?;
-        outcome.result = Err(cancelled_in_flight());
-    }
-    Ok(outcome)
+    apply_verified(ledger, names, request, row).await
 }
 
-/// [`apply`] for a caller that has made sure that any gap is recorded. It leaves a row in flight as it is.
+/// [`apply`] for a caller that has made sure that any gap is recorded.
 pub(super) async fn apply_verified(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -153,6 +146,9 @@ pub(super) async fn apply_verified(
     mut row: Row,
 ) -> Result<ResolveOutcome, OpsError> {
     for _ in 0..MAX_TRIES {
+        if request.cancels_in_flight(&row) {
+            break;
+        }
         if request.cancels_resend_of(&row)
             && !ledger
                 .cancel_resends(&[row.id], &request.by, &request.reason, None)
@@ -204,7 +200,14 @@ pub(super) async fn apply_verified(
         }
         row = current;
     }
-    let why = Declined::new("It keeps changing: try again.", &[]);
+    let why = if request.decision == Decision::Cancel && !request.is_stale(&row) {
+        ledger
+            .cancel_in_flight(&[row.id], &request.by, &request.reason)
+            .await?;
+        cancelled_in_flight()
+    } else {
+        Declined::new("It keeps changing: try again.", &[])
+    };
     Ok(ResolveOutcome::unchanged(row, why))
 }
 

@@ -1,4 +1,4 @@
-//! Cancellations that outlast a request in flight: every one by a rule, and an operator's that cannot end its row yet.
+//! Cancellations that outlast a request in flight: every one by a rule, and any other that cannot end its row yet.
 //!
 //! The record is a history line with the event `cancel`. The due claim, the resolver's takeover and the gate read it.
 
@@ -80,7 +80,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Records an operator's cancellation of notifications that a request may still send. Safe to retry.
+    /// Records the cancellation of notifications that a request may still send. Safe to retry.
     pub(crate) async fn cancel_in_flight(
         &self,
         ids: &[Uuid],

@@ -59,3 +59,43 @@ async fn a_delete_stops_a_row_in_doubt_unless_its_request_is_in_flight() {
     worker.stop().await;
     assert_eq!(world.sandbox.summary().await["sent"], 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delete_and_forget_stop_the_resend_of_a_request_in_flight() {
+    let world = World::new().await;
+    let mut config = config(&world);
+    config.channels[0] = Channel::new("sms", AtLeastOnce, Supports::Lookup).with_punctual_log();
+    let mut worker = world.start_with_roles(&config, "worker,intake").await;
+    let shop = Application::connect(&mut worker, "secret").await;
+    let keys = ["forgotten", "deleted", "wanted"];
+    for (index, key) in keys.into_iter().enumerate() {
+        let id = World::reference("sms", key);
+        let faults = vec![Fault::HangBefore, Fault::Ok];
+        world.sandbox.script([(id, faults)]).await;
+        let mut message = body("sms", key);
+        message["to"] = json!(format!("+44207946001{index}"));
+        shop.post(&message).await;
+        world.sandbox.wait_for_requests(id, 1).await;
+    }
+
+    let response = send(shop.request(Method::DELETE, "?key=deleted")).await;
+    assert_eq!(response.status, 409, "{}", response.json);
+    assert_eq!(response.json["phase"], "sending");
+    worker.kill().await;
+    let forget = "forget +442079460010 --open cancel --reason asked --by ann --yes";
+    let arguments: Vec<&str> = forget.split(' ').collect();
+    let ended = world.nuncio(&config, &arguments).await;
+    assert_eq!(ended.code, Some(3), "{ended:?}");
+
+    world
+        .advance_time(std::time::Duration::from_secs(600))
+        .await;
+    let _worker = world.start(&config).await;
+    world.wait_until_terminal(3).await;
+    let mut phases = Vec::new();
+    for key in keys {
+        phases.push(world.row("sms", key).await.phase);
+    }
+    assert_eq!(phases, [Cancelled, Cancelled, Sent]);
+    assert_eq!(world.sandbox.summary().await["sent"], 1);
+}
