@@ -122,7 +122,7 @@ async fn cancel(api: &Api, caller: &ApiCaller, id: Uuid) -> Result<Response, Pro
     };
     let detail = match row.phase {
         Phase::Sending | Phase::Queued | Phase::Parked => {
-            "a request in flight may still send it, but it will not be retried or resent".to_owned()
+            "it is too late to stop its request, but it will not be retried or resent".to_owned()
         }
         Phase::Unconfirmed => "it may have been sent, and will not be sent again".to_owned(),
         Phase::Sent

@@ -327,7 +327,7 @@ impl Remaining {
                     text += &format!("{heading}:\n  {}\n", commands.join("\n  "));
                 }
             }
-            text += "Repeat this cancel until no matching notification is in flight.\n";
+            text += "Repeat this cancel until it reports nothing as not stopped.\n";
         }
         let pause = match self.unpaused.is_empty() {
             true => "",

@@ -209,7 +209,7 @@ pub(super) fn is_in_flight(row: &Row) -> bool {
 
 /// The result of a cancel that was recorded for a row in flight.
 pub(super) fn cancelled_in_flight() -> Declined {
-    let cause = "A request in flight may still send it, but it will not be retried or resent.";
+    let cause = "It is too late to stop its request, but it will not be retried or resent.";
     Declined {
         has_effect: true,
         ..Declined::new(cause, &[])

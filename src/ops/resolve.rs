@@ -37,9 +37,12 @@ impl ResolveRequest {
         self.decision == Decision::Cancel && row.phase == Phase::Sent
     }
 
-    /// Whether it cannot end the row yet, and can only prevent further requests.
+    /// Whether it can only prevent further requests, because one is in flight or a receipt is about to settle the row.
     pub(crate) fn cancels_in_flight(&self, row: &Row) -> bool {
-        self.decision == Decision::Cancel && is_in_flight(row) && !self.is_stale(row)
+        let is_settling = row.delivery.is_some() && !row.phase.is_final();
+        self.decision == Decision::Cancel
+            && (is_in_flight(row) || is_settling)
+            && !self.is_stale(row)
     }
 
     /// Whether the row has left the state that the operator named.
@@ -86,6 +89,10 @@ pub(crate) async fn plan(
 ) -> Result<Result<(Move, Vec<&'static str>), Declined>, OpsError> {
     if request.is_stale(row) {
         return Ok(Err(changed_meanwhile(row)));
+    }
+    if request.cancels_in_flight(row) {
+        let cause = "It is too late to stop its request. Once confirmed, the cancel stops any retry or resend.";
+        return Ok(Err(Declined::new(cause, &[])));
     }
     let change = require_parked(row, &request.decision)
         .and_then(|()| decide_checked(names, row, &request.decision, &request.by, &request.reason));
@@ -190,7 +197,7 @@ pub(super) async fn apply_verified(
             && current.delivery == row.delivery;
         // Nor is a retry a reason to let a cancelled notification be sent.
         let still_applies = was_only_checked || request.decision == Decision::Cancel;
-        if !still_applies || request.attempt.is_some() {
+        if !still_applies || request.attempt.is_some() && !request.cancels_in_flight(&current) {
             let is_same = (current.attempt, current.phase) == (row.attempt, row.phase);
             let why = match is_same && current.expired() {
                 true => expired(&current),

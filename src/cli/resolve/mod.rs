@@ -329,7 +329,7 @@ async fn decide_one(
         is_confirmed = terminal.confirm(&Confirmation {
             yes,
             json,
-            question: "A request in flight may still send it. Stop any retry or resend?",
+            question: "It is too late to stop its request. Stop any retry or resend?",
             remedy: "give --yes",
         })?;
     }

@@ -55,7 +55,7 @@ pub struct Case {
     pub overtaken: bool,
     /// A guard of the [gate](crate::domain::gate) suppresses it.
     pub suppressed: bool,
-    /// A rule or an operator has cancelled its key.
+    /// Its key was cancelled.
     pub cancelled: bool,
     /// The channel is paused, or its send window is closed: no request may be made now.
     pub paused: bool,

@@ -50,7 +50,7 @@ pub const NOT_IN_ONLY_TO: &str = "`only_to` of this channel does not name the re
 /// Why `latest_only` blocks a request, or `resend.latest_only` a resend or replay.
 pub const OVERTAKEN: &str = "the recipient has a newer message on this channel (`latest_only`)";
 
-/// Why a cancellation by a rule or an operator blocks a request.
+/// Why a cancellation blocks a request.
 pub const CANCELLED: &str = "its key was cancelled";
 
 /// The first guard that blocks decides, so those that end a notification precede those that delay it.
@@ -192,7 +192,7 @@ pub const GUARDS: &[Guard] = &[
 /// What is known about a notification at one moment. The default passes every guard.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts<'a> {
-    /// A rule or an operator has cancelled its key.
+    /// Its key was cancelled.
     pub cancelled: bool,
     /// `expires_at` has passed.
     pub expired: bool,

@@ -55,21 +55,30 @@ impl Listeners {
         response.is_ok_and(|response| response.status().is_success())
     }
 
-    /// Calls `/v1/notifications` once, and returns the phase of each copy in a successful response.
-    pub async fn call_api(
-        &self,
-        method: Method,
-        query: &str,
-        body: String,
-    ) -> Option<Vec<(String, Phase)>> {
+    /// Calls `/v1/notifications` once, and returns the body of a successful response or a conflict.
+    pub async fn fetch(&self, method: Method, query: &str, body: String) -> Option<Value> {
         let request = self.request(&self.api, method, &format!("v1/notifications{query}"));
         let response = request.bearer_auth(TOKEN).body(body).send().await.ok()?;
         let status = response.status();
         if !status.is_success() && status != 409 {
             return None;
         }
-        let body: Value = serde_json::from_str(&response.text().await.ok()?).expect("JSON");
-        if status == 409 {
+        Some(serde_json::from_str(&response.text().await.ok()?).expect("JSON"))
+    }
+
+    /// [`Self::fetch`], followed by [`Self::read_phases`].
+    pub async fn call_api(
+        &self,
+        method: Method,
+        query: &str,
+        body: String,
+    ) -> Option<Vec<(String, Phase)>> {
+        Self::read_phases(&self.fetch(method, query, body).await?)
+    }
+
+    /// The phase of each copy in a successful response.
+    pub fn read_phases(body: &Value) -> Option<Vec<(String, Phase)>> {
+        if body["status"] == 409 {
             // A DELETE has stopped a message in doubt.
             return (body["phase"] == "unconfirmed").then(Vec::new);
         }
@@ -78,7 +87,7 @@ impl Listeners {
         }
         let copies = body["copies"]
             .as_array()
-            .map_or(std::slice::from_ref(&body), Vec::as_slice);
+            .map_or(std::slice::from_ref(body), Vec::as_slice);
         // A slow ledger leaves the phase out of the response.
         let read = |copy: &Value| {
             let key = copy["key"].as_str().expect("a key").to_owned();

@@ -83,7 +83,7 @@ pub enum Fact {
     MayEnd(Phase),
     /// A command reported it as stopped.
     Stopped,
-    /// A bulk cancel that matches it reported that nothing was left, or a rule stored its cancellation.
+    /// A bulk cancel that matches it reported that nothing was left, or a rule or a late cancel stored its cancellation.
     CampaignStopped,
     /// Its recipient's opt-out was acknowledged.
     OptedOut,

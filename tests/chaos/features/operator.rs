@@ -9,6 +9,7 @@ use nuncio::domain::phase::Phase::{self, Cancelled, Suppressed, Unconfirmed};
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::application::Listeners;
 use super::case::INBOUND;
 use super::journal::{Fact, Millis};
 use super::provider::{Behavior, Provider};
@@ -105,6 +106,8 @@ impl Operator<'_> {
     }
 
     async fn cancel(&self, index: usize) {
+        /// What a cancel promises if it is too late for a request. 0.7.0 reports the same phase, and promises nothing.
+        const NO_RETRY: &str = "will not be retried or resent";
         let Workload {
             channel,
             case,
@@ -125,12 +128,14 @@ impl Operator<'_> {
             }
         } else if case.has("delete") {
             let query = format!("?channel={channel}&key={key}");
-            if let Some(phases) = listeners
-                .call_api(Method::DELETE, &query, String::new())
-                .await
-            {
+            let Some(body) = listeners.fetch(Method::DELETE, &query, String::new()).await else {
+                return;
+            };
+            if let Some(phases) = Listeners::read_phases(&body) {
                 self.workload.record_phases(&phases);
                 journal.record_each(&copies, &Fact::Stopped);
+            } else if body["detail"].to_string().contains(NO_RETRY) {
+                journal.record_each(&copies, &Fact::CampaignStopped);
             }
         } else {
             let (is_done, report) = self
@@ -140,6 +145,8 @@ impl Operator<'_> {
                 journal.record_each(&copies, &Fact::Stopped);
             } else if report["phase"] == "sent" && copies.len() == 1 {
                 journal.record(index, Fact::Concluded);
+            } else if report["message"].to_string().contains(NO_RETRY) && copies.len() == 1 {
+                journal.record(index, Fact::CampaignStopped);
             }
         }
     }

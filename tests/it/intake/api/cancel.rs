@@ -6,7 +6,7 @@ use nuncio::simulation::sandbox::Fault;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delete_stops_a_row_in_doubt_unless_its_request_is_in_flight() {
+async fn a_delete_ends_a_row_in_doubt_unless_its_request_is_in_flight() {
     let world = World::new().await;
     let mut config = config(&world);
     config.channels[0] = Channel::new("sms", AtLeastOnce, Supports::Replay);
@@ -98,4 +98,27 @@ async fn delete_and_forget_stop_the_resend_of_a_request_in_flight() {
     }
     assert_eq!(phases, [Cancelled, Cancelled, Sent]);
     assert_eq!(world.sandbox.summary().await["sent"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delete_is_recorded_between_a_receipt_and_the_end_of_the_doubt() {
+    let world = World::new().await;
+    let mut config = config(&world);
+    config.channels[0] = Channel::new("sms", AtLeastOnce, Supports::Lookup);
+    let mut worker = world.start_with_roles(&config, "worker,intake").await;
+    let shop = Application::connect(&mut worker, "secret").await;
+    let id = World::reference("sms", "k");
+    world.sandbox.script([(id, vec![Fault::Drop])]).await;
+    shop.post(&body("sms", "k")).await;
+    world
+        .wait_for_row("in doubt", "sms", "k", |row| row.doubt_since.is_some())
+        .await;
+    let pool = &world.database.pool;
+    let receipt = sqlx::query("update entry set delivery = 'accepted', delivery_at = now()");
+    receipt.execute(pool).await.unwrap();
+
+    let response = send(shop.request(Method::DELETE, "?key=k")).await;
+    assert_eq!(response.json["phase"], "sending");
+    let cancels = sqlx::query("select from history where event = 'cancel'");
+    assert_eq!(cancels.fetch_all(pool).await.unwrap().len(), 1);
 }
