@@ -171,7 +171,8 @@ fn visible_copies(channel: &Channel) -> Option<String> {
     })
 }
 
-/// A file that limits the number of resends has chosen to do without the purpose's list. One that sets a time has not.
+/// A file that limits the number of resends, or turns their deadline off, has chosen to do without the purpose's list.
+/// One that sets a time has not.
 fn lost_schedule(channel: &Channel) -> Option<String> {
     let settings = &channel.effective;
     let is_lost = settings.left_out.get("resend.again_at") == Some(&Condition::NoOwnSchedule);
@@ -183,7 +184,8 @@ fn lost_schedule(channel: &Channel) -> Option<String> {
     ]
     .iter()
     .any(|name| settings.is_explicit(name));
-    (is_lost && !is_chosen).then(|| {
+    let is_off = settings.get("resend.within") == false;
+    (is_lost && !is_chosen && !is_off).then(|| {
         format!(
             "channel {} sets the time of its first resend, so its purpose's later times do not apply, and a second resend \
              can wait for an hour: list the times in `resend.again_at`, or set it to `false`",

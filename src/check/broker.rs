@@ -51,8 +51,7 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) {
     report.record("the broker", result);
     if publishes {
         test_events(config, &connection, report).await;
-        let warning = size_warning(&connection, config.max_body_bytes()).await;
-        report.warnings.extend(warning);
+        test_size(&connection, config.max_body_bytes(), report).await;
     }
     close_connection(&connection).await;
 }
@@ -93,15 +92,23 @@ async fn test_events(config: &Config, connection: &Connection, report: &mut Chec
 }
 
 /// Warns if the broker's size limit is far above ours, or too low for attachments.
-async fn size_warning(connection: &Connection, max_body_bytes: usize) -> Option<String> {
+async fn test_size(connection: &Connection, max_body_bytes: usize, report: &mut CheckReport) {
     if max_body_bytes <= MAX_BODY_BYTES {
-        let accepts = accepts(connection, OVERSIZED_BYTES).await?;
-        return accepts.then(oversized_warning);
+        if accepts(connection, OVERSIZED_BYTES).await == Some(true) {
+            report.warnings.push(oversized_warning());
+        }
+        return;
     }
-    let accepts = accepts(connection, max_body_bytes).await?;
-    (!accepts).then(|| format!(
-        "the broker refuses messages that `max_attachments` allows: set `max_message_size = {max_body_bytes}` in rabbitmq.conf"
-    ))
+    match accepts(connection, max_body_bytes).await {
+        Some(true) => {}
+        Some(false) => report.warnings.push(format!(
+            "the broker refuses messages that `max_attachments` allows: set `max_message_size = {max_body_bytes}` in rabbitmq.conf"
+        )),
+        None => report.skip(
+            "the broker's size limit for attachments",
+            "the user lacks `write` on `amq.default`, or the test message took too long",
+        ),
+    }
 }
 
 /// Whether the broker accepts a message of this size, if that can be determined. It does not report its limit, so this

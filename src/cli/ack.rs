@@ -17,8 +17,8 @@ use crate::ops::{OpsError, operator};
 /// Acknowledge a finding that you have handled, which ends it and its alert.
 ///
 /// From then on it counts only newer messages, and `silent` rests until the channel has sent again. A finding about a
-/// present state, such as `parked`, cannot be acknowledged, except `account_restricted`. Exits with 3 if no current
-/// finding matches.
+/// present state, such as `parked`, cannot be acknowledged, except `account_restricted` and `foreign_consumers`. Exits
+/// with 3 if no current finding matches.
 #[derive(Clone, Debug, Args)]
 pub struct AckArgs {
     /// The finding's code, such as bounces. `nuncio status` shows the whole command.

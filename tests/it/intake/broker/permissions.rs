@@ -1,8 +1,10 @@
 //! `check` and `run` on a broker that restricts its users.
 
 use lapin::options::BasicGetOptions;
+use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::{IsolatedWorld, add_restricted_user, assert_output, ctl, delete_user, sms};
+use crate::harness::{Channel, Supports};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_tests_each_permission_without_creating_or_delivering_anything() {
@@ -32,6 +34,13 @@ async fn check_tests_each_permission_without_creating_or_delivering_anything() {
     )
     .await;
     check(["^nuncio"; 3], 0, &["not tested: queue limits"]).await;
+    let mut mail = Channel::new("mail", AtMostOnce, Supports::Nothing)
+        .setting("from = 'shop@example.org'\nmax_attachments = '1MB'")
+        .field("attachments", "{{ attachments }}");
+    mail.kind = "email";
+    let with_mail = restricted.clone().channel(mail);
+    let checked = world.nuncio(&with_mail, &["check"]).await;
+    assert_output(&checked, 0, &["not tested: the broker's size limit"]);
     assert!(world.broker.queues().await.is_empty());
     assert!(!ctl(world, &["list_exchanges"]).await.contains("nuncio"));
 
