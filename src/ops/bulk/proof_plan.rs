@@ -21,7 +21,8 @@ use crate::ops::decision::Decision;
 const MIN_CONTROLS_IF_UNSORTED: usize = 20;
 
 const UNCONFIRMED: &str = "the provider confirmed no notification in its period, so nuncio cannot check that it is complete. \
-    If it lists every message of that period, whatever the status, confirm that with --proof-complete; otherwise use --rest leave";
+    Publish a message to yourself, and try again once the provider lists that. \
+    If you know that it lists every message of that period, whatever the status, confirm that with --proof-complete; otherwise use --rest leave";
 
 const UNCONFIRMED_LOG: &str = "a relay's log can lose lines without a trace. If these files are the whole log of every \
     host behind the provider, confirm that with --proof-complete; otherwise use --rest leave";

@@ -288,8 +288,8 @@ impl ProofReport {
         }
         if self.controls > 0 {
             text += &format!(
-                "It lists the {} confirmed notifications in the period that it covers.\n",
-                self.controls
+                "It lists the {} in the period that it covers.\n",
+                plural(self.controls, "confirmed notification")
             );
         }
         if !self.others.is_empty() {
