@@ -112,7 +112,11 @@ pub async fn receipts_were_lost_for_an_hour(system: &mut System) {
     send(system, "during", GERMAN, 50).await;
     send(system, "fr", FRENCH, 5).await;
     system.world.wait_until_terminal(85).await;
+    // The worker follows these messages in memory, and would report them as late if it polled before the reconciliation.
+    system.stop_workers().await;
+    execute(&system.ledger, "delete from route_profile").await;
     backdate(system, "1 h").await;
+    start_worker(system).await;
     collect(&system.ledger).await;
 }
 
@@ -229,6 +233,10 @@ async fn start_with_receipts(system: &mut System) {
         let enabled = lines.collect::<Vec<_>>().join("\n") + "\n";
         edit_config(system, block, &enabled.replace(":8081", ":0"));
     }
+    start_worker(system).await;
+}
+
+async fn start_worker(system: &mut System) {
     let world = &system.world;
     let mut worker = world
         .start_with_roles(&system.config, "worker,resolver,receipts")
