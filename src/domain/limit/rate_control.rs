@@ -203,7 +203,10 @@ impl RateControl {
                     ..self
                 });
             }
-            Some(rate) if sample.throttled > 0 => self.decrease(rate, rejected),
+            Some(rate) if sample.throttled > 0 => {
+                // The edges of a sample can hide one admitted request.
+                self.decrease(rate, rejected, (count + 1.0) / seconds)
+            }
             Some(rate) => (rate * (1.0 + self.step), accelerated),
             // The current rate says nothing about the limit: start from what got through.
             None if is_significant && (paused || (rejected > LIMITED_ABOVE && !is_startup)) => {
@@ -336,11 +339,15 @@ impl RateControl {
         })
     }
 
-    fn decrease(self, rate: f64, rejected: f64) -> (f64, f64) {
+    /// `upper_bound` is the highest limit that is consistent with the sample.
+    fn decrease(self, rate: f64, rejected: f64, upper_bound: f64) -> (f64, f64) {
         let admitted = 1.0 - rejected + TOLERANCE;
         match self.congested {
             // So much is rejected that the limit itself has changed, and it may change back.
-            true if admitted < 0.4 => (rate * admitted.max(0.25), MAX_STEP),
+            // At a low rate, three bunched requests look the same, and samples at a quarter of it would take 20 s each.
+            true if admitted < 0.4 => {
+                (upper_bound.clamp(rate * admitted.max(0.25), rate), MAX_STEP)
+            }
             true => (
                 rate * admitted.max(0.7),
                 MIN_STEP.max(rejected.max(self.step) / 8.0),

@@ -73,6 +73,21 @@ fn rejections_lower_a_rate_only_if_the_requests_kept_to_it() {
 }
 
 #[test]
+fn a_few_bunched_requests_do_not_cut_a_low_rate_to_a_quarter() {
+    let rate_after = |rate, served, throttled, seconds| {
+        let control = RateControl {
+            congested: true,
+            ..learned(rate, None)
+        };
+        next(control, served, throttled, seconds).and_then(|it| it.rate)
+    };
+    assert_eq!(rate_after(1, 1, 3, 1), Some(1.0), "bunched");
+    assert_eq!(rate_after(1, 0, 3, 1), Some(1.0), "bunched, none served");
+    assert_eq!(rate_after(1, 0, 4, 4), Some(0.25), "evenly spaced");
+    assert_eq!(rate_after(40, 2, 38, 1), Some(10.0), "a full sample");
+}
+
+#[test]
 fn a_low_rate_rises_after_a_few_requests_only_while_its_limit_is_roughly_known() {
     let requests_until_increase = |step| {
         let control = RateControl {

@@ -101,6 +101,23 @@ fn workers_that_start_one_after_another_rarely_miss_a_concurrency_limit() {
 }
 
 #[test]
+fn a_limit_of_one_request_per_second_is_reached_although_stalls_bunch_requests() {
+    let variants = Scenario::variants(Limit::Fixed(1, 1));
+    for scenario in variants.filter(|it| it.workers > 1 && it.jitter > 0) {
+        for seed in 0..100 {
+            let scenario = Scenario {
+                stall: 200,
+                startup: 2000,
+                seed,
+                ..scenario
+            };
+            let served = scenario.run(60).served(0..60);
+            assert!(served >= 0.8, "{served}/s: {scenario:?}");
+        }
+    }
+}
+
+#[test]
 fn a_limit_that_is_forgotten_during_a_request_is_learned_again() {
     let (mut window, throttled) = (Window::default(), Feedback::Throttled { retry_after: None });
     let [rejected, served @ ..] = [(); 4].map(|()| window.start(Duration::ZERO));
