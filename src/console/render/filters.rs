@@ -5,6 +5,7 @@ use minijinja::value::Value;
 use minijinja::{Environment, HtmlEscape, State};
 
 use crate::console::forms::retry::with_field_labels;
+use crate::domain::evidence::log_record::Cost;
 use crate::output::format;
 
 pub fn add_to(environment: &mut Environment<'static>) {
@@ -106,11 +107,15 @@ pub fn number(value: i64, max: Option<i64>) -> String {
     }
 }
 
-/// An amount in millionths: "1,234.50", or "0.0079" if it is less than one.
-fn money(micros: i64) -> String {
+/// An amount in millionths: "1,234.50 EUR", or "0.0079 USD" if it is less than one.
+fn money(micros: i64, currency: &str) -> String {
     let amount = micros as f64 / 1e6;
     let decimals = if amount.abs() < 1.0 { 4 } else { 2 };
-    format::number(format!("{amount:.decimals$}"))
+    let amount = format::number(format!("{amount:.decimals$}"));
+    match currency {
+        Cost::UNKNOWN_CURRENCY => format!("{amount} (currency unknown)"),
+        _ => format!("{amount} {currency}"),
+    }
 }
 
 #[cfg(test)]
@@ -160,6 +165,16 @@ mod tests {
             shown,
             "<time datetime=\"2026-02-11T05:00:00Z\">05:00:00</time><small>, 0 s ago</small>"
         );
+    }
+
+    #[test]
+    fn an_amount_names_its_currency_or_says_that_it_is_unknown() {
+        let shown = |micros: i64, currency: &str| {
+            let cost = json!({ "micros": micros, "currency": currency });
+            rendered("{{ micros|money(currency) }}", cost)
+        };
+        assert_eq!(shown(1_234_500_000, "EUR"), "1,234.50 EUR");
+        assert_eq!(shown(7900, "XXX"), "0.0079 (currency unknown)");
     }
 
     #[test]

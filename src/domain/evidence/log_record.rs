@@ -142,6 +142,9 @@ pub struct Cost {
 }
 
 impl Cost {
+    /// The ISO 4217 code for "no currency".
+    pub const UNKNOWN_CURRENCY: &str = "XXX";
+
     /// Parses a decimal amount. Its sign is ignored, because some providers report a charge as negative. `None` for an
     /// invalid currency, or an amount that is not a number below a million.
     #[must_use]

@@ -2,9 +2,6 @@
 
 use crate::domain::evidence::log_record::Cost;
 
-/// The ISO 4217 code for "no currency".
-const UNKNOWN_CURRENCY: &str = "XXX";
-
 /// A price such as `-0.04`, `0,04 €` or `(USD 0.04)`. One message never costs thousands, so a comma is a decimal point.
 pub(super) fn price(cell: &str, currency: &str) -> Option<Cost> {
     let is_sign = |c: char| c.is_whitespace() || "+-−()".contains(c);
@@ -15,7 +12,7 @@ pub(super) fn price(cell: &str, currency: &str) -> Option<Cost> {
     let unit = [&cell[..start], &cell[end..]].concat().replace(is_sign, "");
     let (unit, currency) = (currency_code(&unit), currency_code(currency));
     let currency = match (unit, currency) {
-        (UNKNOWN_CURRENCY, code) | (code, UNKNOWN_CURRENCY) => code,
+        (Cost::UNKNOWN_CURRENCY, code) | (code, Cost::UNKNOWN_CURRENCY) => code,
         _ => unit.eq_ignore_ascii_case(currency).then_some(currency)?,
     };
     Cost::parse(&cell.get(start..end)?.replace(',', "."), currency)
@@ -26,7 +23,7 @@ fn currency_code(unit: &str) -> &str {
         "€" => "EUR",
         "£" => "GBP",
         // Many currencies are dollars.
-        "" | "$" => UNKNOWN_CURRENCY,
+        "" | "$" => Cost::UNKNOWN_CURRENCY,
         code => code,
     }
 }
