@@ -339,14 +339,14 @@ impl RateControl {
         })
     }
 
-    /// `upper_bound` is the highest limit that is consistent with the sample.
-    fn decrease(self, rate: f64, rejected: f64, upper_bound: f64) -> (f64, f64) {
+    /// `got_through` is the rate of the sample's admitted requests, rounded up.
+    fn decrease(self, rate: f64, rejected: f64, got_through: f64) -> (f64, f64) {
         let admitted = 1.0 - rejected + TOLERANCE;
         match self.congested {
             // So much is rejected that the limit itself has changed, and it may change back.
             // At a low rate, three bunched requests look the same, and samples at a quarter of it would take 20 s each.
             true if admitted < 0.4 => {
-                (upper_bound.clamp(rate * admitted.max(0.25), rate), MAX_STEP)
+                (got_through.clamp(rate * admitted.max(0.25), rate), MAX_STEP)
             }
             true => (
                 rate * admitted.max(0.7),
