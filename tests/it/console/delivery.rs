@@ -176,10 +176,15 @@ async fn an_incomplete_reconciliation_says_why_and_is_not_green() {
         let stored = sqlx::query(
             "insert into reconciliation (id, provider, is_continuous, report)
              values (gen_random_uuid(), 'sms', false,
-                json_build_object('provider', 'sms', 'finished_at', now(), 'status', $1::text, 'not_compared', $2::json))",
+                json_build_object('provider', 'sms', 'finished_at', now(), 'status', $1::text, 'not_compared', $2::json,
+                    'totals', $3::json))",
         );
         let stored = stored.bind(status).bind(limits.to_string());
+        let totals = json!([{ "channel": "sms", "cost_micros": { "XXX": 50_000 } }]);
+        let stored = stored.bind(totals.to_string());
         stored.execute(&world.database.pool).await.expect("stored");
+        let html = console.get("/reconciliation/sms", &[]).await.text;
+        assert!(html.contains("0.0500 (currency unknown)"), "{html}");
         for path in ["/reconciliation", "/reconciliation/sms"] {
             let html = console.get(path, &[]).await.text;
             assert_eq!(html.contains("state good"), is_green, "{html}");
