@@ -25,6 +25,7 @@ mod resend_waits;
 mod round;
 mod stage;
 mod stuck;
+mod traces;
 mod twilio;
 mod workload;
 

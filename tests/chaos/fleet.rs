@@ -12,6 +12,8 @@ pub struct Fleet<'w> {
     config: Config,
     /// Clock skew in minutes.
     clocks: u32,
+    /// More variables for the workers of this release.
+    pub environment: Vec<(&'static str, String)>,
     running: Vec<Worker>,
     /// Signalled to stop, but not yet seen to exit.
     stopping: Vec<Worker>,
@@ -29,6 +31,7 @@ impl<'w> Fleet<'w> {
             world,
             config: config.clone(),
             clocks,
+            environment: Vec::new(),
             running: Vec::new(),
             stopping: Vec::new(),
             ended: Vec::new(),
@@ -148,7 +151,8 @@ impl<'w> Fleet<'w> {
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
             ("DONT_FAKE_MONOTONIC", "1".to_owned()),
         ];
-        let environment = if self.clocks == 0 { &[] } else { &skewed[..] };
-        self.world.spawn_with(&self.config, &[], environment)
+        let clock = if self.clocks == 0 { &[] } else { &skewed[..] };
+        let environment = [&self.environment, clock].concat();
+        self.world.spawn_with(&self.config, &[], &environment)
     }
 }

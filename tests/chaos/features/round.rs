@@ -27,6 +27,7 @@ use super::operator::Operator;
 use super::outcome::LedgerDump;
 use super::provider::Provider;
 use super::stage::Stage;
+use super::traces::Collector;
 use super::workload::Workload;
 use super::{keyless, log_decision};
 use crate::harness::{Database, Proxy, World};
@@ -188,6 +189,7 @@ impl Round {
             funded = funded.channel(channel(Deployment::Funded));
             first_providers.push(first);
         }
+        let collector = Arc::<Collector>::default();
         let stage = Stage {
             world,
             config: &config,
@@ -201,6 +203,7 @@ impl Round {
             },
             ledger_lock: RwLock::new(()),
             fault_over: CancellationToken::new(),
+            collector: serve(&mut servers, collector.router()).await,
             tally: Tally::default().into(),
         };
         let previous = (self.fault == Fault::Upgrade).then_some(&previous);
@@ -251,7 +254,9 @@ impl Round {
             () = stage.record_arrivals() => {}
         }
         fleet.stop().await;
-        self.inspect(&stage, &pagers, &posts, history).await
+        let mut tally = stage.tally.lock().expect("not poisoned").clone();
+        history.record("traces", collector.violations(workloads, &mut tally));
+        self.inspect(&stage, &pagers, &posts, tally, history).await
     }
 
     /// Reads the judge's input, and runs the checks that need the ledger itself. No worker may be running.
@@ -260,6 +265,7 @@ impl Round {
         stage: &Stage<'_>,
         pagers: &Pagers,
         posts: &[keyless::Post],
+        mut tally: Tally,
         history: &mut History,
     ) -> Tally {
         let ledger = LedgerDump::read(stage).await;
@@ -273,7 +279,6 @@ impl Round {
             0,
             "a worker panicked"
         );
-        let mut tally = stage.tally.lock().expect("not poisoned").clone();
         tally.count("posts with key_optional", posts.len() as u64);
         history.record("wrong balance", stage.wrong_balances().await);
         history.record("housekeeping", housekeeping::violations(stage.world).await);

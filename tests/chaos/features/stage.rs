@@ -1,6 +1,7 @@
 //! The running system of a feature round, shared by the fault and the operators.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use super::journal::{Fact, Journal, Millis};
 use super::keyless;
 use super::log::LATE_LAG;
 use super::outcome::is_cancelled_ahead;
+use super::traces;
 use super::workload::{LIST_KEY, Workload};
 use crate::fleet::Fleet;
 use crate::harness::{Config, Deadline, Proxy, World};
@@ -47,6 +49,8 @@ pub struct Stage<'a> {
     /// Commands share it; a restore takes it exclusively.
     pub ledger_lock: RwLock<()>,
     pub fault_over: CancellationToken,
+    /// Where the workers export their spans.
+    pub collector: SocketAddr,
     /// What the operators count.
     pub tally: Mutex<Tally>,
 }
@@ -88,6 +92,7 @@ impl<'a> Stage<'a> {
             .await;
         assert_eq!(installed.code, Some(0), "{installed:?}");
         let mut fleet = Fleet::new(self.world, &self.proxied(self.config), 0);
+        fleet.environment = traces::environment(self.collector);
         if let Some(config) = previous {
             fleet.start_previous_release(&self.proxied(config)).await;
         }

@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::case::{Case, LISTED_RESENDS, ZONES};
 use super::journal::{DAY, Entry, Fact, Journal, Millis};
 use super::provider::Behavior;
+use super::traces::TRACEPARENT;
 
 const RECIPIENTS: usize = 6;
 
@@ -234,6 +235,10 @@ impl Workload {
         let to = address(0).expect("a first copy");
         let time = |at| self.journal.time(at);
         let is_in_stream = !message.is_unordered;
+        let mut metadata = json!({ "campaign": message.campaign.to_string() });
+        if message.seq % 2 == 0 {
+            metadata["traceparent"] = TRACEPARENT.into();
+        }
         json!({
             "channel": self.channel,
             "key": message.submitted_key,
@@ -250,7 +255,7 @@ impl Workload {
             "occurred_at": time(if message.is_held { self.journal.now() } else { message.occurred_at }),
             "send_at": message.send_at.map(time),
             "expires_at": message.expires_at.map(time),
-            "metadata": { "campaign": message.campaign.to_string() },
+            "metadata": metadata,
         })
     }
 }
