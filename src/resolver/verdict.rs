@@ -14,6 +14,7 @@ use crate::domain::send::outcome::{
     Doubt, LookupResult, NotSent, Outcome, describe as describe_outcome, describe_doubt,
 };
 use crate::domain::send::resends::ResendReason;
+use crate::domain::send::settle::Source;
 use crate::domain::stored_text::{self, RESENT_ON_ABSENCE};
 use crate::ledger::reconcile::pages::StagedRecord;
 use crate::ledger::transition::Move;
@@ -104,6 +105,10 @@ pub(super) fn as_move(
             source,
         } => change
             .proof(*source, provider_ids.first().cloned())
+            // A receipt may be about any request. A replay or a lookup is about the key that it used.
+            .under_key(
+                (*source != Source::Receipt).then(|| row.notification.send_key(row.generation)),
+            )
             .with(row.provider.as_str().into()),
         // Replaces the provider's earlier message, which is not the reason.
         Verdict::Suppressed => change.text(&describe_decision(case, verdict)),

@@ -199,6 +199,9 @@ async fn prepare(
     };
     let request = memory.transfer(&mut row.notification.content.attachments, request);
     row.claim.resend.is_deduplicated &= !new_key;
+    row.claim.send_key = row
+        .notification
+        .send_key(row.generation + u32::from(new_key));
     let name = &providers[index].name;
     let failed = failed.filter(|_| choice.is_diversion(index));
     let note = match &failed {

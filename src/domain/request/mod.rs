@@ -213,8 +213,9 @@ pub struct ReceiptMatch {
 }
 
 impl Requests {
-    /// Puts the acceptance that made the row `sent` on its request. Every edit begins with this.
-    pub fn record_acceptance(&mut self) {
+    /// Puts the acceptance that made the row `sent` on its request. Every edit begins with this. `proved_key` is the
+    /// send key under which a log has the message, which may be an earlier one than the row's.
+    pub fn record_acceptance(&mut self, proved_key: Option<Uuid>) {
         let row = &self.row;
         let id = row.provider_id.clone();
         let is_response = matches!(row.settled_by, Some(Source::Response | Source::Replay));
@@ -223,7 +224,7 @@ impl Requests {
             Some(_) => self.list.iter().all(|request| request.provider_id != id),
             None => is_response,
         };
-        let key = is_response.then_some(row.send_key);
+        let key = proved_key.or(is_response.then_some(row.send_key));
         if row.phase == Phase::Sent
             && is_unrecorded
             && let Some(index) =

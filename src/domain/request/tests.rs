@@ -96,11 +96,27 @@ fn a_response_with_the_id_of_an_earlier_receipt_is_no_second_message() {
         let mut all = in_doubt(&[("first", 1), ("first", 1)]);
         report(&mut all, Forwarded, None);
         (all.row.phase, all.row.provider_id) = (Phase::Sent, Some(id.into()));
-        all.record_acceptance();
+        all.record_acceptance(None);
         assert_eq!(
             all.list.iter().filter(|it| it.outcome == Accepted).count(),
             accepted
         );
+    }
+}
+
+#[test]
+fn an_acceptance_goes_to_the_request_whose_key_proves_it_or_else_to_the_latest() {
+    for (proved, expected) in [
+        (Some(1), [Accepted, Unknown]),
+        (Some(2), [Unknown, Accepted]),
+        (None, [Unknown, Accepted]),
+    ] {
+        let mut all = in_doubt(&[("first", 1), ("first", 2)]);
+        (all.row.phase, all.row.provider_id) = (Phase::Sent, Some("A".into()));
+        all.row.settled_by = Some(Source::LookUp);
+        all.record_acceptance(proved.map(|generation| of_generation(all.row.id, generation)));
+        let outcomes = Vec::from_iter(all.list.iter().map(|it| it.outcome));
+        assert_eq!(outcomes, expected, "{proved:?}");
     }
 }
 

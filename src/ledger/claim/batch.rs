@@ -23,6 +23,8 @@ pub struct OwnClaim {
     pub id: Uuid,
     /// The fence.
     pub attempt: u32,
+    /// The send key of its request.
+    pub send_key: Uuid,
     /// Requests made, this one included.
     pub sends: u32,
     /// An earlier attempt is in doubt.
@@ -58,6 +60,7 @@ impl OwnClaim {
         ids.map(move |id| Self {
             id,
             attempt: 1,
+            send_key: id,
             sends: 1,
             in_doubt: false,
             resend: Resend::default(),

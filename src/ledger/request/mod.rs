@@ -61,6 +61,15 @@ pub(super) struct LockedRequests {
 
 impl LockedRequests {
     pub async fn lock(connection: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Self> {
+        Self::lock_proved(connection, ids, &HashMap::new()).await
+    }
+
+    /// Like [`Self::lock`], for rows that have just become `sent`. `proved_keys` has the send key of each row's proof.
+    pub async fn lock_proved(
+        connection: &mut PgConnection,
+        ids: &[Uuid],
+        proved_keys: &HashMap<Uuid, Uuid>,
+    ) -> sqlx::Result<Self> {
         let ids = lock_rows(connection, ids).await?;
         let mut lists = read(connection, &ids).await?;
         let rows = sqlx::query!(
@@ -122,7 +131,9 @@ impl LockedRequests {
             stored.insert(row.id, requests);
         }
         let mut edited = stored.clone();
-        edited.values_mut().for_each(Requests::record_acceptance);
+        for (id, requests) in &mut edited {
+            requests.record_acceptance(proved_keys.get(id).copied());
+        }
         Ok(Self { stored, edited })
     }
 

@@ -8,6 +8,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use crate::domain::gate::{CANCELLED, OVERTAKEN};
+use crate::domain::message::identity::of_generation;
 use crate::domain::message::notification::{Kind, Notification};
 use crate::domain::phase::{Phase, transition};
 use crate::domain::send::outcome::Doubt;
@@ -188,6 +189,7 @@ impl DueRecord {
             claim: OwnClaim {
                 id: self.id,
                 attempt: count(self.attempt),
+                send_key: of_generation(self.id, count(self.generation)),
                 sends: count(self.sends),
                 in_doubt: self.doubt_cause.is_some(),
                 fallback: None,

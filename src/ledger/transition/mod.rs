@@ -51,6 +51,8 @@ pub struct Move {
     from: Phase,
     change: Change,
     pub(super) provider_id: Option<String>,
+    /// The send key of the request that was accepted, if the proof shows it.
+    proved_key: Option<Uuid>,
     provider: Option<Arc<str>>,
     pub(super) has_send_key_reference: bool,
     without_form: bool,
@@ -90,6 +92,7 @@ impl Move {
             from,
             change,
             provider_id: None,
+            proved_key: None,
             provider: None,
             has_send_key_reference: false,
             without_form: false,
@@ -126,6 +129,7 @@ impl Move {
         let first = claim.record.is_some();
         Ok(Self {
             provider_id,
+            proved_key: Some(claim.send_key),
             plain_acceptance: first,
             ..Self::of_claim(claim, sent)?
         })
@@ -150,6 +154,13 @@ impl Move {
     pub fn proof(mut self, source: Source, provider_id: Option<String>) -> Self {
         self.change.source = Some(source);
         self.provider_id = provider_id;
+        self
+    }
+
+    /// Sets the send key of the request that the proof is about. Without one, the latest request is credited.
+    #[must_use]
+    pub fn under_key(mut self, send_key: Option<Uuid>) -> Self {
+        self.proved_key = send_key;
         self
     }
 
@@ -289,7 +300,7 @@ impl Move {
         proved.then(|| IncomingReceipt {
             provider: provider.clone(),
             receipt: Receipt {
-                reference: Some(self.id),
+                reference: self.proved_key.or(Some(self.id)),
                 provider_id: self.provider_id.clone(),
                 delivery: Delivery::Accepted,
                 opted_out: false,

@@ -242,6 +242,7 @@ impl Run<'_> {
         if is_sender {
             sent = sent.with(provider.clone());
         }
-        Some(sent.proof(source, id).note("resolver", "look-up", detail))
+        let sent = sent.proof(source, id).under_key(proof.record.reference);
+        Some(sent.note("resolver", "look-up", detail))
     }
 }

@@ -1,9 +1,14 @@
 //! Each request that may have been sent has a record, to which its receipts go.
 
+use std::time::Duration;
+
 use nuncio::domain::evidence::receipt::Delivery::{self, Delivered, Undelivered};
+use nuncio::domain::message::identity::of_generation;
+use nuncio::domain::phase::Phase::{Parked, Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::domain::request::ProviderRequest;
 use nuncio::domain::request::RequestOutcome::{Accepted, NotSent, Unknown};
+use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::simulation::sandbox::Fault;
 use nuncio::telemetry::metrics::Metrics;
@@ -11,7 +16,8 @@ use uuid::Uuid;
 
 use super::resends::with_spare;
 use super::routes::ledger;
-use crate::harness::{Channel, Supports, World};
+use crate::harness::{Channel, Config, Row, Supports, World, wait_until};
+use crate::ledger::first;
 use crate::receipts::phases::receipt;
 
 pub(super) async fn requests(world: &World, key: &str) -> Vec<ProviderRequest> {
@@ -91,4 +97,87 @@ async fn resends_under_one_key_have_a_record_each_and_replays_have_none() {
         assert_eq!(Vec::from_iter(stored.iter().map(|it| it.outcome)), expected);
         assert!(stored.iter().all(|it| it.send_key == Some(row.id)));
     }
+}
+
+/// Leaves `k` in doubt after one request with each of these faults, each under its own send key at the same provider.
+async fn in_doubt_under_two_keys(faults: [Fault; 2]) -> (World, Config) {
+    let world = World::with_short_intervals().await;
+    let channel = Channel {
+        provider_extra: "trust_absence = \"never\"\n".into(),
+        ..Channel::new("sms", AtLeastOnce, Supports::Lookup)
+    };
+    let resends = "resend = { first = \"200ms\", longest = \"1s\" }\nmax_possible_duplicates = 1";
+    let config = world.config().channel(channel.setting(resends));
+    let id = World::reference("sms", "k");
+    let scripts = (1..).zip(faults);
+    let scripts = scripts.map(|(generation, fault)| (of_generation(id, generation), vec![fault]));
+    world.sandbox.script(scripts).await;
+    let worker = world.start_with_roles(&config, "worker").await;
+    world.publisher(&config).await.send("sms", "k").await;
+    let has_failed = |row: &Row| row.doubt_since.is_some();
+    world.wait_for_row("in doubt", "sms", "k", has_failed).await;
+    let resend = Move::new(id, 1, Sending, Queued).unwrap();
+    let resend = resend.doubt(DoubtAfter::Kept).possible_duplicate();
+    let resend = [resend.new_key(true).wait(Duration::ZERO)];
+    assert_eq!(ledger(&world).apply(&resend).await.unwrap().len(), 1);
+    world
+        .sandbox
+        .wait_for_responses(of_generation(id, 2), 1)
+        .await;
+    worker.stop().await;
+    (world, config)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_in_the_log_is_recorded_on_the_request_with_its_send_key() {
+    for (faults, expected) in [
+        ([Fault::CutAfterAccept, Fault::Fail500], [Accepted, Unknown]),
+        ([Fault::Fail500, Fault::CutAfterAccept], [Unknown, Accepted]),
+    ] {
+        for is_listed in [false, true] {
+            let (world, config) = in_doubt_under_two_keys(faults).await;
+            if is_listed {
+                // No lookup is made for a parked row.
+                let row = world.row("sms", "k").await;
+                let park = Move::new(row.id, row.attempt as u32, Sending, Parked).unwrap();
+                let park = [park.doubt(DoubtAfter::Kept)];
+                assert_eq!(ledger(&world).apply(&park).await.unwrap().len(), 1);
+                wait_until("a listing has the message", async || {
+                    world
+                        .nuncio(&config, &["reconcile", "--full", "--since", "30m"])
+                        .await;
+                    (world.row("sms", "k").await.phase == Sent).then_some(())
+                })
+                .await;
+            } else {
+                let resolver = world.spawn_command(&config, &["run", "--role", "resolver"]);
+                world.wait_until_terminal(1).await;
+                resolver.stop().await;
+            }
+            assert_eq!(world.row("sms", "k").await.phase, Sent);
+            let made = requests(&world, "k").await;
+            let outcomes = Vec::from_iter(made.iter().map(|it| it.outcome));
+            assert_eq!(outcomes, expected, "listed: {is_listed}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_after_its_lease_is_recorded_on_the_request_with_its_send_key() {
+    let (world, _) = in_doubt_under_two_keys([Fault::Fail500, Fault::CutAfterAccept]).await;
+    let id = World::reference("sms", "k");
+    let mut claim = first(Uuid::nil(), id);
+    claim.send_key = of_generation(id, 2);
+    let accepted = Move::accepted(claim, Some("late".to_owned())).unwrap();
+    let recorder = ReceiptRecorder {
+        ledger: ledger(&world),
+        metrics: Metrics::new().into(),
+    };
+    let late = accepted.as_evidence(&"sms".into()).unwrap();
+    recorder.record(&[late]).await.unwrap();
+    let made = requests(&world, "k").await;
+    assert_eq!(
+        Vec::from_iter(made.iter().map(|it| it.outcome)),
+        [Unknown, Accepted]
+    );
 }
