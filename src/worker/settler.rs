@@ -4,7 +4,7 @@
 //! Lingering and releasing slots together keep batches large. Otherwise a channel's slots fall into lockstep: the first
 //! outcome is written alone, its slot is used for a claim of one row, and the 127 others wait for two commits.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -199,8 +199,9 @@ impl OutcomeWriter {
             .await?;
         let applied = self.apply(&moves).await?;
         let mut late = Vec::new();
+        let applied = applied_attempts(&moves, &applied);
         for (change, (channel, provider)) in moves.iter().zip(&origins) {
-            if applied.contains(&change.id()) {
+            if applied.get(&change.id()) == Some(&change.attempt()) {
                 let label = result(channel, change.to().as_str());
                 self.metrics.settled.get_or_create(&label).inc();
             } else {
@@ -303,5 +304,34 @@ impl OutcomeWriter {
             }
         }
         Some(parts)
+    }
+}
+
+/// The attempt whose move took effect, for each of the `applied` rows. A late response can share a batch with the outcome
+/// of a newer attempt, and must then count as evidence.
+fn applied_attempts(moves: &[Move], applied: &HashSet<Uuid>) -> HashMap<Uuid, u32> {
+    let mut newest = HashMap::with_capacity(applied.len());
+    for change in moves.iter().filter(|it| applied.contains(&it.id())) {
+        let attempt = newest.entry(change.id()).or_default();
+        *attempt = change.attempt().max(*attempt);
+    }
+    newest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::phase::Phase;
+
+    #[test]
+    fn of_two_outcomes_for_one_row_only_the_newer_attempt_took_effect() {
+        let (twice, lost) = (Uuid::nil(), Uuid::max());
+        let moves = [(twice, 3), (twice, 1), (lost, 1)].map(|(id, attempt)| {
+            Move::new(id, attempt, Phase::Sending, Phase::Sent).expect("a legal transition")
+        });
+        assert_eq!(
+            applied_attempts(&moves, &HashSet::from([twice])),
+            HashMap::from([(twice, 3)])
+        );
     }
 }
