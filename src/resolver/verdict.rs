@@ -105,9 +105,10 @@ pub(super) fn as_move(
             source,
         } => change
             .proof(*source, provider_ids.first().cloned())
-            // A receipt may be about any request. A replay or a lookup is about the key that it used.
+            // A receipt, or a record that was found by recipient, may be about any request.
             .under_key(
-                (*source != Source::Receipt).then(|| row.notification.send_key(row.generation)),
+                matches!(source, Source::Replay | Source::LookUp)
+                    .then(|| row.notification.send_key(row.generation)),
             )
             .with(row.provider.as_str().into()),
         // Replaces the provider's earlier message, which is not the reason.

@@ -128,7 +128,7 @@ impl Ledger {
             if with_records && !moved.is_empty() {
                 let sent: Vec<Uuid> = moved.iter().map(|row| row.id).collect();
                 // Puts each acceptance on its request.
-                let keys = moves.iter().filter_map(|m| Some((m.id, m.proved_key?))).collect();
+                let keys = moves.iter().filter_map(|m| Some((m.id, m.logged_key()?))).collect();
                 let requests = LockedRequests::lock_proved(&mut transaction, &sent, &keys).await?;
                 requests.store(&mut transaction).await?;
             }

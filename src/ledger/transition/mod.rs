@@ -27,6 +27,7 @@ use super::seconds;
 use crate::domain::change::Change;
 pub use crate::domain::change::DoubtAfter;
 use crate::domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
+use crate::domain::message::identity::notification_of;
 use crate::domain::phase::{IllegalTransition, Phase};
 use crate::domain::send::failure::Failure;
 use crate::domain::send::outcome::Outcome;
@@ -157,10 +158,11 @@ impl Move {
         self
     }
 
-    /// Sets the send key of the request that the proof is about. Without one, the latest request is credited.
+    /// Sets the send key of the request that the proof is about. Without one, or with another notification's, the
+    /// latest request is credited.
     #[must_use]
     pub fn under_key(mut self, send_key: Option<Uuid>) -> Self {
-        self.proved_key = send_key;
+        self.proved_key = send_key.filter(|key| notification_of(*key) == self.id);
         self
     }
 
@@ -319,6 +321,12 @@ impl Move {
         self.id
     }
 
+    /// The attempt that it was decided for.
+    #[must_use]
+    pub fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
     /// The target phase.
     #[must_use]
     pub fn to(&self) -> Phase {
@@ -381,6 +389,12 @@ impl Move {
             event: note.map(|note| note.event),
             detail: note.map(|note| &*note.detail),
         }
+    }
+
+    /// The send key under which a log has the message. A response that takes effect is about the row's own key.
+    pub(super) fn logged_key(&self) -> Option<Uuid> {
+        let is_logged = self.change.source == Some(Source::LookUp);
+        self.proved_key.filter(|_| is_logged)
     }
 
     /// The id of the provider record from which acceptance was inferred.

@@ -8,6 +8,7 @@ use nuncio::domain::phase::Phase::{Parked, Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::domain::request::ProviderRequest;
 use nuncio::domain::request::RequestOutcome::{Accepted, NotSent, Unknown};
+use nuncio::domain::send::settle::Source;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::simulation::sandbox::Fault;
@@ -180,4 +181,16 @@ async fn a_response_after_its_lease_is_recorded_on_the_request_with_its_send_key
         Vec::from_iter(made.iter().map(|it| it.outcome)),
         [Unknown, Accepted]
     );
+}
+
+#[test]
+fn a_proof_under_a_foreign_key_still_names_its_notification() {
+    let id = World::reference("sms", "k");
+    let reference = |key| {
+        let sent = Move::new(id, 1, Sending, Sent).unwrap();
+        let sent = sent.proof(Source::LookUp, None).under_key(Some(key));
+        sent.as_evidence(&"sms".into()).unwrap().receipt.reference
+    };
+    assert_eq!(reference(of_generation(id, 2)), Some(of_generation(id, 2)));
+    assert_eq!(reference(World::reference("sms", "other")), Some(id));
 }
