@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::extract::DefaultBodyLimit;
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 
 use crate::harness::{Channel, Config, Supports, World};
 
-/// A service that records requests, and responds as Resend and Brevo do.
+/// A service that records send requests, and responds as Resend and Brevo do.
 struct Service {
     url: String,
     state: Arc<Mutex<ServiceState>>,
@@ -40,7 +40,11 @@ impl Service {
     async fn serve() -> Self {
         let state = Arc::<Mutex<ServiceState>>::default();
         let shared = state.clone();
-        let respond = move |body: Bytes| async move {
+        let respond = move |method: Method, body: Bytes| async move {
+            // A worker also reads from the API, at times that a test does not control.
+            if method != Method::POST {
+                return (StatusCode::OK, "{}".to_owned());
+            }
             let mut state = shared.lock().unwrap();
             state.requests.push(body);
             let id = uuid::Uuid::new_v4();
