@@ -339,7 +339,7 @@ impl RateControl {
         })
     }
 
-    /// `got_through` is the rate of the sample's admitted requests, rounded up.
+    /// `got_through` is the highest rate of admitted requests that the sample allows.
     fn decrease(self, rate: f64, rejected: f64, got_through: f64) -> (f64, f64) {
         let admitted = 1.0 - rejected + TOLERANCE;
         match self.congested {
