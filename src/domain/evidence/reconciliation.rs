@@ -162,7 +162,7 @@ pub enum LimitationReason {
     LogRetention,
     /// The period starts before the ledger's retention.
     LedgerRetention,
-    /// A restore may have lost the rows.
+    /// A restore may have lost the rows, or a change of provider.
     LedgerGap,
     /// Messages are in flight, or too recent to be in the log.
     SettleTime,

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 use super::absence::Absences;
-use super::assign::{Basis, Link, assign};
+use super::assign::{Basis, assign};
 use super::judge::{Judgement, Presence, judge};
 use super::relay::correct_records;
 use super::scope::Scope;
@@ -172,10 +172,7 @@ impl Run<'_> {
         recorder: &ReceiptRecorder,
     ) -> Result<u64, LedgerError> {
         let (ledger, provider) = (&self.reconciler.ledger, &self.provider.name);
-        let moves = batch
-            .iter()
-            .filter_map(|it| self.to_sent(it.row, it.proof?));
-        let moves: Vec<Move> = moves.collect();
+        let moves: Vec<Move> = batch.iter().filter_map(|it| self.to_sent(it)).collect();
         let settled = ledger.apply(&moves).await?;
         let moves: HashMap<Uuid, Move> = moves.into_iter().map(|it| (it.id(), it)).collect();
         let writes = batch
@@ -220,8 +217,8 @@ impl Run<'_> {
         Ok(suppressed)
     }
 
-    fn to_sent(&self, row: &ComparedRow, proof: Link<'_>) -> Option<Move> {
-        let provider = &self.provider.name;
+    fn to_sent(&self, judged: &Judgement<'_>) -> Option<Move> {
+        let (row, proof, provider) = (judged.row, judged.proof?, &self.provider.name);
         let id = proof.record.provider_id.as_deref();
         let (source, id, how) = match proof.basis {
             Basis::Named => (Source::LookUp, id, "under its send key or id"),
@@ -236,10 +233,9 @@ impl Run<'_> {
             "listed the log of {provider} and found it {how}{}: it was sent",
             id.map(|id| format!(" ({id})")).unwrap_or_default()
         );
-        let is_sender = *row.provider == **provider || proof.precedes_move(row, provider);
-        let id = id.filter(|_| is_sender).map(str::to_owned);
+        let id = id.filter(|_| judged.is_sender).map(str::to_owned);
         let mut sent = Move::new(row.id, row.attempt, row.phase, Phase::Sent).ok()?;
-        if is_sender {
+        if judged.is_sender {
             sent = sent.with(provider.clone());
         }
         let sent = sent.proof(source, id).under_key(proof.record.reference);

@@ -142,6 +142,7 @@ impl Checkpoint {
             failure: self.failure.clone(),
             pruned_before: None,
             gaps: Vec::new(),
+            channels_with_spare: Default::default(),
             uncovered: partial_export.map(|export| export.explain(&self.period)),
             own_senders: Default::default(),
             other_senders: Vec::new(),

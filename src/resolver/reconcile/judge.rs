@@ -22,6 +22,8 @@ pub(super) struct Judgement<'p> {
     pub(super) presence: Presence,
     /// The message that makes it `sent`.
     pub(super) proof: Option<Link<'p>>,
+    /// This provider is on the row, or the proof puts it there. Otherwise it only shares the sender's account.
+    pub(super) is_sender: bool,
     /// The logged refusal of a request in doubt.
     pub(super) refusal: Option<&'p StagedRecord>,
     /// That refusal makes it `unconfirmed`.
@@ -99,7 +101,12 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         }
         (None, ReceiptEffect::Settles) => Presence::InDoubt,
         (None, ReceiptEffect::Corrects | ReceiptEffect::Contradicts) => Presence::NotExpected,
-        (None, ReceiptEffect::None) => absent(),
+        (None, ReceiptEffect::None) => match absent() {
+            Presence::Missing if scope.is_provider_uncertain(row) => {
+                Presence::NotCompared(LimitationReason::LedgerGap)
+            }
+            presence => presence,
+        },
     };
     let extra_copies = match presence == Presence::OtherProvider {
         true => 0,
@@ -147,6 +154,8 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         row,
         presence,
         proof,
+        is_sender: is_own
+            || proof.is_some_and(|it| precedes_move(&it) || scope.is_provider_uncertain(row)),
         refusal,
         is_closed: proof.is_none()
             && !is_ambiguous

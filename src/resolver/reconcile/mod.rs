@@ -360,7 +360,12 @@ impl Run<'_> {
         }));
         let skipped = state.keyword_limitation(&other_senders);
         report.not_compared.extend(skipped);
+        let channels_with_spare = self.reconciler.channels.iter().filter(|channel| {
+            let mut providers = channel.providers.iter();
+            providers.len() > 1 && providers.any(|it| it.name == self.provider.name)
+        });
         let scope = Scope {
+            channels_with_spare: channels_with_spare.map(|it| it.name.to_string()).collect(),
             own_senders,
             other_senders,
             test_messages: ledger.test_messages(&state.listed).await?,

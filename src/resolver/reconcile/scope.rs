@@ -36,6 +36,8 @@ pub(super) struct Scope {
     pub(super) pruned_before: Option<DateTime<Utc>>,
     /// Periods whose rows a restore may have lost.
     pub(super) gaps: Vec<Period>,
+    /// The channels that have this provider and at least one other.
+    pub(super) channels_with_spare: HashSet<String>,
     /// An export's "failed" may mean that the provider refused the request.
     pub(super) from_file: bool,
     /// The file is a relay's log. Its records have a Message-ID as their text, and ids that the relay reuses.
@@ -99,6 +101,16 @@ impl Scope {
         } else {
             None
         }
+    }
+
+    /// Whether a restore may have lost a request to another provider of its channel.
+    pub(super) fn is_provider_uncertain(&self, row: &ComparedRow) -> bool {
+        let (first, last) = row.request_period();
+        let overlaps = |(start, end): &Period| first <= *end && *start <= last;
+        row.provider_id.is_none()
+            && !row.is_answered
+            && self.gaps.iter().any(overlaps)
+            && self.channels_with_spare.contains(&row.channel)
     }
 
     /// Why the ledger may lack a message of this time. `None` if it should be there.

@@ -100,12 +100,7 @@ impl<'s> Tally<'s> {
         if !is_in_period {
             return;
         }
-        let is_sent = row.phase == Phase::Sent || judged.proof.is_some();
-        let provider = &self.scope.provider;
-        let is_sent = is_sent && row.provider == *provider
-            || judged
-                .proof
-                .is_some_and(|it| it.precedes_move(row, provider));
+        let is_sent = judged.is_sender && (row.phase == Phase::Sent || judged.proof.is_some());
         match judged.presence {
             Presence::Present => self.counts.matched += u64::from(is_sent),
             Presence::Contradicted => {
@@ -378,7 +373,7 @@ pub(super) const fn explain(reason: LimitationReason) -> &'static str {
             "The ledger has been pruned beyond the start of the period. Use a later start."
         }
         LimitationReason::LedgerGap => {
-            "Messages in the log fall into a gap of the ledger, which may have lost their rows."
+            "Messages fall into a gap in the ledger. Their rows, or the record of which provider sent them, may be lost."
         }
         LimitationReason::SettleTime => {
             "Messages are in flight, or too recent to be in the log. Run it again later, or use an earlier end."

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
-use nuncio::domain::phase::Phase::{Parked, Unconfirmed};
+use nuncio::domain::phase::Phase::{Parked, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{Fault, Settings};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{dated, make_due, schedule};
 use crate::harness::{
@@ -57,6 +57,47 @@ async fn a_restored_claim_is_not_replayed_because_it_may_have_failed_over() {
     worker.kill().await;
     expect_parked(&world, &config, &backup).await;
     assert_eq!(copies(&world.sandbox).await + copies(&second).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_spare_that_sent_a_notification_in_the_gap_becomes_its_provider() {
+    let world = World::new().await;
+    let spare = Sandbox::serve(Settings::default()).await;
+    let channel =
+        Channel::new("sms", AtMostOnce, Supports::Lookup).fallback("spare", spare.address);
+    let config = world.config().channel(channel);
+    world
+        .sandbox
+        .script([("*", vec![Fault::Unauthorized])])
+        .await;
+    let worker = world.start(&config).await;
+    schedule(&world, &config, "sms", ["one"]).await;
+    let backup = world.database.dump().await;
+    make_due(&world).await;
+    let sent = world.wait_until_terminal(1).await.remove(0);
+    assert_eq!((sent.phase, &*sent.provider), (Sent, "spare"));
+    worker.stop().await;
+    world.database.restore(&backup).await;
+    make_due(&world).await;
+    let restored = ["restored", "--yes", "--by", "ann"];
+    assert_eq!(world.nuncio(&config, &restored).await.code, Some(0));
+    let row = world.row("sms", "one").await;
+    let doubt = row.doubt_cause.as_deref();
+    assert_eq!((&*row.provider, doubt), ("sms", Some("ledger_restored")));
+
+    // The second run compares what the first has written.
+    for _ in 0..2 {
+        let arguments = ["reconcile", "--full", "--since", "30m", "--json"];
+        let exit = world.nuncio(&config, &arguments).await;
+        let report: Value = serde_json::from_str(&exit.stdout).unwrap();
+        let counts = |name| [0, 1].map(|at| report["providers"][at]["counts"][name].as_u64());
+        assert_eq!(counts("matched"), [Some(0), Some(1)], "{report}");
+        assert_eq!(counts("missing"), [Some(0); 2], "{report}");
+    }
+    let row = world.row("sms", "one").await;
+    assert_eq!((row.phase, &*row.provider), (Sent, "spare"));
+    assert_eq!(row.provider_id, sent.provider_id);
+    assert_eq!(copies(&world.sandbox).await + copies(&spare).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
