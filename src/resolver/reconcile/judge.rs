@@ -101,12 +101,12 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         }
         (None, ReceiptEffect::Settles) => Presence::InDoubt,
         (None, ReceiptEffect::Corrects | ReceiptEffect::Contradicts) => Presence::NotExpected,
-        (None, ReceiptEffect::None) => match absent() {
-            Presence::Missing if scope.is_provider_uncertain(row) => {
-                Presence::NotCompared(LimitationReason::LedgerGap)
-            }
-            presence => presence,
-        },
+        (None, ReceiptEffect::None)
+            if absent() == Presence::Missing && scope.is_provider_uncertain(row) =>
+        {
+            Presence::NotCompared(LimitationReason::LedgerGap)
+        }
+        (None, ReceiptEffect::None) => absent(),
     };
     let extra_copies = match presence == Presence::OtherProvider {
         true => 0,
