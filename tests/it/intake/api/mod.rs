@@ -279,23 +279,41 @@ async fn a_post_gets_503_without_the_database_and_can_be_retried() {
 }
 
 #[tokio::test]
+async fn a_message_that_is_claimed_at_once_is_accepted_without_reading_its_status() {
+    let world = World::new().await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = config(&world).database_via(proxy.address);
+    let mut worker = world.start_with_roles(&config, ROLES).await;
+    let shop = Application::connect(&mut worker, "secret").await;
+    // On a busy machine, a message may get no send slot in time. It is then queued, and its status is read.
+    let mut count = 0;
+    let claimed = wait_until("a response needs no read", async || {
+        count += 1;
+        proxy.take_statements();
+        let response = shop.post(&body("sms", &format!("order-{count}"))).await;
+        let statements = proxy.take_statements().concat();
+        (!statements.contains(r#"as "is_scheduled!""#)).then_some(response.json)
+    });
+    let claimed = claimed.await;
+    let stored =
+        sqlx::query_scalar("select accepted_at = $1::timestamptz from entry where key = $2")
+            .bind(claimed["accepted_at"].as_str())
+            .bind(claimed["key"].as_str());
+    assert_eq!(
+        stored.fetch_one(&world.database.pool).await.ok(),
+        Some(true)
+    );
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn a_refused_post_is_not_sent_when_its_claim_reaches_the_database_later() {
     let world = World::new().await;
     let proxy = Proxy::for_postgres(&world.database.url).await;
     let config = config(&world).database_via(proxy.address);
     let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
-    let first = shop.post(&body("sms", "first")).await.json;
-    assert!(
-        !proxy.take_statements().concat().contains("is_scheduled"),
-        "the status was read"
-    );
-    let stored = sqlx::query_scalar("select accepted_at = $1::timestamptz from entry")
-        .bind(first["accepted_at"].as_str());
-    assert_eq!(
-        stored.fetch_one(&world.database.pool).await.ok(),
-        Some(true)
-    );
+    assert_eq!(shop.post(&body("sms", "first")).await.status, 202);
 
     proxy.set_flow(Flow::Hold);
     assert_eq!(shop.post(&body("sms", "late")).await.status, 503);
