@@ -138,7 +138,7 @@ impl Workload {
         }
     }
 
-    /// The targets in a comparison with `other`. Those for nuncio assume release 2188bc3 as the baseline.
+    /// The targets in a comparison with `other`. Those for nuncio assume release 3d2f146 as the baseline.
     pub(super) fn targets(self, other: &Subject) -> Vec<(Figure, Target)> {
         use Target::{Max, MaxRatio, Min, MinRatio};
         const SAME: Target = MaxRatio(1.0);

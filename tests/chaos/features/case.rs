@@ -695,7 +695,7 @@ impl Case {
         if self.has("rate") {
             channel.provider_extra = "rate = \"3/s\"\n".into();
         }
-        if self.has("channel-rate") && deployment != Deployment::PreviousRelease {
+        if self.has("channel-rate") {
             channel = channel.setting(&format!("rate = \"{CHANNEL_RATE}/s\""));
         }
         if self.has("reconcile-every") {

@@ -198,11 +198,7 @@ impl<'a> Judge<'a> {
                     || self.has_late_request(None, at, lost),
                 "request after cancel",
             ),
-            Fact::CancelUnrecorded => (
-                // The previous release records a `DELETE` only for a row in flight.
-                timeline.first(&Fact::PreviousReleaseStarted).is_none(),
-                "cancel not recorded",
-            ),
+            Fact::CancelUnrecorded => (true, "cancel not recorded"),
             Fact::CampaignStopped => {
                 // A cancel cannot find a message that a restore has lost.
                 let is_known = timeline.first(&Fact::RowLost).is_none_or(|lost| lost > at);

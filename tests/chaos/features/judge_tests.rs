@@ -826,7 +826,7 @@ fn no_resend_on_absence_follows_a_newer_message() {
         (1, 4000, Fact::Submitted, ""),
         (1, 1000, Fact::Resending, ""),
         (1, 1000, Fact::TimeSkipped, ""),
-        (1, 1000, Fact::PreviousReleaseStarted, ""),
+        (1, 1000, Fact::PreviousReleaseStarted, forbidden),
     ] {
         let facts = [(0, Fact::Stored), (1, other)];
         let mut stream = after_lost_requests(&[0, 5000], &facts, Parked, 1);

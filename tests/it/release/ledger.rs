@@ -12,7 +12,9 @@ use sqlx::postgres::PgRow;
 use sqlx::{Connection as _, Row as _};
 use uuid::Uuid;
 
-use super::{EIGHTH, FIFTH, FIRST, FOURTH, NINTH, RELEASES, SECOND, SEVENTH, SIXTH, TENTH, THIRD};
+use super::{
+    EIGHTH, ELEVENTH, FIFTH, FIRST, FOURTH, NINTH, RELEASES, SECOND, SEVENTH, SIXTH, TENTH, THIRD,
+};
 use crate::harness::{HttpClient, World, wait_until};
 
 pub async fn entries(world: &World) -> Vec<PgRow> {
@@ -170,6 +172,7 @@ async fn every_released_request_renders_to_the_same_bytes() {
         (EIGHTH, &[":24763"], 5),
         (NINTH, &[":24773"], 5),
         (TENTH, &[":24783"], 7),
+        (ELEVENTH, &[":24793"], 10),
     ] {
         let world = World::new().await;
         release.restore(&world).await;

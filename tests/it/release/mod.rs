@@ -9,6 +9,7 @@ mod upgrade_0d731e0;
 mod upgrade_2188bc3;
 mod upgrade_25dd1e2;
 mod upgrade_26689f6;
+mod upgrade_3d2f146;
 mod upgrade_4d73411;
 mod upgrade_5bacbaa;
 mod upgrade_60142e7;
@@ -255,8 +256,31 @@ pub const TENTH: Release = Release {
     ],
 };
 
-const RELEASES: [Release; 10] = [
-    FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH,
+pub const ELEVENTH: Release = Release {
+    commit: "3d2f146",
+    stopped_at: "2027-01-04 05:37:15+00",
+    channels: &[],
+    commands: &[
+        "check",
+        "status",
+        "list",
+        "explain login/1/1",
+        "explain offer/3",
+        "find +442079460401",
+        "findings",
+        "stats --by channel",
+        "plan",
+        "plan --channel codes",
+        "workers",
+        "reconcile",
+        // The ledger has no decision until this command makes one.
+        upgrade_3d2f146::RESEND_FAILED,
+        "decisions",
+    ],
+};
+
+const RELEASES: [Release; 11] = [
+    FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH,
 ];
 
 impl Release {

@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use nuncio::domain::event::Destination;
+use nuncio::domain::health::balance::ChannelOutcomes;
 use nuncio::domain::health::outbox::{OutboxStatus, RelayReport, WaitingRows};
 use nuncio::domain::health::rates::Cohort;
+use nuncio::domain::policy::Policy;
+use nuncio::domain::stats::{Count, Totals};
 use nuncio::ledger::process::health::{InDoubt, OpenRows};
 use nuncio::telemetry::metrics::http::ByOperation;
 use nuncio::telemetry::metrics::{
@@ -15,7 +19,7 @@ use nuncio::telemetry::metrics::{
 };
 use serde_json::Value;
 
-use super::{EIGHTH, NINTH, RELEASES, SEVENTH, SIXTH, TENTH};
+use super::{EIGHTH, ELEVENTH, NINTH, RELEASES, SEVENTH, SIXTH, TENTH};
 use crate::harness::World;
 
 /// The `surface.txt` lines of one kind, from all releases.
@@ -201,10 +205,24 @@ fn metrics() -> String {
     metrics.health.set_findings(std::iter::empty());
     let cohorts = [Cohort::default()];
     metrics.health.set_recent(&cohorts, cohorts[0].start);
+    let counts = [(Some("sms"), Count::Sent, 1)];
+    metrics.health.set_last_day(counts.into_iter());
+    let mut totals = Totals::default();
+    totals.time_to_send.record(Duration::from_secs(1), 1);
+    metrics.health.set_times_to_send(&[ChannelOutcomes {
+        channel: "sms".into(),
+        policy: Policy::AtMostOnce,
+        has_lossy_limits: false,
+        ignores_suppression: false,
+        groups: Vec::new(),
+        totals,
+        peak_hour: 0,
+        locked_out: 0,
+    }]);
     let by_outbox = ByOutbox { outbox: "o".into() };
     metrics.outbox_errors.get_or_create(&by_outbox).inc();
     metrics.outbox_rows_read.get_or_create(&by_outbox).inc();
-    let (count, oldest) = (1, std::time::Duration::ZERO);
+    let (count, oldest) = (1, Duration::ZERO);
     let report = RelayReport {
         waiting: Some(WaitingRows { count, oldest }),
         ..RelayReport::default()
@@ -271,7 +289,7 @@ fn every_released_alert_still_exists() {
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
         .map(str::to_owned)
         .collect();
-    for release in [SIXTH, SEVENTH, EIGHTH, NINTH, TENTH] {
+    for release in [SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH] {
         assert_present(release.surface("alert "), &alerts);
     }
 }

@@ -41,13 +41,12 @@ impl Judge<'_> {
     }
 
     /// Whether the channel had made more requests, with one of its own, than its rate allows since the first submission.
-    /// Shorter spans cannot be judged, because a stall bunches requests. The previous release has no such rate.
+    /// Shorter spans cannot be judged, because a stall bunches requests.
     pub(super) fn exceeds_rate(self) -> bool {
         /// Covers the first turn, and those that a crash or restore of the database gives out again.
         const ALLOWANCE: Millis = 1500;
         let timeline = &self.own.timeline;
-        if !self.case.has("channel-rate") || timeline.first(&Fact::PreviousReleaseStarted).is_some()
-        {
+        if !self.case.has("channel-rate") {
             return false;
         }
         let is_request = |fact: &Fact| matches!(fact, Fact::Request { .. });

@@ -70,12 +70,11 @@ impl Judge<'_> {
         self.absent_resends() > allowed
     }
 
-    /// Whether a resend on absence followed a newer message to its recipient. The previous release allows that.
+    /// Whether a resend on absence followed a newer message to its recipient.
     pub(super) fn resends_replaced_message(self) -> bool {
         let timeline = &self.own.timeline;
         self.absent_resends() > 0
             && self.operator_resends() == 0
-            && timeline.first(&Fact::PreviousReleaseStarted).is_none()
             && self.replaced_at().is_some_and(|at| {
                 self.doubt_periods().iter().any(|period| {
                     period.end < timeline.lost_at(0) && self.is_past_grace(at, period.end)
