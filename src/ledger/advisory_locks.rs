@@ -1,4 +1,4 @@
-//! The keys of the ledger's advisory locks.
+//! The keys of the ledger's advisory locks, and transactions that hold one.
 //!
 //! **Never change a key**: processes of different releases exclude each other with them. Postgres keeps keys of one
 //! `bigint` apart from keys of two `int`s, so a number can appear in both forms.
@@ -12,6 +12,9 @@
 //! | `lock_messages()` | `4850270` and a bucket | the messages in that bucket, between a cancellation and their copies |
 //! | `is_claim_in_time()` | `4850271` and the hash of a token | a claim with that token, until an earlier try has committed |
 //! | `lock_suppressions()` | the hashes of `nuncio suppressions` and the schema's name | the suppression list |
+
+use chrono::{DateTime, Utc};
+use sqlx::{Connection as _, PgConnection, PgTransaction};
 
 /// Held while the schema changes.
 pub(super) const MIGRATION: i64 = 4_850_193;
@@ -29,6 +32,15 @@ pub(super) const RECEIPT_UPTIME: i64 = 4_850_196;
 /// Held while findings and incidents are updated.
 pub(super) const FINDINGS: i64 = 4_850_197;
 
+/// Held while quarantined messages are linked to their keys, so that each message gets one event.
+pub(super) const QUARANTINE_LINKS: i64 = 4_850_198;
+
+/// Held while dropped recipients are added to histories, so that each recipient is counted once.
+pub(super) const DROPPED_RECIPIENTS: i64 = 4_850_199;
+
+/// Held while the consoles' key is read or created, so that all consoles get the same key.
+pub(super) const CONSOLE_KEY: i64 = 4_850_200;
+
 /// With the hash of a channel's name: held while that channel's content cursor advances. The scan for incomplete
 /// erasures uses the empty name.
 pub(super) const CONTENT_CURSOR: i32 = 4_850_195;
@@ -36,4 +48,25 @@ pub(super) const CONTENT_CURSOR: i32 = 4_850_195;
 /// The name whose hash is locked while a reconciliation of this provider is claimed.
 pub(super) fn reconciliation(provider: &str) -> String {
     format!("reconcile/{provider}")
+}
+
+/// Begins a transaction that holds the lock `key`. Also returns the time at which it got the lock.
+///
+/// Its statements see everything that earlier holders wrote, so `not exists` can guard an insert into a table without a
+/// unique key. A lock in the inserting statement would not suffice, because a statement takes its snapshot before it waits.
+pub(super) async fn begin_locked(
+    connection: &mut PgConnection,
+    key: i64,
+) -> sqlx::Result<(PgTransaction<'_>, DateTime<Utc>)> {
+    let mut transaction = connection
+        .begin_with("begin isolation level read committed")
+        .await?;
+    let lock = sqlx::query_scalar!(
+        // The timeout keeps a frozen process from blocking the connections of others.
+        r#"select clock_timestamp() as "now!"
+                 from set_config('idle_in_transaction_session_timeout', '3s', true), pg_advisory_xact_lock($1)"#,
+        key,
+    );
+    let locked_at = lock.fetch_one(&mut *transaction).await?;
+    Ok((transaction, locked_at))
 }

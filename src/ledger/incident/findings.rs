@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde_json::json;
-use sqlx::{Connection, PgConnection};
+use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::incidents;
@@ -12,7 +12,7 @@ use crate::domain::health::history::{
     Evaluation, FindingChange, FindingEvent, FindingKey, FindingRecord, Tracking,
 };
 use crate::domain::health::{FindingCode, Level};
-use crate::ledger::advisory_locks;
+use crate::ledger::advisory_locks::{self, begin_locked};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 impl Ledger {
@@ -22,18 +22,16 @@ impl Ledger {
         evaluation: &Evaluation,
     ) -> Result<Vec<FindingChange>, LedgerError> {
         self.run(async |connection| {
-            let is_healthy = evaluation.findings.is_empty() && evaluation.signs.is_empty() && evaluation.database_failed_at.is_none();
-            if is_healthy && open_ids(connection).await?.is_empty() && incidents::read_open(connection).await?.is_empty() {
+            let is_healthy = evaluation.findings.is_empty()
+                && evaluation.signs.is_empty()
+                && evaluation.database_failed_at.is_none();
+            if is_healthy
+                && open_ids(connection).await?.is_empty()
+                && incidents::read_open(connection).await?.is_empty()
+            {
                 return Ok(Vec::new());
             }
-            let mut transaction = connection.begin_with("begin isolation level read committed").await?;
-            let now = sqlx::query_scalar!(
-                // The timeout keeps a frozen process from blocking the connections of others.
-                r#"select clock_timestamp() as "now!"
-                 from set_config('idle_in_transaction_session_timeout', '3s', true), pg_advisory_xact_lock($1)"#,
-                advisory_locks::FINDINGS,
-            );
-            let now = now.fetch_one(&mut *transaction).await?;
+            let (mut transaction, now) = begin_locked(connection, advisory_locks::FINDINGS).await?;
             let ids = open_ids(&mut transaction).await?;
             let mut records = read(&mut transaction, &ids).await?;
             let changes = evaluation.apply(&mut records, now, Uuid::new_v4);

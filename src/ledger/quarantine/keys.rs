@@ -17,6 +17,7 @@ use crate::domain::event::{Destination, KEY_CONFLICT_EVENT, QUARANTINE_EVENT};
 use crate::domain::message::identity::notification_id;
 use crate::domain::phase::Phase;
 use crate::domain::stored_text::without_conflict_hashes;
+use crate::ledger::advisory_locks::{self, begin_locked};
 use crate::ledger::{Ledger, LedgerError};
 
 /// A quarantined message whose key is known. No field contains NUL.
@@ -115,8 +116,13 @@ impl Ledger {
             QUARANTINE_EVENT,
             KEY_CONFLICT_EVENT,
         );
-        self.execute(query).await?;
-        Ok(())
+        self.run(async |connection| {
+            let (mut transaction, _) =
+                begin_locked(connection, advisory_locks::QUARANTINE_LINKS).await?;
+            query.execute(&mut *transaction).await?;
+            transaction.commit().await
+        })
+        .await
     }
 
     /// The held or dropped message that would have been this notification. A released one is in its queue again.

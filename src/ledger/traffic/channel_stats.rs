@@ -5,6 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use crate::ledger::advisory_locks::{self, begin_locked};
 use crate::ledger::{Ledger, LedgerError, seconds};
 
 /// A channel's waiting notifications are counted up to this number, because there can be millions.
@@ -178,6 +179,13 @@ impl Ledger {
                 select key, made_at from console_key union all select key, made_at from made
                ) k order by made_at, key limit 1"#
         );
-        self.fetch_one(query).await
+        self.run(async |connection| {
+            let (mut transaction, _) =
+                begin_locked(connection, advisory_locks::CONSOLE_KEY).await?;
+            let key = query.fetch_one(&mut *transaction).await?;
+            transaction.commit().await?;
+            Ok(key)
+        })
+        .await
     }
 }

@@ -9,6 +9,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::domain::message::copies::DroppedRecipient;
+use crate::ledger::advisory_locks::{self, begin_locked};
 use crate::ledger::{Ledger, LedgerError};
 
 /// The reason for recipients that got a 452 in the last transaction of an SMTP connection.
@@ -149,7 +150,14 @@ impl Ledger {
             &details as &[&str],
             DROPPED_EVENT,
         );
-        let count = self.fetch_one(query).await?;
+        let added = self.run(async |connection| {
+            let (mut transaction, _) =
+                begin_locked(connection, advisory_locks::DROPPED_RECIPIENTS).await?;
+            let count = query.fetch_one(&mut *transaction).await?;
+            transaction.commit().await?;
+            Ok(count)
+        });
+        let count = added.await?;
         if count == 0 {
             return Ok(());
         }

@@ -1,13 +1,16 @@
 //! Concurrent writes to one row: one wins, and the other changes nothing.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
+use nuncio::domain::message::copies::DroppedRecipient;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::send::outcome::Doubt;
 use nuncio::domain::send::settle::Source;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::Claim;
+use nuncio::ledger::quarantine::keys::KeyedMessage;
+use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 use nuncio::ledger::transition::due::RequestRecord;
 use nuncio::ledger::transition::unclassified::NewUnclassified;
 use nuncio::ledger::transition::{DoubtAfter, Move};
@@ -28,6 +31,11 @@ fn queued(id: Uuid, attempt: u32) -> Move {
         .expect("a legal transition")
         .wait(Duration::from_secs(60))
         .note("resolver", "decision", "the second".into())
+}
+
+async fn count(world: &World, query: &'static str) -> i64 {
+    let count = sqlx::query_scalar(query).fetch_one(&world.database.pool);
+    count.await.expect("the ledger can be read")
 }
 
 /// Blocks two sessions on `rows`, and releases them together. Returns the ids that each one changed.
@@ -56,37 +64,42 @@ async fn apply_concurrently(
     )
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_contested_key_has_one_winner_and_blocks_no_other_key() {
-    let world = World::new().await;
-    // Blocks both inserts, after each claim has found all its keys to be new.
-    execute(
-        &world,
+/// Blocks inserts into `table` after they have found their rows to be new, until both writes wait for a lock.
+async fn insert_concurrently<T>(
+    world: &World,
+    table: &str,
+    first: impl Future<Output = T>,
+    second: impl Future<Output = T>,
+) -> (T, T) {
+    let trigger = format!(
         "create function waits() returns trigger language plpgsql as
             $$ begin perform pg_advisory_xact_lock_shared(1); return new; end $$;
-         create trigger waits before insert on entry for each row execute function waits()",
-    )
-    .await;
+         create trigger waits before insert on {table} for each row execute function waits()"
+    );
+    execute(world, trigger).await;
     let mut barrier = world.database.pool.begin().await.expect("a session");
     sqlx::query("select pg_advisory_xact_lock(1)")
         .execute(&mut *barrier)
         .await
         .expect("locked");
-    let (one, two) = (open(&world, 1), open(&world, 1));
-    let terms = terms();
-    let first = ["order-1", "order-2"].map(claim);
-    let second = ["order-2", "order-3"].map(claim);
-    let race = async {
-        tokio::join!(
-            one.claim(&terms, &first, Uuid::new_v4()),
-            two.claim(&terms, &second, Uuid::new_v4())
-        )
-    };
     let release = async {
         world.database.wait_for_blocked_sessions(2).await;
         barrier.commit().await.expect("unlocked");
     };
-    let ((first, second), ()) = tokio::join!(race, release);
+    let (first, second, ()) = tokio::join!(first, second, release);
+    (first, second)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_contested_key_has_one_winner_and_blocks_no_other_key() {
+    let world = World::new().await;
+    let (one, two) = (open(&world, 1), open(&world, 1));
+    let terms = terms();
+    let first = ["order-1", "order-2"].map(claim);
+    let second = ["order-2", "order-3"].map(claim);
+    let first = one.claim(&terms, &first, Uuid::new_v4());
+    let second = two.claim(&terms, &second, Uuid::new_v4());
+    let (first, second) = insert_concurrently(&world, "entry", first, second).await;
     let (first, second) = (first.expect("claimed"), second.expect("claimed"));
     let claimed = Claim::Claimed {
         expires: None,
@@ -99,6 +112,72 @@ async fn a_contested_key_has_one_winner_and_blocks_no_other_key() {
         shared == (&claimed, &duplicate) || shared == (&duplicate, &claimed),
         "{shared:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_batches_with_the_same_quarantined_message_record_one_event() {
+    for reason in ["key_conflict", "malformed"] {
+        let world = World::new().await;
+        let (one, two) = (open(&world, 1), open(&world, 1));
+        execute(
+            &world,
+            "insert into event_sender values ('webhook', gen_random_uuid(), '-infinity');
+             insert into event_subscription values ('webhook', 'key_conflict'), ('webhook', 'quarantine')",
+        )
+        .await;
+        let quarantined = [Quarantined {
+            queue: "sms".into(),
+            reason,
+            detail: String::new(),
+            person: None,
+            message: StoredMessage::default(),
+        }];
+        one.quarantine(&quarantined).await.expect("stored");
+        let keyed = [KeyedMessage {
+            quarantined: &quarantined[0],
+            key: "order-1".into(),
+            metadata: BTreeMap::new(),
+            phase: Phase::Failed,
+        }];
+        let [first, second] = [&one, &two].map(|ledger| ledger.link_quarantined("sms", &keyed));
+        let (first, second) = insert_concurrently(&world, "quarantined_key", first, second).await;
+        first.and(second).expect("linked");
+        let links = count(&world, "select count(*) from quarantined_key").await;
+        let events = count(&world, "select count(*) from recipient_event").await;
+        assert_eq!((links, events), (1, 1), "{reason}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_batches_with_the_same_dropped_recipient_count_it_once() {
+    let world = World::new().await;
+    let (one, two) = (open(&world, 1), open(&world, 1));
+    let new = claim("report-1");
+    let (id, channel) = (new.notification.id, new.notification.channel.clone());
+    let claimed = one.claim(&terms(), &[new], Uuid::new_v4()).await;
+    claimed.expect("claimed");
+    let recipient = DroppedRecipient {
+        field: "to[1]".into(),
+        detail: "to[1] is empty".into(),
+    };
+    let dropped = HashMap::from([(id, vec![recipient])]);
+    let [first, second] =
+        [&one, &two].map(|ledger| ledger.record_dropped_recipients(&channel, &dropped));
+    let (first, second) = insert_concurrently(&world, "history", first, second).await;
+    first.and(second).expect("recorded");
+    assert_eq!(world.history("sms", "report-1").await.len(), 1);
+    let refusals = "select sum(count)::bigint from intake_refusal";
+    assert_eq!(count(&world, refusals).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_consoles_that_find_no_key_get_the_same_key() {
+    let world = World::new().await;
+    let (one, two) = (open(&world, 1), open(&world, 1));
+    execute(&world, "delete from console_key").await;
+    let (first, second) =
+        insert_concurrently(&world, "console_key", one.console_key(), two.console_key()).await;
+    assert_eq!(first.expect("a key"), second.expect("a key"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
