@@ -7,9 +7,6 @@
     reason = "a panic fails one scenario, with a message"
 )]
 
-#[path = "../../tests/it/harness/mod.rs"]
-mod harness;
-
 mod campaign;
 mod configured_rate;
 mod outage;
@@ -26,10 +23,13 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use futures_util::{StreamExt as _, stream};
+use nuncio_harness as harness;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
 use scenarios::{Measurement, Scenario};
+
+harness::register_paths!();
 
 /// Measure sending and reconciliation against providers with limits. Exits with 1 if a requirement is missed.
 #[derive(Parser)]

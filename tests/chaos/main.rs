@@ -10,9 +10,6 @@
     reason = "a test should panic on unexpected errors"
 )]
 
-#[path = "../it/harness/mod.rs"]
-mod harness;
-
 mod action;
 mod clocks;
 mod draw;
@@ -34,3 +31,7 @@ mod smtp_client;
 mod submission;
 mod tally;
 mod witness;
+
+use nuncio_harness as harness;
+
+harness::register_paths!();

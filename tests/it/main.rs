@@ -12,7 +12,6 @@ mod dev;
 mod docs;
 mod events;
 mod fuzz;
-mod harness;
 mod intake;
 mod ledger;
 mod ops;
@@ -22,3 +21,7 @@ mod release;
 mod resolver;
 mod simulation;
 mod worker;
+
+use nuncio_harness as harness;
+
+harness::register_paths!();

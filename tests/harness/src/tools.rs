@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+use super::paths;
 
 /// The path of a script that installs or runs a third-party tool, which only extended tests may use.
 pub fn script(name: &str) -> PathBuf {
@@ -13,7 +13,7 @@ pub fn script(name: &str) -> PathBuf {
         std::env::var_os("NUNCIO_TEST_WITHOUT_TOOLS").is_none(),
         "this test needs scripts/{name}: add it to tests/it/extended.txt"
     );
-    Path::new(ROOT).join("scripts").join(name)
+    paths::repository().join("scripts").join(name)
 }
 
 /// Installs a tool unless it is present. A failure fails the test: no test is skipped for a missing tool.
@@ -29,7 +29,7 @@ pub async fn python() -> Command {
     require("python").await;
     let mut python = Command::new("python3");
     python
-        .env("PYTHONPATH", Path::new(ROOT).join("target/python"))
+        .env("PYTHONPATH", paths::repository().join("target/python"))
         .kill_on_drop(true);
     python
 }
@@ -37,7 +37,7 @@ pub async fn python() -> Command {
 /// Mailpit as installed for the tests, or else from the `PATH`.
 pub async fn mailpit() -> Command {
     require("mailpit").await;
-    let installed = Path::new(ROOT).join("target/mailpit/bin/mailpit");
+    let installed = paths::repository().join("target/mailpit/bin/mailpit");
     let mut mailpit = Command::new(if installed.exists() {
         installed
     } else {
@@ -52,7 +52,7 @@ pub async fn node(module: &Path) -> Command {
     require("node").await;
     // ES modules resolve imports relative to their own location.
     let name = module.file_name().expect("a file name");
-    let copy = Path::new(ROOT).join("target/node").join(name);
+    let copy = paths::repository().join("target/node").join(name);
     std::fs::copy(module, &copy).expect("the module can be copied");
     let mut node = Command::new("node");
     node.arg(copy).kill_on_drop(true);

@@ -10,10 +10,10 @@ use reqwest::Method;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use super::group;
 use super::http::{HttpClient, HttpResponse};
 use super::output::{self, Outputs};
 use super::wait::{Deadline, WAIT_TIMEOUT, block_on_thread, wait_until};
+use super::{group, paths};
 
 /// The timeout for scraping a worker's metrics after a test failure.
 const FINAL_SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -94,16 +94,14 @@ impl Worker {
         arguments: &[&str],
         environment: &[(&str, String)],
     ) -> Self {
-        let program = Command::new(env!("CARGO_BIN_EXE_nuncio"));
+        let program = Command::new(paths::program("nuncio"));
         Self::spawn_program(program, outputs, config, arguments, environment)
     }
 
     /// Spawns `nuncio run` through a launcher that execs it, such as `env` or `nohup`.
     pub(super) fn spawn_by(launcher: &[&str], outputs: &Outputs, config: &Path) -> Self {
         let mut program = Command::new(launcher[0]);
-        program
-            .args(&launcher[1..])
-            .arg(env!("CARGO_BIN_EXE_nuncio"));
+        program.args(&launcher[1..]).arg(paths::program("nuncio"));
         Self::spawn_program(program, outputs, config, &["run"], &[])
     }
 
@@ -378,19 +376,14 @@ fn poll_until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// Runs one of this package's programs to completion.
+/// Runs one of nuncio's programs to completion.
 pub(super) async fn run(
     outputs: &Outputs,
     program: &str,
     arguments: &[&str],
     environment: &[(&str, String)],
 ) -> Exit {
-    let path = match program {
-        "nuncio" => env!("CARGO_BIN_EXE_nuncio"),
-        "reconcile" => env!("CARGO_BIN_EXE_reconcile"),
-        "prune" => env!("CARGO_BIN_EXE_prune"),
-        other => panic!("unknown program {other}"),
-    };
+    let path = paths::program(program);
     let (log, stderr) = outputs.file(program);
     let running = Command::new(path)
         .args(arguments)

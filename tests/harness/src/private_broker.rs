@@ -4,9 +4,7 @@ use std::process::Child;
 
 use url::Url;
 
-use super::{broker, environment, janitor};
-
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+use super::{broker, environment, janitor, paths};
 
 /// Stopped and deleted when dropped.
 pub struct PrivateBroker {
@@ -17,12 +15,13 @@ pub struct PrivateBroker {
 
 impl PrivateBroker {
     pub async fn start() -> Self {
+        let root = paths::repository().to_str().expect("a UTF-8 path");
         let name = environment::unique_name();
         let services = format!(
             "cd \"$0\" && NUNCIO_AMQP_URL= NUNCIO_DATABASE_URL= NUNCIO_SERVICES_SET={name} scripts/services --test"
         );
         let start = format!("{services} start && {services} env");
-        let exports = broker::run(&["sh".into()], &["-c", &start, ROOT]).await;
+        let exports = broker::run(&["sh".into()], &["-c", &start, root]).await;
         // With Docker Compose, these would be the shared servers.
         assert!(
             exports.contains("NUNCIO_PGDATA"),
@@ -34,7 +33,7 @@ impl PrivateBroker {
         };
         let destroy = format!("{services} destroy && rm -rf .services-{name}-test");
         Self {
-            _janitor: janitor::run_on_exit(&["sh", "-c", &destroy, ROOT]),
+            _janitor: janitor::run_on_exit(&["sh", "-c", &destroy, root]),
             url: variable("NUNCIO_AMQP_URL").parse().expect("a URL"),
             rabbitmqctl: variable("NUNCIO_RABBITMQCTL").to_owned(),
         }

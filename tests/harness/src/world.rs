@@ -17,6 +17,7 @@ use super::config::Config;
 use super::database::Database;
 use super::environment;
 use super::output::Outputs;
+use super::paths;
 use super::process::{self, Exit, Worker};
 use super::publisher::{Published, Publisher};
 use super::rows::{self, Line, Quarantined, Row};
@@ -54,7 +55,7 @@ impl World {
     /// A world with custom sandbox settings.
     pub async fn with_sandbox(settings: Settings) -> Self {
         let name = environment::unique_name();
-        let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(&name);
+        let folder = paths::temporary().join(&name);
         std::fs::create_dir_all(&folder).expect("a folder can be made");
         std::fs::write(
             folder.join(process::TRUST_STORE),

@@ -1,5 +1,10 @@
-//! An isolated world for each test: its own database, queues, sandbox and directory, real processes, and queries for
-//! the results.
+//! The shared setup of the integration tests, the fault rounds and the benchmark `limits`: servers, processes and mocks.
+//!
+//! This crate may depend on all of nuncio. Only tests and benchmarks may depend on it, and each of those programs must
+//! call [`register_paths!`] in its root.
+//!
+//! Start with [`World`], which gives a test its own database, queues, sandbox and directory, real processes, and queries
+//! for the results:
 //!
 //! ```ignore
 //! let world = World::new().await;
@@ -13,11 +18,7 @@
 //!
 //! Nothing here sleeps for a fixed time. [`wait_until`] polls a condition, and names it on timeout.
 
-#![allow(
-    dead_code,
-    unused_imports,
-    reason = "each test binary uses only part of the harness"
-)]
+#![expect(clippy::expect_used, reason = "a panic is how a test fails")]
 
 mod audit;
 mod backup;
@@ -35,6 +36,7 @@ mod kannel;
 mod mailpit;
 mod nginx;
 mod output;
+pub mod paths;
 mod pgbouncer;
 mod postfix;
 pub mod private_broker;

@@ -6,7 +6,7 @@ use std::process::Output;
 use tokio::process::Command;
 
 use super::database::Database;
-use super::environment;
+use super::{environment, paths};
 
 /// A database dump, deleted when dropped.
 pub struct Backup {
@@ -29,7 +29,7 @@ impl Database {
     /// Runs `pg_dump` without stopping the workers.
     pub async fn dump(&self) -> Backup {
         let name = format!("{}.dump", environment::unique_name());
-        let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let file = paths::temporary().join(name);
         let mut dump = Command::new(program("pg_dump"));
         dump.args(["--format", "custom", "--file"]).arg(&file);
         succeeded(dump.arg(self.url.as_str())).await;

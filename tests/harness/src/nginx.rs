@@ -1,13 +1,13 @@
 //! A private nginx on loopback.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::process::{Child, Command};
 
-use super::{environment, tools, wait_until};
+use super::{environment, paths, tools, wait_until};
 
 /// A free port for a server that cannot choose one. While the socket lives, only a server that names the port gets it.
 pub fn reserve_port() -> (TcpSocket, SocketAddr) {
@@ -42,7 +42,7 @@ impl Nginx {
              http {{ access_log off; {paths} server {{ listen {address}; {locations} }} }}"
         );
         std::fs::write(directory.join("nginx.conf"), config).expect("a file");
-        let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/nginx/usr/sbin/nginx");
+        let program = paths::repository().join("target/nginx/usr/sbin/nginx");
         let mut process = Command::new(program)
             .args(["-c", "nginx.conf", "-p"])
             .arg(&directory)
