@@ -24,6 +24,12 @@ impl HttpResponse {
 #[derive(Clone, Debug)]
 pub struct HttpClient(reqwest::Client);
 
+impl Default for HttpClient {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl HttpClient {
     pub fn new() -> Self {
         Self(reqwest_client())

@@ -18,14 +18,20 @@
 //!
 //! Nothing here sleeps for a fixed time. [`wait_until`] polls a condition, and names it on timeout.
 
-#![expect(clippy::expect_used, reason = "a panic is how a test fails")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a panic is how a test fails"
+)]
 
 mod audit;
 mod backup;
 mod broker;
 mod cluster;
 mod config;
+pub mod console;
 mod database;
+pub mod dead_letters;
 pub mod environment;
 pub mod fake;
 mod frontend;
@@ -33,8 +39,11 @@ mod group;
 mod http;
 mod janitor;
 mod kannel;
+pub mod ledger;
 mod mailpit;
+pub mod manual;
 mod nginx;
+pub mod openapi;
 mod output;
 pub mod paths;
 mod pgbouncer;
@@ -43,7 +52,10 @@ pub mod private_broker;
 mod process;
 mod proxy;
 mod publisher;
+pub mod rabbitmqctl;
+pub mod receipts;
 mod rows;
+pub mod rules;
 mod sandbox;
 mod slow_link;
 mod smtp;

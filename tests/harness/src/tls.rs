@@ -29,6 +29,12 @@ pub enum Clients {
     Certified,
 }
 
+impl Default for CertificateAuthority {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl CertificateAuthority {
     pub fn new() -> Self {
         let key = KeyPair::generate().expect("a key");

@@ -20,6 +20,12 @@ pub struct Deadline {
     looked: Instant,
 }
 
+impl Default for Deadline {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Deadline {
     pub fn new() -> Self {
         Self {

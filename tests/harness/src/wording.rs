@@ -38,7 +38,7 @@ pub fn normalize(text: &str) -> String {
     lines.join("\n")
 }
 
-/// The [`stable`] lines that mention `subject`, such as a key, a name or a flag. There must be one.
+/// The [normalized](normalize) lines that mention `subject`, such as a key, a name or a flag. There must be one.
 #[track_caller]
 pub fn lines_with(text: &str, subject: &str) -> String {
     let lines = text.lines().filter(|line| line.contains(subject));
@@ -47,12 +47,12 @@ pub fn lines_with(text: &str, subject: &str) -> String {
     normalize(&lines.join("\n"))
 }
 
-/// The [`stable`] last line.
+/// The [normalized](normalize) last line.
 pub fn last_line(text: &str) -> String {
     normalize(text.lines().last().unwrap_or_default())
 }
 
-/// The [`stable`] section "Status" of `nuncio explain`.
+/// The [normalized](normalize) section "Status" of `nuncio explain`.
 #[track_caller]
 pub fn status_section(text: &str) -> String {
     let lines = text.lines().skip_while(|line| *line != "Status").skip(1);
@@ -64,7 +64,7 @@ pub fn status_section(text: &str) -> String {
     normalize(&lines.join("\n"))
 }
 
-/// The exit code and the [`stable`] output of a command.
+/// The exit code and the [normalized](normalize) output of a command.
 pub fn transcript(ended: &Exit) -> String {
     let code = ended
         .code

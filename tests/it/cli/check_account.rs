@@ -17,12 +17,11 @@ use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::TcpListener;
 use tokio::process::{Child, ChildStderr, Command};
 
+use crate::harness::fake::{Fake, infobip};
 use crate::harness::twilio::{Twilio, TwilioAccount};
 use crate::harness::{
     Channel, Config, HttpClient, Sandbox, Supports, WAIT_TIMEOUT, World, wait_until,
 };
-use crate::providers::fake::Fake;
-use crate::providers::infobip;
 
 const TO: &str = "+447400123456";
 const CHECK: [&str; 5] = ["check", "--send-to", TO, "--yes", "--json"];

@@ -3,8 +3,9 @@
 use reqwest::Method;
 
 use super::rows::{Parked, park};
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
 use crate::harness::World;
+use crate::harness::console::address;
 
 /// Every route that changes state or reveals content.
 const PRIVILEGED_ROUTES: [&str; 13] = [

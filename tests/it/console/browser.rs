@@ -6,8 +6,9 @@ use nuncio::domain::phase::Phase::{self, Queued, Sent, Unconfirmed};
 use serde_json::json;
 
 use super::rows::{Parked, park};
-use super::{address, config, token_config};
+use super::{config, token_config};
 use crate::harness::World;
+use crate::harness::console::address;
 use crate::harness::tools;
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/console/browser.mjs");

@@ -4,9 +4,11 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::traffic::intake_refusals::RefusalTally;
 use serde_json::json;
 
-use super::{ConsoleClient, address, config};
+use super::{ConsoleClient, config};
+use crate::harness::console::address;
+use crate::harness::ledger::harness;
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{Channel, Supports, World, wait_until};
-use crate::ops::health::{Sent, collect, harness};
 
 /// 90 undelivered texts to France, and 60 delivered ones to Germany.
 const TEXTS: &str = "

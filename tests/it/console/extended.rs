@@ -2,9 +2,10 @@
 
 use serde_json::json;
 
-use super::{ConsoleClient, address, config};
+use super::{ConsoleClient, config};
 use crate::harness::World;
-use crate::providers::fake::{Fake, Reply};
+use crate::harness::console::address;
+use crate::harness::fake::{Fake, Reply};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn extended_content_is_shown_wherever_other_content_is() {

@@ -3,7 +3,8 @@
 use reqwest::Method;
 
 use super::rows::{Parked, park};
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
+use crate::harness::console::address;
 use crate::harness::{Proxy, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]

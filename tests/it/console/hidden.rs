@@ -6,7 +6,8 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::rows::{Parked, park};
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
+use crate::harness::console::address;
 use crate::harness::{Channel, Config, Supports, World, wait_until};
 
 const CODE: &str = "918273";

@@ -1,7 +1,8 @@
 //! Proof files and suppressions in the console.
 
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
 use crate::harness::World;
+use crate::harness::console::address;
 use crate::ops::exports::{EMAIL, SENDGRID, stage};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,13 +4,14 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::rows::{Parked, park};
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
+use crate::harness::console::address;
+use crate::harness::ledger::fresh::{Harness, notification};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::{age, record_outage};
+use crate::harness::ledger::stats::Sent;
 use crate::harness::wording::stdout_json;
 use crate::harness::{World, wait_until};
-use crate::ops::alerts::age;
-use crate::ops::harness::{Harness, notification};
-use crate::ops::health::{Sent, harness};
-use crate::ops::incidents::resend::record_outage;
 
 #[tokio::test]
 async fn the_resend_of_an_incident_is_previewed_and_confirmed_like_any_bulk_decision() {

@@ -7,9 +7,11 @@ use nuncio::domain::send::breaker::TripCause;
 use serde_json::{Value, json};
 
 use super::rows::{Parked, park};
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
+use crate::harness::console::address;
+use crate::harness::ledger::harness;
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{World, wait_until};
-use crate::ops::health::{Sent, collect, harness};
 use crate::ops::list_export::{audit, column, read_table, send_campaign};
 
 #[tokio::test]

@@ -29,7 +29,7 @@ use reqwest::{Client, Method};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::harness::{Channel, Config, Supports, Worker, World};
+use crate::harness::{Channel, Config, Supports, World};
 
 /// A configuration with one channel, and `lines` in the `[console]` section.
 fn config(world: &World, lines: &str) -> Config {
@@ -43,14 +43,6 @@ fn config(world: &World, lines: &str) -> Config {
 fn token_config(name: &str, role: &str) -> String {
     let hash = hex::encode(Sha256::digest(name.repeat(2)));
     format!("[console.tokens.{name}]\nsha256 = \"{hash}\"\nrole = \"{role}\"\n")
-}
-
-pub async fn address(worker: &mut Worker) -> SocketAddr {
-    let line = worker.wait_for_log("console listening").await;
-    let (_, address) = line
-        .split_once("address=")
-        .expect("the log has the address");
-    address.trim().parse().expect("an address")
 }
 
 /// An HTTP client that does not follow redirects.

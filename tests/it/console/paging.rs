@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::rows::{Parked, park};
-use super::{ConsoleClient, address, config};
+use super::{ConsoleClient, config};
 use crate::harness::World;
+use crate::harness::console::address;
 
 /// Every list has this many rows, with equal timestamps.
 const ROWS: usize = 250;

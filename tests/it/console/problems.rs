@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
-use super::{ConsoleClient, Response, address, config, token_config};
+use super::{ConsoleClient, Response, config, token_config};
 use crate::harness::World;
+use crate::harness::console::address;
 
 const ANN: [(&str, &str); 2] = [
     ("authorization", "Bearer annann"),
@@ -80,7 +81,7 @@ async fn the_overview_reports_provider_and_worker_problems_with_their_actions() 
 async fn a_shrinking_resolver_backlog_shows_an_estimate_and_is_not_urgent() {
     let world = World::new().await;
     let config = config(&world, &token_config("ann", "act"));
-    crate::resolver::backlog::seed(&world, "sms", 600).await;
+    crate::harness::ledger::backlog::seed(&world, "sms", 600).await;
     let mut process = world.start_with_roles(&config, "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     assert_eq!(console.get("/", &ANN).await.json()["urgent"], 1);

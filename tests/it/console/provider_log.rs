@@ -6,7 +6,8 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
 
-use super::{ConsoleClient, address, token_config};
+use super::{ConsoleClient, token_config};
+use crate::harness::console::address;
 use crate::harness::{Channel, Supports, World, execute, wait_until};
 
 const ANN: [(&str, &str); 2] = [

@@ -3,7 +3,8 @@
 use nuncio::ledger::Ledger;
 use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
+use crate::harness::console::address;
 use crate::harness::{World, body, wait_until};
 
 #[tokio::test]

@@ -4,7 +4,8 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::json;
 
 use super::rows::{Parked, park};
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
+use crate::harness::console::address;
 use crate::harness::{Channel, Supports, World};
 
 const TO: &str = "+442079460018";

@@ -10,9 +10,10 @@ use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::simulation::sandbox::Fault;
 use nuncio::telemetry::metrics::Metrics;
 
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
+use crate::harness::console::address;
+use crate::harness::receipts::receipt;
 use crate::harness::{World, body, wait_until};
-use crate::receipts::phases::receipt;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_notifications_are_resent_singly_and_in_bulk_after_a_warning() {
@@ -90,7 +91,7 @@ async fn false_bounces_are_lifted_and_a_plan_obeys_an_opt_out_since_it_was_shown
     };
     send("bounced").await;
     world.wait_until_terminal(2).await;
-    let ledger = crate::ledger::open(&world, 1);
+    let ledger = crate::harness::ledger::open(&world, 1);
     let recorder = ReceiptRecorder {
         ledger: ledger.clone(),
         metrics: Arc::new(Metrics::new()),

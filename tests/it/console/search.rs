@@ -2,8 +2,9 @@
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 
+use super::ConsoleClient;
 use super::rows::{Parked, park};
-use super::{ConsoleClient, address};
+use crate::harness::console::address;
 use crate::harness::{Channel, Supports, World};
 
 #[tokio::test(flavor = "multi_thread")]

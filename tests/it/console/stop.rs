@@ -4,7 +4,8 @@ use nuncio::domain::phase::Phase::{Cancelled, Unconfirmed};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
-use super::{ConsoleClient, address, config, token_config};
+use super::{ConsoleClient, config, token_config};
+use crate::harness::console::address;
 use crate::harness::{World, body, recipient, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,7 +108,7 @@ async fn stop_on_the_queued_list_also_stops_what_is_in_doubt_or_in_quarantine() 
 async fn stop_holds_for_a_failed_message_and_for_a_message_that_fails_after_the_plan() {
     let world = World::new().await;
     let config = config(&world, &token_config("ann", "act"));
-    let h = crate::ops::health::harness(&world);
+    let h = crate::harness::ledger::harness(&world);
     h.ledger.migrate().await.unwrap();
     let (early, late) = (h.sending("early").await, h.sending("late").await);
     let failed = "phase = 'failed', settled_at = now()";

@@ -6,8 +6,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
 use super::{Dev, NUMBER, text};
-use crate::console;
-use crate::harness::{Channel, HttpClient, Supports, World, tools, wait_until};
+use crate::harness::{Channel, HttpClient, Supports, World, console, tools, wait_until};
 
 const SCENARIO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/dev/inbox.mjs");
 

@@ -18,7 +18,7 @@ async fn names(world: &World, query: &'static str) -> BTreeSet<String> {
 #[tokio::test]
 async fn the_ledger_page_lists_exactly_the_tables_of_the_schema() {
     let world = World::new().await;
-    let (_, section) = crate::docs::references::page(PAGE)
+    let (_, section) = crate::harness::manual::page(PAGE)
         .split_once("## Tables")
         .expect("the section");
     let listed: BTreeSet<String> = code_spans(section).map(str::to_owned).collect();
@@ -32,7 +32,7 @@ async fn the_functions_on_the_ledger_page_exist() {
     let query = "select proname::text from pg_proc where pronamespace = 'public'::regnamespace";
     let functions = names(&world, query).await;
     for name in
-        code_spans(crate::docs::references::page(PAGE)).filter_map(|span| span.strip_suffix("()"))
+        code_spans(crate::harness::manual::page(PAGE)).filter_map(|span| span.strip_suffix("()"))
     {
         assert!(functions.contains(name), "{name}");
     }

@@ -6,8 +6,8 @@ use chrono::{DateTime, Utc};
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
-use crate::harness::World;
-use crate::{ledger, release};
+use crate::harness::{World, ledger};
+use crate::release;
 
 const PAGE: &str = "docs/reference/queries.md";
 
@@ -16,7 +16,7 @@ type Tally = BTreeMap<String, i64>;
 
 /// The queries by their headings.
 fn queries() -> BTreeMap<&'static str, &'static str> {
-    let sections = crate::docs::references::page(PAGE).split("\n## ").skip(1);
+    let sections = crate::harness::manual::page(PAGE).split("\n## ").skip(1);
     let query = |section: &'static str| {
         let (heading, text) = section.split_once('\n')?;
         let (_, query) = text.split_once("```sql\n")?;

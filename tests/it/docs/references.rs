@@ -3,18 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use crate::harness::manual::{page, read};
+
 const INVARIANTS: usize = 12;
-
-fn read(path: &Path) -> Option<String> {
-    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).ok()
-}
-
-/// Reads a page at run time, so that editing it recompiles nothing.
-pub fn page(path: &str) -> &'static str {
-    read(Path::new(path))
-        .unwrap_or_else(|| panic!("{path} cannot be read"))
-        .leak()
-}
 
 /// Every Markdown page of the manual, relative to the repository.
 pub fn pages() -> Vec<PathBuf> {
@@ -32,13 +23,6 @@ pub fn pages() -> Vec<PathBuf> {
         }
     }
     pages
-}
-
-/// The contents of the page's code blocks in one language.
-pub fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
-    let blocks = page.split("```").skip(1).step_by(2);
-    let blocks = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
-    blocks.collect()
 }
 
 /// `…` stands for omitted text.

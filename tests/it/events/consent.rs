@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{Listener, exchange};
+use crate::harness::fake::Fake;
+use crate::harness::fake::postmark::postmark;
 use crate::harness::twilio::signed_post;
 use crate::harness::{
     Channel, Config, HttpClient, Proxy, Supports, Worker, World, body, execute, wait_until,
 };
-use crate::providers::fake::Fake;
-use crate::providers::postmark::postmark;
 
 const ANN: &str = "ann@example.org";
 const NUMBER: &str = "+442079460018";
@@ -388,7 +388,7 @@ async fn signed_stop_and_start_texts_apply_and_other_replies_become_events() {
     let received = posted.clone();
     let application = Fake::serve(move |_, request| {
         received.lock().unwrap().push(request.json());
-        crate::providers::fake::Reply::text(200, "")
+        crate::harness::fake::Reply::text(200, "")
     })
     .await;
     let events = format!(

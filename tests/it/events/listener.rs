@@ -5,8 +5,7 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel as AmqpChannel, Connection};
 use serde_json::Value;
 
-use crate::docs::openapi;
-use crate::harness::{World, wait_until};
+use crate::harness::{World, openapi, wait_until};
 
 /// A queue bound to the events exchange.
 pub struct Listener {

@@ -7,8 +7,8 @@ use nuncio::domain::event::Destination::Exchange;
 use nuncio::ops::prune::{self, PruneRequest};
 
 use super::{config, count, sent};
+use crate::harness::ledger::fresh::on_a_fresh_ledger;
 use crate::harness::{World, execute};
-use crate::ops::harness::on_a_fresh_ledger;
 
 #[test]
 fn a_notification_with_a_pending_event_is_not_pruned() {

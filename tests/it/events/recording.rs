@@ -7,7 +7,7 @@ use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::receipt::DeliveryUpdate;
 use uuid::Uuid;
 
-use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::ledger::fresh::{Harness, notification, on_a_fresh_ledger};
 
 /// The key and type of every recorded event, in order.
 async fn recorded_events(h: &Harness) -> Vec<(String, &'static str)> {

@@ -1,20 +1,21 @@
 //! `nuncio redrive`: dead letters go back through intake, whatever interrupts it.
 
 use futures_util::StreamExt;
+use lapin::BasicProperties;
 use lapin::options::{
-    BasicConsumeOptions, BasicGetOptions, BasicPublishOptions, BasicRejectOptions,
-    QueueBindOptions, QueueDeclareOptions, QueuePurgeOptions,
+    BasicConsumeOptions, BasicPublishOptions, BasicRejectOptions, QueueBindOptions,
+    QueueDeclareOptions, QueuePurgeOptions,
 };
 use lapin::types::{AMQPValue, FieldTable};
-use lapin::{BasicProperties, Channel as AmqpChannel};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
+use crate::harness::dead_letters::{dead, dead_letter, depths, take};
+use crate::harness::ledger::audit_entries;
 use crate::harness::wording::{last_line, normalize, stdout_json, transcript};
 use crate::harness::{Channel, Config, Exit, Proxy, Supports, World, body, wait_until};
 use crate::intake::queue::unreadable;
-use crate::ops::audit::audit_entries;
 
 fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
@@ -30,48 +31,6 @@ async fn redrive(world: &World, config: &Config, more: &[&str]) -> Exit {
 fn counts(ended: &Exit) -> Value {
     let report = stdout_json(ended);
     json!({ "there": report["there"], "moved": report["moved"], "others": report["others"] })
-}
-
-/// Publishes messages and dead-letters them, as the broker does at the delivery limit.
-pub async fn dead(world: &World, config: &Config, keys: &[&str]) {
-    let publisher = world.publisher(config).await;
-    for key in keys {
-        publisher.send("sms", key).await;
-    }
-    dead_letter(world, config, keys.len()).await;
-}
-
-/// Rejects this many messages from the channel's queue.
-pub async fn dead_letter(world: &World, config: &Config, messages: usize) {
-    let (_connection, amqp) = world.broker.channel().await;
-    for _ in 0..messages {
-        let message = take(&amqp, &config.queue("sms")).await;
-        let no_requeue = BasicRejectOptions { requeue: false };
-        message.reject(no_requeue).await.expect("rejected");
-    }
-    wait_until("they are dead letters", async || {
-        (depths(world, config).await.1 as usize >= messages).then_some(())
-    })
-    .await;
-}
-
-async fn take(amqp: &AmqpChannel, queue: &str) -> lapin::message::Delivery {
-    wait_until("a message is available", async || {
-        let got = amqp.basic_get(queue.into(), BasicGetOptions::default());
-        got.await.expect("the queue exists")
-    })
-    .await
-    .delivery
-}
-
-/// Messages ready in the channel's queue, and in its dead-letter queue.
-async fn depths(world: &World, config: &Config) -> (u32, u32) {
-    let queue = config.queue("sms");
-    let dead = format!("{queue}.dead");
-    (
-        world.broker.ready(&queue).await.0,
-        world.broker.ready(&dead).await.0,
-    )
 }
 
 async fn wait_for_dead_letters(world: &World, config: &Config, messages: u32) {

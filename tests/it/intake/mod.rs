@@ -2,19 +2,19 @@
 
 mod api;
 mod attachments;
-pub mod broker;
+mod broker;
 mod content;
 mod copies;
-pub mod dead_letters;
+mod dead_letters;
 mod duplicates;
 mod keys;
 mod mail_clients;
 mod mime;
 mod outbox;
 mod quarantine;
-pub mod queue;
-pub mod repeated_messages;
-pub mod rules;
+mod queue;
+mod repeated_messages;
+mod rules;
 mod slices;
 mod smtp;
 mod traceparent;

@@ -7,22 +7,9 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::json;
 
 use super::broker::wait_for_findings;
+use crate::harness::ledger::fresh::{notification, on_a_fresh_ledger};
+use crate::harness::ledger::stats::{collect, insert};
 use crate::harness::{Channel, Supports, World};
-use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
-use crate::ops::health::collect;
-use crate::ops::stats::destinations::insert;
-
-/// One person was sent 148 copies on `sms`, and a worker has noticed.
-pub async fn record_loop(h: &Harness) {
-    let channels = ["sms".to_owned()];
-    h.ledger
-        .record_monitored_channels(&channels, Duration::from_secs(86_400))
-        .await
-        .unwrap();
-    insert(h, 148, "'+442079460018'", 1).await;
-    collect(h).await;
-    h.ledger.detect_repeated_messages().await.unwrap();
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loop_is_reported_without_personal_data_and_nothing_is_dropped() {

@@ -1,87 +1,17 @@
 //! Channels with rules, and the rank of AMQP's `message-id`, on a real broker.
 
 use chrono::Utc;
-use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, ExchangeDeclareOptions};
-use lapin::types::{AMQPValue, FieldTable};
-use lapin::{BasicProperties, ExchangeKind};
 use nuncio::domain::phase::Phase::{Cancelled, Queued, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::dead_letters::dead_letter;
+use crate::harness::dead_letters::dead_letter;
+use crate::harness::rules::{Producer, exchange, wait_for_count, world};
 use crate::harness::wording::stdout_json;
 use crate::harness::{Channel, Config, Supports, Worker, World, wait_until};
 
 const PHONE: &str = "+442079460018";
-
-/// An application with its own topic exchange.
-pub struct Producer {
-    _connection: lapin::Connection,
-    pub amqp: lapin::Channel,
-    pub exchange: String,
-}
-
-impl Producer {
-    pub async fn new(world: &World) -> Self {
-        let (_connection, amqp) = world.broker.channel().await;
-        let exchange = exchange(world);
-        let options = ExchangeDeclareOptions {
-            auto_delete: true,
-            ..Default::default()
-        };
-        amqp.exchange_declare(
-            exchange.as_str().into(),
-            ExchangeKind::Topic,
-            options,
-            FieldTable::default(),
-        )
-        .await
-        .unwrap();
-        amqp.confirm_select(ConfirmSelectOptions::default())
-            .await
-            .unwrap();
-        Self {
-            _connection,
-            amqp,
-            exchange,
-        }
-    }
-
-    /// Like aio-pika, it gives each publish a random `message-id`.
-    pub async fn publish(&self, routing_key: &str, event: &Value, headers: &[(&str, &str)]) {
-        let mut table = FieldTable::default();
-        for (name, value) in headers {
-            table.insert((*name).into(), AMQPValue::LongString((*value).into()));
-        }
-        let properties = BasicProperties::default()
-            .with_message_id(Uuid::new_v4().to_string().into())
-            .with_headers(table);
-        let (options, body) = (BasicPublishOptions::default(), event.to_string());
-        let sent = self.amqp.basic_publish(
-            self.exchange.as_str().into(),
-            routing_key.into(),
-            options,
-            body.as_bytes(),
-            properties,
-        );
-        assert!(sent.await.unwrap().await.unwrap().is_ack());
-    }
-}
-
-/// A world whose sandbox keeps the requests' bodies.
-pub async fn world() -> World {
-    World::with_sandbox(Settings {
-        keep_bodies: true,
-        ..Settings::default()
-    })
-    .await
-}
-
-fn exchange(world: &World) -> String {
-    format!("{}.shop", world.config().exchange())
-}
 
 fn bound(world: &World, settings: &str) -> Config {
     let bind = format!(
@@ -112,13 +42,6 @@ async fn run(world: &World, config: &Config, line: &str) -> Value {
         .await;
     assert_eq!(done.code, Some(0), "{line}: {}{}", done.stdout, done.stderr);
     stdout_json(&done)
-}
-
-pub async fn wait_for_count(worker: &mut Worker, metric: &str, count: f64) {
-    wait_until(&format!("{metric} is {count}"), async || {
-        (worker.metrics().await.sum(metric, "") == count).then_some(())
-    })
-    .await;
 }
 
 async fn sent_keys(world: &World, count: usize) -> Vec<String> {

@@ -17,8 +17,8 @@ use uuid::Uuid;
 
 use super::plans::wait_for_sessions;
 use super::{claim, open, terms};
+use crate::harness::ledger::fresh::due;
 use crate::harness::{Channel, Supports, World, execute, wait_until};
-use crate::ops::harness::due;
 
 async fn query_count(world: &World, query: &'static str) -> i64 {
     let found = sqlx::query_scalar(query).fetch_one(&world.database.pool);

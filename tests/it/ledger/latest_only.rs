@@ -15,8 +15,8 @@ use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
 use super::{claim, open, terms};
+use crate::harness::ledger::fresh::due;
 use crate::harness::{World, execute};
-use crate::ops::harness::due;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

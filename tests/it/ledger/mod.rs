@@ -35,19 +35,13 @@ use std::time::Duration;
 
 use nuncio::domain::message::identity::notification_id;
 use nuncio::domain::message::notification::{Content, Notification};
-use nuncio::ledger::claim::batch::OwnClaim;
+use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::{ClaimTerms, NewClaim};
 use nuncio::ledger::transition::takeover::StaleRow;
-use nuncio::ledger::{Ledger, LedgerSettings};
 use uuid::Uuid;
 
+use crate::harness::ledger::{first, open};
 use crate::harness::{Config, World, recipient};
-
-/// Opens a ledger with a separate connection pool.
-pub fn open(world: &World, pool: u32) -> Ledger {
-    Ledger::open(LedgerSettings::with_pool(world.database.url.as_str(), pool))
-        .expect("the URL can be read")
-}
 
 /// A claim on channel `sms`.
 fn claim(key: &str) -> NewClaim {
@@ -71,12 +65,6 @@ fn claim(key: &str) -> NewClaim {
         redelivered: false,
         reschedule: false,
     }
-}
-
-/// The first claim of `id` under `token`.
-pub fn first(token: Uuid, id: Uuid) -> OwnClaim {
-    let mut claims = OwnClaim::first_claims(token, [id].into_iter());
-    claims.next().expect("one element")
 }
 
 /// The claim terms of channel `sms`.
@@ -113,7 +101,7 @@ async fn take_over(ledger: &Ledger, channel: &str, limit: u32, token: Uuid) -> V
 /// The findings of `nuncio list --stuck`.
 async fn findings(world: &World, config: &Config) -> Vec<String> {
     let listed = world.nuncio(config, &["list", "--stuck", "--json"]).await;
-    crate::ops::health::findings(&listed.stdout)
+    crate::harness::ledger::health::findings(&listed.stdout)
 }
 
 /// Runs a command, asserts its exit code, and returns all of its output.

@@ -504,7 +504,7 @@ async fn every_list_filter_uses_an_index() {
     let mut found = BTreeSet::new();
     collect_scans(&plan_for(&mut session, &ended, arguments).await, &mut found);
     assert_eq!(found, BTreeSet::from(["entry_unsent".to_owned()]));
-    let (_, chosen) = crate::docs::references::page(SCALING)
+    let (_, chosen) = crate::harness::manual::page(SCALING)
         .split_once("## Optional indexes")
         .and_then(|(_, section)| section.split_once("```sql"))
         .expect("the page lists optional indexes");

@@ -21,7 +21,7 @@ async fn roles(world: &World) -> [String; 2] {
     let name = world.database.url.path().trim_start_matches('/');
     let roles = ["owner", "worker"].map(|role| format!("{name}_{role}"));
     let [owner, worker] = &roles;
-    let grants = crate::docs::references::page(MANUAL)
+    let grants = crate::harness::manual::page(MANUAL)
         .split("\\c nuncio\n")
         .nth(1)
         .expect("the grants");

@@ -10,9 +10,9 @@ use nuncio::ledger::transition::due::DueQuery;
 use uuid::Uuid;
 
 use super::{claim, open, terms};
+use crate::harness::ledger::fresh::due;
 use crate::harness::wording::normalize;
 use crate::harness::{World, execute, execute_in};
-use crate::ops::harness::due;
 
 /// A fixed future time plus `hours`.
 fn at(hours: i64) -> DateTime<Utc> {

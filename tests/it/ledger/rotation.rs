@@ -165,7 +165,7 @@ async fn the_user_can_change_before_and_after_a_failover() {
     execute(&rotation.world, "alter role next nologin").await;
     rotation.disconnect().await;
     rotation.send("rotated-again").await;
-    let console = crate::console::address(&mut worker).await;
+    let console = crate::harness::console::address(&mut worker).await;
     let list = format!("http://{console}/list.json?phase=any");
     let page = HttpClient::new().get(&list).await;
     assert!(page.text.contains("rotated-again"), "{}", page.text);

@@ -6,8 +6,11 @@ use nuncio::ledger::incident::broker_incidents::BrokerIncident;
 use nuncio::ledger::traffic::intake_refusals::RefusalTally;
 use serde_json::{Value, json};
 
-use super::harness::{Harness, on_a_fresh_ledger};
-use super::health::{Sent, collect, findings, harness, record_reconciliation, stuck};
+use super::health::stuck;
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::{findings, record_reconciliation};
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{Channel, Config, Supports, World, execute, wait_until};
 
 const NONE: [&str; 0] = [];

@@ -16,8 +16,10 @@ use nuncio::domain::send::breaker::TripCause;
 use nuncio::domain::send::outcome::Doubt;
 use serde_json::{Value, json};
 
-use super::harness::{Harness, on_a_fresh_ledger};
-use super::health::{Sent, collect, findings, harness};
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::{age, findings};
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{
     Channel, Config, Flow, HttpClient, Proxy, Supports, Worker, World, wait_until,
 };
@@ -100,28 +102,6 @@ pub async fn wait_for_health(process: &mut Worker, is_expected: fn(&Value) -> bo
         is_expected(&body["status"]).then_some(body)
     })
     .await
-}
-
-/// Moves the records into the past, under the lock that their writers take.
-pub async fn age(h: &Harness, minutes: i32) {
-    let mut transaction = h.pool.begin().await.unwrap();
-    sqlx::query("select pg_advisory_xact_lock(4850197)")
-        .execute(&mut *transaction)
-        .await
-        .unwrap();
-    let update = "with incidents as (
-        update incident set ended_at = ended_at - t, record = record || jsonb_build_object(
-            'began_at', (record->>'began_at')::timestamptz - t, 'recovered_at', (record->>'recovered_at')::timestamptz - t,
-            'absent_since', (record->>'absent_since')::timestamptz - t)
-        from make_interval(mins => $1) t)
-        update finding set began_at = began_at - t, checked_at = checked_at - t, milder_since = milder_since - t,
-        absent_since = absent_since - t, ended_at = ended_at - t from make_interval(mins => $1) t";
-    sqlx::query(update)
-        .bind(minutes)
-        .execute(&mut *transaction)
-        .await
-        .unwrap();
-    transaction.commit().await.unwrap();
 }
 
 fn outage(level: Option<Level>) -> Evaluation {
@@ -230,7 +210,7 @@ async fn a_finding_is_logged_posted_and_remembered_once_for_all_processes() {
 
     let history: Value =
         serde_json::from_str(&world.nuncio(&config, &["findings", "--json"]).await.stdout).unwrap();
-    let console = crate::console::address(&mut first).await;
+    let console = crate::harness::console::address(&mut first).await;
     let get = async |path: &str| {
         HttpClient::new()
             .get(&format!("http://{console}{path}"))
@@ -444,7 +424,7 @@ fn prune_deletes_old_findings_with_their_changes() {
         record_outage(&h).await;
         age(&h, 90 * 24 * 60).await;
         record_outage(&h).await;
-        super::prune::run(&h, &[]).await;
+        crate::harness::ledger::prune::run(&h, &[]).await;
         let left = sqlx::query_as(
             "select (select count(*) from finding), (select count(*) from finding_change), (select count(*) from incident)",
         );

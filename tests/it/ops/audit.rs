@@ -3,24 +3,13 @@
 use std::time::Duration;
 
 use nuncio::domain::send::outcome::Doubt;
-use nuncio::ledger::Ledger;
 use nuncio::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::operator::pauses::PauseTarget;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::harness::{Harness, on_a_fresh_ledger};
 use crate::harness::execute;
-
-/// The kind, actor and count of each audit entry of the ledger at `url`, newest first.
-pub async fn audit_entries(url: &impl ToString) -> Vec<Value> {
-    let ledger = Ledger::open(url.to_string().as_str()).unwrap();
-    let log = ledger.audit_log(None, None, 1000).await.unwrap();
-    ledger.close().await;
-    let entries = log.into_iter();
-    entries
-        .map(|entry| json!([entry.kind, entry.actor, entry.count]))
-        .collect()
-}
+use crate::harness::ledger::audit_entries;
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
 
 /// Closes two parked notifications as decision 1.
 async fn close_two(h: &Harness) -> [uuid::Uuid; 2] {

@@ -5,8 +5,11 @@ use nuncio::domain::send::breaker::TripCause;
 use nuncio::domain::send::outcome::Doubt;
 use serde_json::{Value, json};
 
-use super::harness::{Harness, on_a_fresh_ledger};
-use super::health::{Sent, collect, findings, harness, stuck};
+use super::health::stuck;
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::findings;
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{Channel, Config, Supports, World, execute, wait_until};
 
 fn ended(phase: &'static str, count: i32) -> Sent {
@@ -89,7 +92,7 @@ fn findings_about_final_notifications_select_them_by_the_time_they_ended() {
         assert!(plan.lines().any(is_total), "{plan}");
         let unindexed = ["--phase", "sent", "--ended-since", "1h", "--resend"];
         let mut out = Vec::new();
-        let terminal = &mut super::harness::non_interactive(&mut out);
+        let terminal = &mut crate::harness::ledger::fresh::non_interactive(&mut out);
         let error = h.try_resolve(&unindexed, terminal).await.unwrap_err();
         assert!(error.to_string().contains("--ended-since needs"), "{error}");
     });

@@ -9,9 +9,9 @@ use nuncio::ledger::suppression::{SuppressionCause, SuppressionReason};
 use nuncio::ledger::transition::Move;
 use uuid::Uuid;
 
-use super::harness::{Harness, notification, on_a_fresh_ledger};
-use crate::ledger::first;
-use crate::receipts::phases::{receipt, receipt_recorder};
+use crate::harness::ledger::first;
+use crate::harness::ledger::fresh::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::receipts::{receipt, receipt_recorder};
 
 pub(super) fn message(key: &str, to: &str) -> Notification {
     Notification {

@@ -8,8 +8,8 @@ use nuncio::domain::send::outcome::Doubt;
 use nuncio::ops::OpsError;
 use uuid::Uuid;
 
-use super::audit::audit_entries;
-use super::harness::{Harness, non_interactive, on_a_fresh_ledger};
+use crate::harness::ledger::audit_entries;
+use crate::harness::ledger::fresh::{Harness, non_interactive, on_a_fresh_ledger};
 use crate::harness::wording::lines_with;
 
 /// More than one page.
@@ -166,7 +166,8 @@ fn a_bulk_cancel_is_recorded_for_a_row_in_flight_and_keeps_its_phase() {
     on_a_fresh_ledger(async |h| {
         let mut waiting = Vec::new();
         for n in 0..3 {
-            let mut later = super::harness::notification("sms", &format!("later-{n}"));
+            let mut later =
+                crate::harness::ledger::fresh::notification("sms", &format!("later-{n}"));
             later.send_at = Some(chrono::Utc::now() + chrono::TimeDelta::hours(1));
             waiting.push(h.accept(later).await);
         }

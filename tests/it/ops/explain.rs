@@ -9,7 +9,7 @@ use nuncio::ledger::operator::pauses::PauseTarget;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;
 
-use super::harness::{SECRET, TO, mask_times, notification, on_a_fresh_ledger};
+use crate::harness::ledger::fresh::{SECRET, TO, mask_times, notification, on_a_fresh_ledger};
 use crate::harness::wording::{lines_with, status_section};
 
 #[test]

@@ -7,7 +7,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 use sqlx::PgPool;
 
-use super::harness::{Harness, non_interactive, on_a_fresh_ledger};
+use crate::harness::ledger::fresh::{Harness, non_interactive, on_a_fresh_ledger};
 use crate::harness::wording::normalize;
 use crate::harness::{Channel, Supports, World};
 

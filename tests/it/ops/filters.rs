@@ -11,7 +11,9 @@ use nuncio::domain::send::outcome::Doubt;
 use nuncio::ops::OpsError;
 use serde_json::Value;
 
-use super::harness::{Harness, args, names, no_broker, notification, on_a_fresh_ledger, try_args};
+use crate::harness::ledger::fresh::{
+    Harness, args, names, no_broker, notification, on_a_fresh_ledger, try_args,
+};
 
 /// Runs `list` with `piped` on stdin, and returns the sorted keys.
 async fn listed(h: &Harness, line: &[&str], piped: &str) -> String {
@@ -41,7 +43,7 @@ async fn listed(h: &Harness, line: &[&str], piped: &str) -> String {
 async fn cancel(h: &Harness, line: &[&str]) -> (Result<u8, OpsError>, String) {
     let args = args::<resolve::CancelArgs>(&[line, &["--by", "anna"]].concat());
     let mut out = Vec::new();
-    let mut terminal = super::harness::non_interactive(&mut out);
+    let mut terminal = crate::harness::ledger::fresh::non_interactive(&mut out);
     let result = resolve::cancel(&h.ledger, &names(), &no_broker, &args, &mut terminal).await;
     (result, String::from_utf8(out).unwrap())
 }
@@ -145,7 +147,7 @@ fn the_metadata_filter_gives_the_same_rows_with_and_without_its_index() {
         for (pair, keys) in METADATA.iter().zip(&without_index) {
             assert_eq!(keys.split(' ').count(), 3, "{pair:?}: {keys}");
         }
-        let page = crate::docs::references::page("docs/operations/scaling.md");
+        let page = crate::harness::manual::page("docs/operations/scaling.md");
         let statement = page.lines().find(|line| line.contains("entry_metadata on"));
         let statement = statement.expect("scaling.md has the index statement");
         sqlx::raw_sql(sqlx::AssertSqlSafe(statement.to_owned()))

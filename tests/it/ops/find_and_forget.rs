@@ -13,8 +13,8 @@ use nuncio::ops::OpsError;
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
-use super::audit::audit_entries;
-use super::harness::{
+use crate::harness::ledger::audit_entries;
+use crate::harness::ledger::fresh::{
     Harness, SECRET, TO, args, no_broker, non_interactive, notification, on_a_fresh_ledger, terms,
 };
 use crate::harness::wait_until;

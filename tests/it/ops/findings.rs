@@ -7,8 +7,11 @@ use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::doubt::lookup_failures::WHOLE_LOG;
 use serde_json::{Value, json};
 
-use super::harness::on_a_fresh_ledger;
-use super::health::{Sent, collect, findings, harness, stuck};
+use super::health::stuck;
+use crate::harness::ledger::fresh::on_a_fresh_ledger;
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::findings;
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{
     Channel, Config, Flow, HttpClient, Proxy, Supports, World, body, execute, wait_until,
 };

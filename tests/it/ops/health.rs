@@ -1,128 +1,17 @@
 //! Health findings from a real ledger and broker, in `nuncio list --stuck` and in the metrics.
 
-use chrono::{TimeDelta, Utc};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::ledger::operator::pauses::PauseTarget;
 use serde_json::{Value, json};
 
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::{findings, record_reconciliation};
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{Channel, Config, Supports, World, wait_until};
-use crate::ledger;
-use crate::ops::harness::{Harness, on_a_fresh_ledger};
-
-/// Final notifications on channel `sms`, written directly to the ledger.
-pub struct Sent {
-    pub count: i32,
-    pub delivery: Option<&'static str>,
-    pub phase: &'static str,
-    pub provider: &'static str,
-    /// All but the last four digits of their numbers.
-    pub to: &'static str,
-    pub minutes_ago: i32,
-    pub lifetime_minutes: Option<i32>,
-}
-
-impl Sent {
-    pub fn new(count: i32, delivery: Option<&'static str>) -> Self {
-        Self {
-            count,
-            delivery,
-            phase: "sent",
-            provider: "gateway",
-            to: "+3361234",
-            minutes_ago: 1,
-            lifetime_minutes: None,
-        }
-    }
-
-    pub fn ago(self, minutes_ago: i32) -> Self {
-        Self {
-            minutes_ago,
-            ..self
-        }
-    }
-
-    pub async fn insert(&self, ledger: &Harness) {
-        let statement = "
-            insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, owner, accepted_at,
-                expires_at, first_request_at, last_request_at, settled_at, settled_by, delivery, delivery_at)
-            select id, 'sms', id::text, $5 || lpad(n::text, 4, '0'), '{\"text\":\"hello\"}', $3::phase, 1, 1, $4, id, at,
-                at + make_interval(mins => $7), at, at, at, case when $3 = 'sent' then 'answer' end,
-                $2::delivery, case when $2 is not null then at end
-            from (select n, gen_random_uuid() as id, now() - make_interval(mins => $6) as at
-                from generate_series(1, $1) n) rows";
-        let insert = sqlx::query(statement)
-            .bind(self.count)
-            .bind(self.delivery)
-            .bind(self.phase)
-            .bind(self.provider)
-            .bind(self.to)
-            .bind(self.minutes_ago)
-            .bind(self.lifetime_minutes);
-        insert
-            .execute(&ledger.pool)
-            .await
-            .expect("rows are inserted");
-    }
-}
-
-/// Counts everything again, including backdated rows.
-pub async fn collect(ledger: &Harness) {
-    let reset = sqlx::query("delete from stats_state").execute(&ledger.pool);
-    reset.await.expect("the state is deleted");
-    ledger
-        .ledger
-        .catch_up_stats()
-        .await
-        .expect("statistics are collected");
-}
-
-/// Stores the result of a continuous reconciliation.
-pub async fn record_reconciliation(
-    ledger: &Harness,
-    provider: &str,
-    minutes_ago: i64,
-    counts: Value,
-) {
-    let at = Utc::now() - TimeDelta::minutes(minutes_ago);
-    let report = json!({
-        "provider": provider, "since": at - TimeDelta::hours(1), "until": at, "finished_at": at,
-        "every_seconds": 600, "counts": counts,
-    });
-    let insert = sqlx::query(
-        "insert into reconciliation (id, provider, is_continuous, finished_at, report)
-         values (gen_random_uuid(), $1, true, $2, $3::json)",
-    );
-    let insert = insert.bind(provider).bind(at).bind(report.to_string());
-    insert
-        .execute(&ledger.pool)
-        .await
-        .expect("the result is stored");
-}
-
-/// The findings in the output of `list --stuck --json`, as "level code country count".
-pub fn findings(list: &str) -> Vec<String> {
-    let list: Value = serde_json::from_str(list).expect("JSON");
-    let all = list["health"].as_array().expect("findings").iter();
-    // On a very busy machine, connecting to the broker can take longer than a command waits.
-    let all = all.filter(|one| one["code"] != "broker_unreachable");
-    all.map(|one| {
-        let [level, code, country] =
-            ["level", "code", "country"].map(|field| one[field].as_str().unwrap_or("-"));
-        format!("{level} {code} {country} {}", one["count"])
-    })
-    .collect()
-}
 
 pub async fn stuck(h: &Harness, filter: &[&str]) -> Vec<String> {
     findings(&h.list(&[&["--stuck", "--json"], filter].concat()).await)
-}
-
-pub fn harness(world: &World) -> Harness {
-    Harness {
-        ledger: ledger::open(world, 1),
-        pool: world.database.pool.clone(),
-        url: world.database.url.to_string(),
-    }
 }
 
 fn expiring_channel(world: &World) -> Config {

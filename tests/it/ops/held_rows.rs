@@ -6,9 +6,9 @@ use nuncio::domain::send::settle::Source;
 use nuncio::ledger::transition::Move;
 use uuid::Uuid;
 
-use super::harness::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::ledger::first;
+use crate::harness::ledger::fresh::{Harness, notification, on_a_fresh_ledger};
 use crate::harness::wording::normalize;
-use crate::ledger::first;
 
 const PROOF: [&str; 3] = ["--sent", "--proof", "seen in the log"];
 

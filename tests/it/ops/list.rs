@@ -10,7 +10,9 @@ use nuncio::domain::send::outcome::Doubt;
 use nuncio::ledger::transition::Move;
 use serde_json::Value;
 
-use super::harness::{SECRET, TO, mask_times, notification, on_a_fresh_ledger, try_args};
+use crate::harness::ledger::fresh::{
+    SECRET, TO, mask_times, notification, on_a_fresh_ledger, try_args,
+};
 use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Supports, World, wait_until};
 

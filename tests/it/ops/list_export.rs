@@ -56,7 +56,7 @@ pub async fn send_campaign(pool: &PgPool, campaign: &str, count: i32) {
 
 /// The audit log, as "actor: detail".
 pub async fn audit(world: &World) -> Vec<String> {
-    let ledger = crate::ledger::open(world, 1);
+    let ledger = crate::harness::ledger::open(world, 1);
     let entries = ledger.audit_log(None, None, 10).await.unwrap().into_iter();
     (entries.map(|entry| format!("{}: {}", entry.actor, entry.detail))).collect()
 }
@@ -146,15 +146,15 @@ async fn no_recipient_leaves_without_its_audit_entry_and_a_failed_export_leaves_
 async fn an_export_of_stuck_notifications_includes_those_of_a_removed_channel() {
     let world = World::new().await;
     send_campaign(&world.database.pool, "k", 1).await;
-    let ledger = super::harness::Harness {
-        ledger: crate::ledger::open(&world, 1),
+    let ledger = crate::harness::ledger::fresh::Harness {
+        ledger: crate::harness::ledger::open(&world, 1),
         pool: world.database.pool.clone(),
         url: world.database.url.to_string(),
     };
     ledger
         .parked("parked", nuncio::domain::send::outcome::Doubt::Timeout)
         .await;
-    let mut orphan = super::harness::notification("old", "orphan");
+    let mut orphan = crate::harness::ledger::fresh::notification("old", "orphan");
     orphan.send_at = Some(chrono::Utc::now() + chrono::TimeDelta::days(1));
     ledger.accept(orphan).await;
     let rows = export(&world, "stuck.csv", &["--stuck"]).await;

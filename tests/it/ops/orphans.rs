@@ -6,7 +6,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::send::outcome::Doubt;
 use serde_json::Value;
 
-use super::harness::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::ledger::fresh::{Harness, notification, on_a_fresh_ledger};
 use crate::harness::wording::{lines_with, normalize};
 
 /// Creates one notification in each open state, on a channel that is not configured.

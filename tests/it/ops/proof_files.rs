@@ -12,8 +12,8 @@ use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::ledger::{Ledger, LedgerSettings};
 use uuid::Uuid;
 
-use super::audit::audit_entries;
-use super::harness::{notification, terms};
+use crate::harness::ledger::audit_entries;
+use crate::harness::ledger::fresh::{notification, terms};
 use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Exit, Row, Supports, World, wait_until};
 

@@ -1,7 +1,5 @@
 //! `nuncio prune`.
 
-use nuncio::cli::jobs::prune::PruneArgs;
-use nuncio::config::Retention;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::send::outcome::Doubt;
@@ -9,11 +7,11 @@ use nuncio::ledger::quarantine::{Quarantined, StoredMessage};
 use nuncio::ledger::query::filter::Filter;
 use nuncio::ledger::transition::Move;
 use nuncio::ledger::transition::templates::StoredTemplate;
-use nuncio::ops::prune::PruneReport;
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
-use super::harness::{Harness, args, on_a_fresh_ledger};
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::prune::run;
 use crate::harness::{Channel, Supports, World};
 
 /// Backdates a row's acceptance, and its settlement if it is final.
@@ -39,21 +37,6 @@ async fn backdate(h: &Harness, id: Uuid, days: u32) {
             .await
             .unwrap();
     }
-}
-
-pub async fn run(h: &Harness, line: &[&str]) -> PruneReport {
-    let keep = std::time::Duration::from_secs(90 * 86_400);
-    let args = args::<PruneArgs>(line).request();
-    let done = nuncio::ops::prune::run(
-        &h.ledger,
-        Retention {
-            keep,
-            quarantine: None,
-            prune_every: None,
-        },
-        &args,
-    );
-    done.await.expect("the ledger can be pruned")
 }
 
 async fn remaining_keys(h: &Harness) -> Vec<String> {
@@ -217,14 +200,15 @@ fn request_templates_are_kept_as_long_as_notifications() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_outlast_the_retention_by_a_week_have_a_finding_until_they_are_pruned() {
     let world = World::new().await;
-    let h = super::health::harness(&world);
+    let h = crate::harness::ledger::harness(&world);
     h.ledger.migrate().await.unwrap();
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
     let is_reported = async || {
         let list = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
-        super::health::findings(&list.stdout).contains(&"warning prune_overdue - 0".to_owned())
+        crate::harness::ledger::health::findings(&list.stdout)
+            .contains(&"warning prune_overdue - 0".to_owned())
     };
     backdate(&h, h.parked("parked", Doubt::Timeout).await, 130).await;
     let sent = h.sent("sent").await;
@@ -243,7 +227,7 @@ async fn rows_that_outlast_the_retention_by_a_week_have_a_finding_until_they_are
 #[tokio::test(flavor = "multi_thread")]
 async fn run_prunes_by_itself_and_keeps_what_the_file_of_a_stopped_process_keeps() {
     let world = World::new().await;
-    let h = super::health::harness(&world);
+    let h = crate::harness::ledger::harness(&world);
     let config = |channel, line| {
         let mut config = world.config().channel(Channel::new(
             channel,

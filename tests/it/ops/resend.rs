@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::bounces::{message, report, sent, suppress, unsuppress};
-use super::harness::{Harness, TO, on_a_fresh_ledger, terms};
+use crate::harness::ledger::fresh::{Harness, TO, on_a_fresh_ledger, terms};
 use crate::harness::wording::{lines_with, stdout_json};
 use crate::harness::{Channel, Config, Supports, World, body};
 

@@ -9,7 +9,7 @@ use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::ops::OpsError;
 use std::time::Duration;
 
-use super::harness::{
+use crate::harness::ledger::fresh::{
     Harness, due, non_interactive, notification, on_a_fresh_ledger, terms, try_args,
 };
 use crate::harness::wording::{lines_with, normalize};

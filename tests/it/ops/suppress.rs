@@ -10,8 +10,10 @@ use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, Suppression
 use nuncio::ops::OpsError;
 use serde_json::{Value, json};
 
-use super::audit::audit_entries;
-use super::harness::{Harness, TO, args, due, non_interactive, on_a_fresh_ledger, terms};
+use crate::harness::ledger::audit_entries;
+use crate::harness::ledger::fresh::{
+    Harness, TO, args, due, non_interactive, on_a_fresh_ledger, terms,
+};
 use crate::harness::wording::{last_line, lines_with, normalize};
 
 const AUDIT_ARGS: [&str; 4] = ["--by", "anna", "--reason", "ticket 7"];

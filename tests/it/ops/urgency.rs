@@ -7,10 +7,12 @@ use nuncio::ledger::traffic::intake_refusals::RefusalTally;
 use serde_json::{Value, json};
 
 use super::alerts::evaluate;
-use super::harness::{Harness, on_a_fresh_ledger};
-use super::health::{Sent, collect, harness, stuck};
+use super::health::stuck;
+use crate::harness::dead_letters::dead_letter;
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{Channel, Supports, World, execute, wait_until};
-use crate::intake::dead_letters::dead_letter;
 
 /// The level and count of the finding with this code, once the statistics are current.
 async fn finding(h: &Harness, code: &str) -> String {

@@ -23,7 +23,7 @@ use ring::hmac;
 use serde_json::Value;
 use url::Url;
 
-use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 
 /// The public base URL for receipts.
 const RECEIPTS_URL: &str = "https://hooks.example.com";

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
 use super::account::Account;
-use super::fake::{Fake, Reply};
 use super::smtp::{Relay, at_port};
+use crate::harness::fake::{Fake, Reply};
 
 pub(super) const POSTMARK: &str = "kind = \"postmark\"\nserver_token = \"t\"";
 pub(super) const RESEND: &str = "kind = \"resend\"\napi_key = \"k\"";

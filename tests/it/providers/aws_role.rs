@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::account::{Account, accepted};
-use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 
 const SETTINGS: &str = r#"
 kind = "aws-sms"

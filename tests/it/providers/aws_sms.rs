@@ -4,8 +4,8 @@ use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use serde_json::json;
 
 use super::account::{Account, accepted, json_fault};
-use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 use super::sns::{event, sns};
+use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub const SETTINGS: &str = r#"
 kind = "aws-sms"

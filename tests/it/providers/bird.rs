@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::account::{
     Account, accepted, found, json_fault, seconds, statuses_of, webhook_signature,
 };
-use super::fake::{FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "bird"
@@ -48,7 +48,7 @@ fn bird(state: &mut ServiceState, request: &FakeRequest) -> Reply {
                 .parse()
                 .unwrap_or_default();
             let tag = request.query_param("tag");
-            let ours = |taken: &&super::fake::AcceptedMessage| {
+            let ours = |taken: &&crate::harness::fake::AcceptedMessage| {
                 let value = taken.request["tags"][0]["value"]
                     .as_str()
                     .unwrap_or_default();

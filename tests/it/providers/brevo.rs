@@ -7,7 +7,7 @@ use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, statuses_of};
-use super::fake::{FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "brevo"

@@ -5,11 +5,11 @@ use nuncio::domain::policy::Policy::AtLeastOnce;
 use serde_json::{Value, json};
 
 use super::account::{Account, json_fault};
-use super::fake::Fault;
 use super::{attachments, aws_sms, infobip, twilio, vonage_sms};
+use crate::harness::fake::Fault;
+use crate::harness::ledger::health::findings;
 use crate::harness::twilio::{Twilio, TwilioAccount};
 use crate::harness::{Channel, Config, Supports, World, wait_until};
-use crate::ops::health::findings;
 
 /// The channel `codes`, whose first provider is a Twilio mock and whose spare is the sandbox.
 fn codes(world: &World, twilio: &Twilio) -> Config {

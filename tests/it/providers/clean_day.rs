@@ -7,8 +7,8 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
 use super::effects::{config, message};
-use super::fake::{Fake, FakeRequest, Reply};
 use super::reconcile::reconcile;
+use crate::harness::fake::{Fake, FakeRequest, Reply};
 use crate::harness::twilio::{Twilio, TwilioAccount, error};
 use crate::harness::{Channel, Supports, World, recipient};
 

@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 
 use super::account::Account;
 use super::attachments::{BREVO, MAILGUN, POSTMARK, RESEND, SENDGRID, SES};
-use super::fake::{Fake, Reply};
+use crate::harness::fake::{Fake, Reply};
+use crate::harness::ledger::fresh::on_a_fresh_ledger;
+use crate::harness::ledger::health::findings;
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{Channel, Config, Supports, World, execute, wait_until};
-use crate::ops::harness::on_a_fresh_ledger;
-use crate::ops::health::{Sent, collect, findings};
 
 const TWILIO: &str = "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"token\"";
 const VONAGE: &str = "kind = \"vonage-sms\"\napi_key = \"k\"\napi_secret = \"s\"";

@@ -6,9 +6,9 @@ use nuncio::domain::policy::Policy;
 use serde_json::{Value, json};
 
 use super::account::json_fault;
-use super::fake::Fake;
-use super::infobip::infobip;
 use super::smtp::Relay;
+use crate::harness::fake::Fake;
+use crate::harness::fake::infobip::infobip;
 use crate::harness::{Channel, Config, Row, Supports, World, wait_until};
 
 /// A configuration with the channel `c` and its provider `c`.

@@ -5,8 +5,8 @@ use nuncio::domain::send::outcome::{Outcome, label};
 use serde_json::json;
 
 use super::account::{Account, json_fault};
-use super::fake::{Fake, Reply};
 use super::{aws_sms, bird, brevo, infobip, mailgun, postmark, resend, ses, twilio, vonage_sms};
+use crate::harness::fake::{Fake, Reply};
 
 const SENDGRID: &str = "kind = \"sendgrid\"\napi_key = \"env:KEY\"";
 

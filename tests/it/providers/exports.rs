@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::effects::config;
-use super::fake::{Fake, Reply};
+use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Config, World};
 
 const TWILIO: &str = "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"token\"";

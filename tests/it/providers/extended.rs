@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use super::account::Account;
 use super::attachments::{BREVO, MAILGUN, POSTMARK, RESEND, SENDGRID, SES, gateway, run_parser};
-use super::fake::{Fake, Reply};
 use super::smtp::{Relay, at_port, with_settings};
+use crate::harness::fake::{Fake, Reply};
 
 const SMTP: &str = "kind = \"smtp\"\nurl = \"smtps://relay.example\"";
 const INVITATION: &str = "BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\nSUMMARY:Café\r\nEND:VCALENDAR\r\n";

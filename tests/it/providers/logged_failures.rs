@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::account::json_fault;
 use super::effects::{config, message};
-use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use super::reconcile::reconcile;
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use crate::harness::twilio::{Twilio, TwilioAccount, TwilioMessage};
 use crate::harness::{Config, Row, World};
 

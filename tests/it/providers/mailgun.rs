@@ -11,7 +11,7 @@ use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};
-use super::fake::{AcceptedMessage, Fake, FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{AcceptedMessage, Fake, FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "mailgun"

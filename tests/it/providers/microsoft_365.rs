@@ -7,9 +7,9 @@ use nuncio::domain::phase::Phase::{Failed, Parked, Sent};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
-use super::fake::{Fake, FakeRequest, Reply, ServiceState};
 use super::smtp::Relay;
-use crate::docs::references::{blocks, page};
+use crate::harness::fake::{Fake, FakeRequest, Reply, ServiceState};
+use crate::harness::manual::{blocks, page};
 use crate::harness::{Channel, Config, Row, Supports, World};
 
 const CHANNEL: &str = "email";

@@ -7,7 +7,7 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
 use super::effects::{config, message};
-use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use crate::harness::twilio::{Twilio, TwilioAccount, TwilioMessage};
 use crate::harness::{Config, World};
 

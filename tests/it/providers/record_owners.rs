@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::account::json_fault;
 use super::effects::config;
-use super::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use super::reconcile::reconcile;
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use crate::harness::twilio::{Twilio, TwilioAccount, TwilioMessage, sid};
 use crate::harness::{Channel, Config, Row, World, execute, wait_until};
 

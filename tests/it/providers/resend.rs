@@ -8,7 +8,7 @@ use nuncio::provider::WebhookError;
 use serde_json::json;
 
 use super::account::{Account, accepted, json_fault, seconds, statuses_of, webhook_signature};
-use super::fake::{FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "resend"

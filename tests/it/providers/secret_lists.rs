@@ -8,8 +8,8 @@ use ring::rand::SystemRandom;
 use serde_json::json;
 
 use super::account::Account;
-use super::fake::{Fake, Reply};
 use super::sendgrid;
+use crate::harness::fake::{Fake, Reply};
 
 /// The query, headers and body of a webhook.
 type Webhook = (String, Vec<(&'static str, String)>, String);

@@ -12,7 +12,7 @@ use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};
-use super::fake::{FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 /// The DER prefix of a P-256 public key, which precedes the point.
 const KEY_PREFIX: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::account::{Account, accepted, json_fault, statuses_of};
-use super::fake::{FakeRequest, Fault, Reply, ServiceState};
 use super::sns::{event, sns};
+use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "ses"

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::process::{Child, ChildStdout};
 
 use super::account::Account;
-use super::fake::{Fake, Reply};
+use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Channel, Supports, World};
 
 pub(super) struct Relay {

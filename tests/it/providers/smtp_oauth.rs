@@ -4,8 +4,8 @@ use nuncio::domain::send::outcome::label;
 use serde_json::json;
 
 use super::account::Account;
-use super::fake::{Fake, Reply};
 use super::smtp::Relay;
+use crate::harness::fake::{Fake, Reply};
 
 /// An account whose endpoint issues `tokens` in order, and then responds with `status`.
 async fn account(

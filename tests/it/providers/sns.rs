@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 use super::account::Account;
-use super::fake::{FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 /// The configured topic.
 pub const TOPIC: &str = "arn:aws:sns:eu-west-1:1:texts";

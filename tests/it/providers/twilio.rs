@@ -8,7 +8,7 @@ use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, statuses_of};
-use super::fake::{Fault, Reply};
+use crate::harness::fake::{Fault, Reply};
 use crate::harness::twilio::{self, Twilio, TwilioAccount, TwilioMessage, form, sid};
 
 pub(super) const SETTINGS: &str = r#"

@@ -9,7 +9,7 @@ use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, json_fault, seconds, statuses_of};
-use super::fake::{FakeRequest, Fault, Reply, ServiceState};
+use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "vonage-sms"

@@ -12,7 +12,7 @@ use nuncio::telemetry::metrics::Metrics;
 use uuid::Uuid;
 
 use crate::harness::execute;
-use crate::ops::harness::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
 
 const REWORD: &str = "update history set detail = replace(detail, 'reports: bounced', 'failed')";
 const DELETE_CODES: &str = "delete from receipt_code";

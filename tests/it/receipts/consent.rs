@@ -8,8 +8,8 @@ use nuncio::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 
-use super::phases::{receipt, receipt_recorder};
-use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::ledger::fresh::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::receipts::{receipt, receipt_recorder};
 
 fn text(provider: &str, from: &str, text: &str) -> IncomingReceipt {
     let mut incoming = receipt(None, None, Delivery::Accepted);

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use super::postmark::{post_as, receipts_url};
+use crate::harness::receipts::{post_as, receipts_url};
 use crate::harness::{Channel, HttpClient, Supports, World, wait_until};
 
 fn channel(name: &str) -> Channel {

@@ -11,9 +11,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use url::Url;
 
-use super::postmark::{
-    PASSWORD, Postmark, TO, USER, event, mail, post_as, post_event, receipts_url,
-};
+use super::postmark::{PASSWORD, Postmark, TO, USER, event, mail, post_event};
+use crate::harness::receipts::{post_as, receipts_url};
 use crate::harness::{Flow, Proxy, World, wait_until};
 
 /// Longer than any lease here.

@@ -5,8 +5,8 @@ use nuncio::domain::evidence::receipt::Delivery::{
 };
 use nuncio::domain::phase::Phase::{Sending, Sent};
 
-use super::phases::{receipt, receipt_recorder};
-use crate::ops::harness::on_a_fresh_ledger;
+use crate::harness::ledger::fresh::on_a_fresh_ledger;
+use crate::harness::receipts::{receipt, receipt_recorder};
 
 fn permutations(deliveries: &[Delivery]) -> Vec<Vec<Delivery>> {
     if deliveries.is_empty() {

@@ -3,45 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
+use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase::{
     self, Cancelled, Failed, Parked, Queued, Sending, Sent, Unconfirmed,
 };
 use nuncio::domain::send::outcome::Doubt;
-use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::transition::{DoubtAfter, Move};
-use nuncio::receipts::record::ReceiptRecorder;
-use nuncio::telemetry::metrics::Metrics;
 use uuid::Uuid;
 
+use crate::harness::ledger::fresh::{Harness, due, on_a_fresh_ledger, terms};
+use crate::harness::receipts::{receipt, receipt_recorder};
 use crate::harness::wording::lines_with;
-use crate::ops::harness::{Harness, due, on_a_fresh_ledger, terms};
-
-pub fn receipt_recorder(h: &Harness) -> ReceiptRecorder {
-    ReceiptRecorder {
-        ledger: h.ledger.clone(),
-        metrics: Arc::new(Metrics::new()),
-    }
-}
-
-/// A receipt from the provider that the harness's rows use.
-pub fn receipt(reference: Option<Uuid>, id: Option<&str>, delivery: Delivery) -> IncomingReceipt {
-    IncomingReceipt {
-        provider: "gateway".into(),
-        receipt: Receipt {
-            reference,
-            provider_id: id.map(str::to_owned),
-            delivery,
-            opted_out: false,
-            at: None,
-            text: String::new(),
-            error_code: None,
-            cause: None,
-            beyond: ReceiptScope::Nothing,
-        },
-    }
-}
 
 async fn move_to(h: &Harness, id: Uuid, to: Phase, doubt: DoubtAfter) {
     let change = Move::new(id, 1, Sending, to).unwrap().doubt(doubt);

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use nuncio::domain::policy::Policy;
 use serde_json::{Value, json};
 
-use crate::harness::{Channel, Config, Flow, Proxy, Supports, Worker, World, wait_until};
-use crate::providers::fake::Fake;
-use crate::providers::postmark::postmark;
+use crate::harness::fake::Fake;
+use crate::harness::fake::postmark::postmark;
+use crate::harness::receipts::post_as;
+use crate::harness::{Channel, Config, Flow, Proxy, Supports, World, wait_until};
 
 /// The recipient, which must not appear in any log.
 pub const TO: &str = "ada.lovelace@example.com";
@@ -105,25 +106,7 @@ pub fn event(kind: &str, reference: &str) -> Value {
     })
 }
 
-/// The URL at which a worker receives receipts for `mail`.
-pub async fn receipts_url(worker: &mut Worker) -> String {
-    let line = worker.wait_for_log("listening for receipts address=").await;
-    let address = line.split("address=").nth(1).unwrap();
-    let address = address.split(' ').next().unwrap();
-    format!("http://{address}/receipts/mail")
-}
-
 /// Posts with Postmark's credentials, and returns the response status.
 pub async fn post_event(url: &str, event: &Value) -> u16 {
     post_as(url, Some((USER, PASSWORD)), event.to_string()).await
-}
-
-pub async fn post_as(url: &str, credentials: Option<(&str, &str)>, body: String) -> u16 {
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let request = crate::harness::reqwest_client().post(url).body(body);
-    let request = match credentials {
-        Some((user, password)) => request.basic_auth(user, Some(password)),
-        None => request,
-    };
-    request.send().await.unwrap().status().as_u16()
 }

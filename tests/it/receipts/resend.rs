@@ -6,8 +6,8 @@ use nuncio::domain::evidence::receipt::Delivery::{Accepted, Delivered, Undeliver
 use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase::{Queued, Sending, Sent};
 
-use super::phases::{receipt, receipt_recorder};
-use crate::ops::harness::{on_a_fresh_ledger, terms};
+use crate::harness::ledger::fresh::{on_a_fresh_ledger, terms};
+use crate::harness::receipts::{receipt, receipt_recorder};
 
 #[test]
 fn a_resend_uses_a_new_send_key_and_ignores_earlier_receipts() {
@@ -40,7 +40,10 @@ fn a_resend_uses_a_new_send_key_and_ignores_earlier_receipts() {
         assert_eq!(h.row(lost).await.delivery, None);
 
         let terms = terms("sms".into());
-        let claimed = h.ledger.claim_due(&crate::ops::harness::due(&terms)).await;
+        let claimed = h
+            .ledger
+            .claim_due(&crate::harness::ledger::fresh::due(&terms))
+            .await;
         let claimed = claimed.unwrap().claimed;
         assert_eq!((claimed.len(), claimed[0].generation), (1, 2));
         assert_eq!(h.row(lost).await.phase, Sending);

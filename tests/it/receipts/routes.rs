@@ -90,7 +90,7 @@ async fn a_confirming_route_without_receipts_is_late_also_after_a_restart() {
     let mut worker = world.start_with_roles(&config, "worker,receipts").await;
     let (publisher, ledger) = (
         world.publisher(&config).await,
-        crate::ledger::open(&world, 1),
+        crate::harness::ledger::open(&world, 1),
     );
     world.sandbox.post_receipts_to(&mut worker, "codes").await;
     send(&world, &publisher, "alone", "gmail.com", 10).await;
@@ -151,7 +151,7 @@ async fn channels_without_a_category_avoid_a_domain_that_only_the_spare_reaches(
     let mut worker = world.start_with_roles(&config, "worker,receipts").await;
     let (publisher, ledger) = (
         world.publisher(&config).await,
-        crate::ledger::open(&world, 1),
+        crate::harness::ledger::open(&world, 1),
     );
     world.sandbox.post_receipts_to(&mut worker, "codes").await;
     spare.post_receipts_to(&mut worker, "spare").await;
@@ -247,7 +247,7 @@ async fn a_failure_that_only_the_log_reports_has_its_cause() {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_workers_lose_no_observation() {
     let world = World::new().await;
-    let ledger = crate::ledger::open(&world, 4);
+    let ledger = crate::harness::ledger::open(&world, 4);
     ledger.migrate().await.unwrap();
     let now = ledger.now().await.unwrap();
     let route = DeliveryRoute {

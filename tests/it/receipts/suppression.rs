@@ -4,10 +4,10 @@ use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
 use serde_json::{Value, json};
 
-use super::phases::{receipt, receipt_recorder};
-use super::postmark::{Postmark, TO, event, mail, post_event, receipts_url};
+use super::postmark::{Postmark, TO, event, mail, post_event};
+use crate::harness::ledger::fresh::on_a_fresh_ledger;
+use crate::harness::receipts::{receipt, receipt_recorder, receipts_url};
 use crate::harness::{Row, World};
-use crate::ops::harness::on_a_fresh_ledger;
 
 #[tokio::test]
 async fn a_bounce_complaint_or_opt_out_suppresses_until_an_operator_removes_it() {

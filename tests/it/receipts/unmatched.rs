@@ -6,9 +6,9 @@ use nuncio::domain::evidence::receipt::Delivery::{Delivered, Undelivered};
 use nuncio::domain::evidence::receipt::FailureCause::{Refused, Route};
 use uuid::Uuid;
 
-use super::phases::{receipt, receipt_recorder};
-use crate::ops::harness::on_a_fresh_ledger;
-use crate::ops::prune::run;
+use crate::harness::ledger::fresh::on_a_fresh_ledger;
+use crate::harness::ledger::prune::run;
+use crate::harness::receipts::{receipt, receipt_recorder};
 
 #[test]
 fn unmatched_receipts_are_counted_and_pruned_after_a_week() {

@@ -11,8 +11,8 @@ use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::ledger::restore::report::DeclaredGap;
 use nuncio::ledger::{Ledger, LedgerSettings};
 
-use super::phases::{receipt, receipt_recorder};
-use crate::ops::harness::{notification, on_a_fresh_ledger};
+use crate::harness::ledger::fresh::{notification, on_a_fresh_ledger};
+use crate::harness::receipts::{receipt, receipt_recorder};
 
 fn scoped_receipt(scope: ReceiptScope, delivery: Delivery) -> IncomingReceipt {
     let mut incoming = receipt(None, None, delivery);

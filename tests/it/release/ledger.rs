@@ -192,7 +192,7 @@ async fn every_released_request_renders_to_the_same_bytes() {
         }
         let config =
             nuncio::config::parse("nuncio.toml", &file, &url).expect("a valid configuration");
-        let ledger = crate::ledger::open(&world, 1);
+        let ledger = crate::harness::ledger::open(&world, 1);
         let mut compared = 0;
         for entry in entries(&world).await {
             let content: &[u8] = entry.get("content");

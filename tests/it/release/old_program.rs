@@ -66,7 +66,7 @@ async fn changed_statements(release: &Release, ddl: &'static str) -> Vec<String>
     for statement in &statements {
         before.push(types(&mut session, statement).await);
     }
-    let ledger = crate::ledger::open(&world, 1);
+    let ledger = crate::harness::ledger::open(&world, 1);
     ledger.migrate().await.expect("the migrations succeed");
     let mut session = world.database.session().await;
     sqlx::raw_sql(ddl).execute(&mut session).await.unwrap();
@@ -104,7 +104,7 @@ async fn migrations_only_add_and_put_no_new_constraints_on_released_writes() {
         release.restore(&world).await;
         let mut session = world.database.session().await;
         let before = shape(&mut session).await;
-        let ledger = crate::ledger::open(&world, 1);
+        let ledger = crate::harness::ledger::open(&world, 1);
         ledger.migrate().await.expect("the migrations succeed");
         let mut after = shape(&mut session).await;
         // These constraints moved into one function. Other tests show that it rejects the same rows.

@@ -104,7 +104,7 @@ pub fn assert_described(released: &str, served: &Value) {
         String::new(),
         &mut old,
     );
-    let served = crate::docs::openapi::expand(served, served);
+    let served = crate::harness::openapi::expand(served, served);
     fields(&served, String::new(), &mut new);
     fields(
         &served["paths"]["/v1/notifications/batch"]["post"],
@@ -120,7 +120,7 @@ async fn every_released_json_field_and_view_column_still_exists() {
     for release in RELEASES {
         let world = World::new().await;
         release.restore(&world).await;
-        let ledger = crate::ledger::open(&world, 1);
+        let ledger = crate::harness::ledger::open(&world, 1);
         ledger.migrate().await.expect("the migrations succeed");
         let config = release.config(&world);
         let mut found = BTreeSet::new();

@@ -13,10 +13,10 @@ use nuncio::simulation::sandbox::Fault::Fail500;
 use serde_json::{Value, json};
 
 use crate::harness::fake::{FakeRequest, Fault, Reply};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::age;
 use crate::harness::twilio::{Twilio, TwilioAccount, TwilioMessage};
 use crate::harness::{Channel, Config, Supports, World, execute, recipient, wait_until};
-use crate::ops::alerts::age;
-use crate::ops::health::harness;
 
 const FROM: &str = "+442079460000";
 const ENABLED: &str = "account_sid = 'AC1'\nresend_absent = true";
@@ -604,7 +604,7 @@ async fn continuous_runs_begin_at_the_first_request_and_accept_a_shared_sender()
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outcome_that_a_late_worker_records_after_the_proof_prevents_the_resend() {
     let campaign = Campaign::with_lost(&["lost"]).await;
-    let ledger = crate::ledger::open(&campaign.world, 1);
+    let ledger = crate::harness::ledger::open(&campaign.world, 1);
     let row = ledger
         .absence_candidates("sms", &["sms"], std::time::Duration::ZERO, &[])
         .await

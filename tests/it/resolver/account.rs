@@ -7,10 +7,10 @@ use nuncio::domain::policy::Policy;
 use nuncio::ledger::doubt::lookup_failures::WHOLE_LOG;
 use serde_json::{Value, json};
 
+use crate::harness::fake::postmark::postmark;
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply};
+use crate::harness::ledger::health::findings;
 use crate::harness::{Channel, Config, Supports, World, execute, wait_until};
-use crate::ops::health::findings;
-use crate::providers::fake::{Fake, FakeRequest, Fault, Reply};
-use crate::providers::postmark::postmark;
 
 /// Whether the log shows the message with this key, given the keys that were looked up before.
 pub type Visibility = fn(&str, &[String]) -> bool;

@@ -234,7 +234,7 @@ async fn a_backlog_shares_its_controls() {
     account.advance_time("2 hours").await;
     account.send(&["after-1", "after-2"]).await;
     account.advance_time("1 hour").await;
-    crate::resolver::backlog::seed(&account.world, "mail", ROWS).await;
+    crate::harness::ledger::backlog::seed(&account.world, "mail", ROWS).await;
     let spread = "update entry set first_request_at = first_request_at + key::int * interval '1 s',
         last_request_at = last_request_at + key::int * interval '1 s' where doubt_since is not null";
     execute(&account.world, spread).await;

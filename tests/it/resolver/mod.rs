@@ -2,7 +2,7 @@
 
 mod absent_resend;
 mod account;
-pub mod backlog;
+mod backlog;
 mod controls;
 mod incident;
 mod late_evidence;

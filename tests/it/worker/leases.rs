@@ -6,8 +6,8 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::process::processes::ProcessInfo;
 
+use crate::harness::ledger::open;
 use crate::harness::{Channel, Proxy, Supports, World, execute, wait_until};
-use crate::ledger::open;
 
 async fn leases(process: &Ledger, tasks: &str) -> String {
     let info = ProcessInfo {

@@ -10,9 +10,9 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use ring::hmac;
 use serde_json::json;
 
+use crate::harness::fake::{Fake, FakeRequest, Reply};
+use crate::harness::receipts::{post_as, receipts_url};
 use crate::harness::{Channel, Supports, World, wait_until};
-use crate::providers::fake::{Fake, FakeRequest, Reply};
-use crate::receipts::postmark::{post_as, receipts_url};
 
 /// Whether an event has exactly one signature for each of these keys.
 fn is_signed_with(request: &FakeRequest, keys: [&str; 2]) -> bool {

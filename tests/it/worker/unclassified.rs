@@ -3,8 +3,8 @@
 use nuncio::domain::phase::Phase::{Failed, Parked, Queued, Sending, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 use crate::harness::{Channel, Config, Row, Supports, World, recipient};
-use crate::providers::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 
 /// A gateway that returns one ID for each part of a text, and refuses landlines.
 fn two_parts(state: &mut ServiceState, request: &FakeRequest) -> Reply {
@@ -93,7 +93,7 @@ async fn an_unclassified_response_parks_the_message_until_a_new_rule_settles_it(
         .wait_for_row("settled", "sms", "landline", is_final)
         .await;
     assert_eq!((refused.phase, refused.sends), (Failed, 1));
-    let details = crate::ledger::open(&world, 1)
+    let details = crate::harness::ledger::open(&world, 1)
         .rows_by_id(vec![refused.id])
         .await
         .unwrap();

@@ -187,7 +187,7 @@ async fn the_manifest_is_valid_for_kubernetes_and_nuncio() {
     let port_forward = format!("port-forward deployment/nuncio {}", console.listen.port());
     for text in [
         MANIFEST,
-        crate::docs::references::page("docs/operations/deploy.md"),
+        crate::harness::manual::page("docs/operations/deploy.md"),
     ] {
         assert!(
             console.listen.ip().is_loopback() && text.contains(&port_forward),

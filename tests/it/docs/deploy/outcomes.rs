@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use super::DASHBOARD;
 use super::prometheus::Prometheus;
+use crate::harness::ledger::harness;
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{Channel, HttpClient, Supports, World};
-use crate::ops::health::{Sent, collect, harness};
 
 /// Each tile, with its value for [`fill_ledger`]. All differ, so no tile can pass with another's query.
 const TILES: [(&str, f64); 10] = [
@@ -112,7 +113,7 @@ async fn the_top_row_agrees_with_the_console_and_stats_when_several_processes_re
 
     let url = format!(
         "http://{}/",
-        crate::console::address(&mut processes[0]).await
+        crate::harness::console::address(&mut processes[0]).await
     );
     let overview = HttpClient::new().get(&url).await.text;
     let columns = TILES.map(|(title, _)| (title, column_sum(&overview, title)));

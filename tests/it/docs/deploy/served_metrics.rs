@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::metric_names::{labels_used, metrics};
 use super::prometheus::Prometheus;
 use super::{ALERTS, DASHBOARD, rules};
-use crate::harness::{Channel, Config, Supports, World, wait_until};
-use crate::ledger;
-use crate::ops::harness::{Harness, notification};
-use crate::ops::health::{Sent, collect, record_reconciliation};
+use crate::harness::ledger::fresh::{Harness, notification};
+use crate::harness::ledger::health::record_reconciliation;
+use crate::harness::ledger::stats::{Sent, collect};
+use crate::harness::{Channel, Config, Supports, World, ledger, wait_until};
 
 /// Labels that Prometheus adds to scraped series or to alerts.
 const PROMETHEUS_LABELS: [&str; 7] = [
@@ -133,7 +133,7 @@ async fn every_metric_in_alerts_dashboard_and_runbook_is_served_with_its_labels(
         .await
         .expect("Prometheus is ready");
     let series = series.as_array().expect("series");
-    let runbook = crate::docs::references::page("runbook.md");
+    let runbook = crate::harness::manual::page("runbook.md");
     let mut missing = Vec::new();
     for text in [ALERTS, DASHBOARD, runbook] {
         let text = text.replace("\\\"", "\"");

@@ -8,7 +8,7 @@ use nuncio::domain::phase::Phase::{Queued, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use tokio::process::Command;
 
-use crate::docs::references::page;
+use crate::harness::manual::page;
 use crate::harness::{Channel, Config, Supports, World, wait_until};
 
 const SANDBOX: &str = "127.0.0.1:8025";

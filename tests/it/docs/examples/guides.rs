@@ -12,7 +12,8 @@ use regex::{Captures, Regex};
 
 use super::blocks;
 use super::first_steps::{directory, run_step, shell};
-use crate::docs::references::{page, pages};
+use crate::docs::references::pages;
+use crate::harness::manual::page;
 use crate::harness::{Mailpit, Sandbox, Worker, World, wait_until};
 
 /// Omitted text, and what differs between runs: times, ids, and whether a new message is claimed at once.

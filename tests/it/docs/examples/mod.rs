@@ -16,7 +16,7 @@ use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use tokio::process::Command;
 
-use crate::docs::references::blocks;
+use crate::harness::manual::blocks;
 use crate::harness::tools;
 use crate::harness::{Channel, Proxy, Supports, World};
 

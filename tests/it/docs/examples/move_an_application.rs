@@ -6,7 +6,7 @@ use nuncio::domain::phase::Phase::Sent;
 
 use super::blocks;
 use super::first_steps::{directory, run_step};
-use crate::docs::references::page;
+use crate::harness::manual::page;
 use crate::harness::{Mailpit, World, tools};
 
 const SUBMISSION: &str = "127.0.0.1:2525";

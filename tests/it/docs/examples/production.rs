@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::blocks;
 use super::first_steps::shell;
-use crate::docs::references::page;
+use crate::harness::manual::page;
 
 #[tokio::test]
 async fn no_file_for_production_lacks_a_protection() {

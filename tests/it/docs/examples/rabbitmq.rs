@@ -7,7 +7,7 @@ use tokio::process::Command;
 
 use super::first_steps::{directory, isolate, run_step};
 use super::{blocks, interpreter};
-use crate::docs::references::page;
+use crate::harness::manual::page;
 use crate::harness::{WAIT_TIMEOUT, World};
 
 const GUIDE: &str = "docs/guides/rabbitmq.md";

@@ -3,7 +3,8 @@
 use super::blocks;
 use super::first_steps::{directory, run_step, shell};
 use crate::dev::Dev;
-use crate::docs::references::{assert_quotes, page};
+use crate::docs::references::assert_quotes;
+use crate::harness::manual::page;
 use crate::harness::{HttpClient, World, wait_until};
 
 /// The command of the page's `console` block, and the lines that it quotes from the output.

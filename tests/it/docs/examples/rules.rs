@@ -9,8 +9,8 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::EXAMPLES;
+use crate::harness::rules::{Producer, wait_for_count, world};
 use crate::harness::{Config, HttpClient, Mailpit, World, tools};
-use crate::intake::rules::{Producer, wait_for_count, world};
 
 /// The example with this test's servers, its event, and the directory of its templates.
 fn example(world: &World, producer: &Producer, name: &str) -> (Config, Value, PathBuf) {

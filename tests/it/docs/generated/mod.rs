@@ -10,7 +10,7 @@ use std::path::Path;
 
 use regex::Regex;
 
-use super::references::page;
+use crate::harness::manual::page;
 
 const REGENERATE: &str = "NUNCIO_UPDATE_DOCS=1 scripts/test --test it -- docs::generated";
 

@@ -12,9 +12,10 @@ use serde_json::json;
 
 use super::page::{Step, Task};
 use super::system::System;
+use crate::harness::ledger::health::{findings, record_reconciliation};
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::wording::stdout_json;
 use crate::harness::{body, execute, wait_until};
-use crate::ops::health::{Sent, collect, findings, record_reconciliation};
 
 pub const FRANCE: &str = "messages are not being delivered";
 pub const BILL: &str = "the log or the bill differs from the ledger";

@@ -7,10 +7,10 @@ use serde_json::Value;
 use super::delivery::edit_config;
 use super::page::{Step, Task};
 use super::system::System;
+use crate::harness::ledger::fresh::notification;
+use crate::harness::ledger::stats::{collect, insert};
 use crate::harness::{body, execute};
-use crate::ops::harness::notification;
-use crate::ops::health::collect;
-use crate::ops::stats::destinations::{insert, receive};
+use crate::ops::stats::destinations::receive;
 
 pub const GMAIL: &str = "a mailbox provider defers or bounces email";
 pub const PUMPING: &str = "SMS pumping";

@@ -16,9 +16,9 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::system::System;
+use crate::harness::ledger::first;
+use crate::harness::ledger::fresh::{Harness, notification, terms};
 use crate::harness::{Row, World, body, execute};
-use crate::ledger::first;
-use crate::ops::harness::{Harness, notification, terms};
 
 /// Claims a batch of notifications on one channel.
 async fn claim(ledger: &Harness, notifications: Vec<Notification>) -> Vec<Uuid> {

@@ -12,8 +12,8 @@ use super::delivery::edit_config;
 use super::incidents::schedule;
 use super::page::Task;
 use super::system::System;
+use crate::harness::receipts::{post_as, receipts_url};
 use crate::harness::{Channel, Config, Supports, Worker, World, body, execute, wait_until};
-use crate::receipts::postmark::{post_as, receipts_url};
 
 pub const LOST_SECRET: &str = "the suppression list's secret is lost";
 pub const RENAME: &str = "rename a channel or provider";

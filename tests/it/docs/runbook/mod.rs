@@ -37,7 +37,7 @@ const EMPTY_OUTPUTS: [&str; 4] = [
 ];
 
 fn runbook() -> String {
-    crate::docs::references::page("runbook.md").to_owned()
+    crate::harness::manual::page("runbook.md").to_owned()
 }
 
 /// Defines one test per task, named after its heading.

@@ -4,7 +4,7 @@ use chrono::{TimeDelta, Utc};
 use nuncio::domain::send::outcome::Doubt;
 
 use super::system::System;
-use crate::ops::harness::notification;
+use crate::harness::ledger::fresh::notification;
 
 pub const TASK: &str = "settle email from the Postfix log";
 

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use ring::hmac;
 
+use crate::harness::receipts::receipts_url;
 use crate::harness::{Channel, Config, Supports, Worker, World};
-use crate::receipts::postmark::receipts_url;
 
 const STOP: &str = "Body=STOP&From=%2B442079460018&MessageSid=SM1&SmsStatus=received";
 const RECEIPT: &str = "MessageSid=SM2&MessageStatus=delivered";

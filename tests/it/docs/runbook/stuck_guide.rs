@@ -6,8 +6,9 @@ use uuid::Uuid;
 
 use super::page::normalize;
 use super::system::System;
-use crate::docs::references::{assert_quotes, blocks, page};
+use crate::docs::references::assert_quotes;
 use crate::harness::body;
+use crate::harness::manual::{blocks, page};
 
 fn guide() -> String {
     page("docs/guides/stuck.md").replace("sms-marketing", "sms")

@@ -10,9 +10,8 @@ use regex::Regex;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::harness::{Channel, Config, Supports, WAIT_TIMEOUT, Worker, World};
-use crate::ledger;
-use crate::ops::harness::Harness;
+use crate::harness::ledger::fresh::Harness;
+use crate::harness::{Channel, Config, Supports, WAIT_TIMEOUT, Worker, World, ledger};
 
 const EXAMPLE: &str = include_str!("../../../../examples/nuncio.toml");
 

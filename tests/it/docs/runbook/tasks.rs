@@ -11,10 +11,10 @@ use serde_json::json;
 
 use super::system::System;
 use super::{delivery, destinations, incidents, maintenance};
+use crate::harness::dead_letters::dead;
+use crate::harness::ledger::fresh::notification;
+use crate::harness::ledger::stats::collect;
 use crate::harness::{Channel, Supports, body, execute, wait_until};
-use crate::intake::dead_letters::dead;
-use crate::ops::harness::notification;
-use crate::ops::health::collect;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 /// Puts the system into the state that the task describes.
@@ -85,7 +85,7 @@ pub async fn prepare(task: &str, system: &mut System) {
             destinations::gmail_defers(system).await;
         }
         "a producer repeats a message" => {
-            crate::intake::repeated_messages::record_loop(ledger).await;
+            crate::harness::ledger::health::record_loop(ledger).await;
         }
         destinations::PUMPING => destinations::codes_are_pumped(system).await,
         "a backlog will expire" => delivery::codes_wait_on_a_paused_channel(system).await,
@@ -126,9 +126,9 @@ pub async fn prepare(task: &str, system: &mut System) {
         "messages failed during an outage" => {
             crate::ops::alerts::record_outage(ledger).await;
             for (count, phase) in [(11, "expired"), (3, "failed")] {
-                let ended = crate::ops::health::Sent {
+                let ended = crate::harness::ledger::stats::Sent {
                     phase,
-                    ..crate::ops::health::Sent::new(count, None)
+                    ..crate::harness::ledger::stats::Sent::new(count, None)
                 };
                 ended.ago(20).insert(ledger).await;
             }

@@ -6,11 +6,11 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::{Application, config, with_json};
+use crate::harness::ledger::health::findings;
 use crate::harness::{
     Channel, Config, HttpClient, HttpResponse, Nginx, Supports, Worker, World, body, reserve_port,
     wait_until,
 };
-use crate::ops::health::findings;
 
 async fn logged_address(worker: &mut Worker, text: &str) -> String {
     let line = worker.wait_for_log(text).await;

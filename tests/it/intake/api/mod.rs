@@ -16,11 +16,10 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::docs::openapi;
+use crate::harness::receipts::receipts_url;
 use crate::harness::{
-    Channel, Config, Cut, Flow, Proxy, Supports, Worker, World, body, wait_until,
+    Channel, Config, Cut, Flow, Proxy, Supports, Worker, World, body, openapi, wait_until,
 };
-use crate::receipts::postmark::receipts_url;
 
 struct Response {
     status: u16,

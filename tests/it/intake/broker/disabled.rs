@@ -96,7 +96,7 @@ async fn the_console_shows_queues_only_with_a_broker() {
     config.end += "[console]\nlisten = \"127.0.0.1:0\"\n";
     for (config, has_broker) in [(config.clone(), true), (without_broker(config), false)] {
         let mut worker = world.start_with_roles(&config, "console").await;
-        let address = crate::console::address(&mut worker).await;
+        let address = crate::harness::console::address(&mut worker).await;
         for path in ["/", "/channels/sms"] {
             let page = HttpClient::new()
                 .get(&format!("http://{address}{path}"))

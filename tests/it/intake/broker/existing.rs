@@ -9,9 +9,9 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::json;
 
 use super::{
-    IsolatedWorld, add_restricted_user, assert_output, ctl, delete_user, rabbitmqctl,
-    replace_exchange, sms, wait_for_findings,
+    IsolatedWorld, add_restricted_user, assert_output, replace_exchange, sms, wait_for_findings,
 };
+use crate::harness::rabbitmqctl::{ctl, delete_user, rabbitmqctl};
 use crate::harness::wording::stdout_json;
 use crate::harness::{Channel, Supports, World, wait_until};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{sms, wait_for_findings};
+use crate::harness::ledger::fresh::on_a_fresh_ledger;
 use crate::harness::{World, wait_until};
-use crate::ops::harness::on_a_fresh_ledger;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_foreign_consumer_is_reported_after_five_minutes_and_can_be_acknowledged() {

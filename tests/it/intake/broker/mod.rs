@@ -27,6 +27,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 
+use crate::harness::rabbitmqctl::{rabbitmqctl, rabbitmqctl_command};
 use crate::harness::wording::stdout_json;
 use crate::harness::{
     AMPLE_CONCURRENCY, Broker, Channel, Config, Depth, Exit, Flow, Proxy, Supports, WAIT_TIMEOUT,
@@ -60,37 +61,6 @@ impl Drop for IsolatedWorld {
             .stderr(Stdio::null())
             .spawn();
     }
-}
-
-fn rabbitmqctl_command() -> (String, Vec<String>) {
-    let command_line =
-        std::env::var("NUNCIO_RABBITMQCTL").expect("NUNCIO_RABBITMQCTL is set: run scripts/test");
-    let mut command_line = command_line.split_whitespace().map(str::to_owned);
-    (
-        command_line.next().expect("a program"),
-        command_line.collect(),
-    )
-}
-
-async fn rabbitmqctl(arguments: &[&str]) -> String {
-    let (program, command_line) = rabbitmqctl_command();
-    let done = tokio::process::Command::new(program)
-        .args(command_line)
-        .arg("-q")
-        .args(arguments)
-        .output()
-        .await
-        .expect("rabbitmqctl can be run");
-    let stderr = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{arguments:?}: {stderr}");
-    String::from_utf8_lossy(&done.stdout).into_owned()
-}
-
-/// Runs rabbitmqctl on the world's virtual host.
-pub async fn ctl(world: &World, arguments: &[&str]) -> String {
-    let vhost = world.broker.url.path().trim_start_matches('/').to_owned();
-    let (command, rest) = arguments.split_first().expect("a command");
-    rabbitmqctl(&[&[*command, "-p", &vhost], rest].concat()).await
 }
 
 fn sms(world: &World) -> Config {
@@ -447,14 +417,4 @@ async fn publishing_fails_if_the_queue_is_full_or_missing() {
         matches!(&error, PublishError::Unroutable(name) if name == "nobody"),
         "{error}"
     );
-}
-
-/// Adds a user with full permissions on the world's virtual host.
-pub async fn add_user(world: &World, name: &str, password: &str) {
-    rabbitmqctl(&["add_user", name, password]).await;
-    ctl(world, &["set_permissions", name, ".*", ".*", ".*"]).await;
-}
-
-pub async fn delete_user(name: &str) {
-    rabbitmqctl(&["delete_user", name]).await;
 }

@@ -3,7 +3,8 @@
 use lapin::options::BasicGetOptions;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::{IsolatedWorld, add_restricted_user, assert_output, ctl, delete_user, sms};
+use super::{IsolatedWorld, add_restricted_user, assert_output, sms};
+use crate::harness::rabbitmqctl::{ctl, delete_user};
 use crate::harness::{Channel, Supports};
 
 #[tokio::test(flavor = "multi_thread")]

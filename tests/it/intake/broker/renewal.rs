@@ -8,9 +8,10 @@ use nuncio::broker::topology::{OnMismatch, Topology};
 use nuncio::domain::phase::Phase;
 
 use super::{
-    add_restricted_user, assert_output, ctl, delete_user, replace_exchange, sms, wait_for_findings,
+    add_restricted_user, assert_output, replace_exchange, sms, wait_for_findings,
     wait_for_reconnects,
 };
+use crate::harness::rabbitmqctl::{ctl, delete_user};
 use crate::harness::{Proxy, World};
 
 #[tokio::test(flavor = "multi_thread")]

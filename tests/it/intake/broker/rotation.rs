@@ -2,7 +2,8 @@
 
 use nuncio::domain::phase::Phase;
 
-use super::{IsolatedWorld, ctl, rabbitmqctl, sms};
+use super::{IsolatedWorld, sms};
+use crate::harness::rabbitmqctl::{ctl, rabbitmqctl};
 use crate::harness::wait_until;
 
 #[tokio::test(flavor = "multi_thread")]

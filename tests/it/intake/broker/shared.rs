@@ -3,7 +3,8 @@
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::{IsolatedWorld, rabbitmqctl};
+use super::IsolatedWorld;
+use crate::harness::rabbitmqctl::rabbitmqctl;
 use crate::harness::{Channel, Supports, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,8 @@ use lapin::types::{AMQPValue, FieldTable};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use super::{IsolatedWorld, add_restricted_user, ctl, delete_user, sms};
+use super::{IsolatedWorld, add_restricted_user, sms};
+use crate::harness::rabbitmqctl::{ctl, delete_user};
 use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Proxy, Supports, World};
 

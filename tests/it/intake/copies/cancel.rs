@@ -52,7 +52,10 @@ async fn recipients_that_arrive_after_a_late_cancel_by_keys_are_recorded() {
 async fn a_marker_is_listed_until_its_message_has_copies() {
     for (in_doubt, phase) in [(false, "cancelled"), (true, "unconfirmed")] {
         let office = Office::new("").await;
-        let (intake, ledger) = (office.intake().await, crate::ledger::open(&office.world, 1));
+        let (intake, ledger) = (
+            office.intake().await,
+            crate::harness::ledger::open(&office.world, 1),
+        );
         ledger
             .cancel_ahead("mail", "invoice/1", "relay", in_doubt)
             .await

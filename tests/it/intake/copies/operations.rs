@@ -35,7 +35,7 @@ async fn a_message_is_rescheduled_and_cancelled_by_its_key() {
     assert_eq!(office.texts(CANCELLED).await, [ANN, BOB, EVE]);
 
     // A relay's later recipients are stopped, whether or not the earlier one could be.
-    let ledger = crate::ledger::open(&office.world, 1);
+    let ledger = crate::harness::ledger::open(&office.world, 1);
     ledger.enable_events(Exchange, 1).await.unwrap();
     for (key, code, phase) in [("waiting", 0, "cancelled"), ("ended", 3, "failed")] {
         let message = invoice(json!({ "key": key }));

@@ -4,9 +4,9 @@ use nuncio::domain::phase::Phase::Sent;
 
 use super::relays::{behind_proxy, with_url};
 use super::{ROLES, set_up};
+use crate::harness::ledger::health::findings;
 use crate::harness::wording::stdout_json;
 use crate::harness::{Config, Flow, HttpClient, World, execute, wait_until};
-use crate::ops::health::findings;
 
 const SEND: &str =
     r#"select shop.send('sms', 'order/43', '{"to": "+442079460018", "text": "On its way"}')"#;

@@ -9,9 +9,9 @@ use nuncio::ledger::Ledger;
 use nuncio::ledger::quarantine::{BodyDigest, Quarantined, StoredMessage};
 use serde_json::{Value, json};
 
+use crate::harness::ledger::audit_entries;
 use crate::harness::wording::{last_line, lines_with, normalize, stdout_json};
 use crate::harness::{Channel, Config, Cut, Exit, Proxy, Supports, World, body, wait_until};
-use crate::ops::audit::audit_entries;
 
 fn sms(world: &World) -> Config {
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);

@@ -4,8 +4,8 @@ use lapin::options::{BasicAckOptions, BasicGetOptions};
 use serde_json::json;
 
 use super::{Config, Exit, Phase, Proxy, Value, World, body, quarantine, release, sms, wait_until};
+use crate::harness::ledger::audit_entries;
 use crate::harness::wording::{lines_with, normalize};
-use crate::ops::audit::audit_entries;
 
 /// A message with an optional campaign in its metadata.
 fn message(key: &str, campaign: Option<&str>) -> Value {
@@ -201,9 +201,13 @@ async fn dead_letters_are_reported_as_unsearched_and_can_be_taken_found_and_canc
     let to = crate::harness::recipient("news/1");
     shared["to"] = json!([to, "+442079460018"]);
     world.publisher(&config).await.json("sms", &shared).await;
-    crate::intake::dead_letters::dead_letter(&world, &config, 1).await;
-    crate::intake::dead_letters::dead(&world, &config, &["news/1", "order/42", "news/2", "news/3"])
-        .await;
+    crate::harness::dead_letters::dead_letter(&world, &config, 1).await;
+    crate::harness::dead_letters::dead(
+        &world,
+        &config,
+        &["news/1", "order/42", "news/2", "news/3"],
+    )
+    .await;
     let wait_for_dead_letters = async |count| {
         let queue = format!("{}.dead", config.queue("sms"));
         wait_until("the dead letters wait", async || {

@@ -540,7 +540,8 @@ async fn depth(world: &World, config: &Config) -> Depth {
 
 async fn uses_manual_acks(world: &World) -> bool {
     let listed =
-        crate::intake::broker::ctl(world, &["list_consumers", "queue_name", "ack_required"]).await;
+        crate::harness::rabbitmqctl::ctl(world, &["list_consumers", "queue_name", "ack_required"])
+            .await;
     let mut ours = listed
         .lines()
         .filter(|line| line.starts_with(&world.broker.prefix));

@@ -66,7 +66,7 @@ async fn refused_emails_have_a_finding_and_failed_logins_only_a_log_line() {
         !log.contains("private") && !log.contains("guessed"),
         "{log}"
     );
-    crate::ops::health::collect(&crate::ops::health::harness(&world)).await;
+    crate::harness::ledger::stats::collect(&crate::harness::ledger::harness(&world)).await;
     let list = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
     let list: Value = serde_json::from_str(&list.stdout).unwrap();
     let mut findings = list["health"].as_array().unwrap().iter();
@@ -131,7 +131,10 @@ async fn only_permanent_http_refusals_on_a_channel_of_the_caller_are_counted() {
 #[tokio::test]
 async fn counts_share_a_row_per_minute_and_last_a_day() {
     let world = World::new().await;
-    let (ledger, pool) = (crate::ledger::open(&world, 1), &world.database.pool);
+    let (ledger, pool) = (
+        crate::harness::ledger::open(&world, 1),
+        &world.database.pool,
+    );
     ledger.migrate().await.unwrap();
     let old = "insert into intake_refusal values
         ('sms', 'bad_key', now() - interval '24 hours', 10), ('sms', 'bad_key', now() - interval '25 hours', 100)";

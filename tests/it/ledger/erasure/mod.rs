@@ -227,7 +227,7 @@ impl Scenario {
 
     fn recorder(&self) -> ReceiptRecorder {
         ReceiptRecorder {
-            ledger: crate::ledger::open(&self.world, 1),
+            ledger: crate::harness::ledger::open(&self.world, 1),
             metrics: Metrics::new().into(),
         }
     }
@@ -387,7 +387,7 @@ async fn no_trigger_is_installed_while_a_backup_is_being_restored() {
         for key in select conrelid::regclass as on_table, conname from pg_constraint where confrelid = 'entry'::regclass
         loop execute format('alter table %s drop constraint %I', key.on_table, key.conname); end loop; end $$";
     execute(&world, without_foreign_keys).await;
-    crate::ledger::open(&world, 1)
+    crate::harness::ledger::open(&world, 1)
         .track_erasures()
         .await
         .unwrap();
@@ -404,7 +404,7 @@ async fn no_trigger_is_installed_while_a_backup_is_being_restored() {
 #[tokio::test]
 async fn an_unmatched_receipt_loses_its_text_on_its_last_retry() {
     let world = World::with_short_intervals().await;
-    let ledger = crate::ledger::open(&world, 1);
+    let ledger = crate::harness::ledger::open(&world, 1);
     ledger.migrate().await.unwrap();
     let receipt = bounce(None, "unknown", SECRET);
     ledger.store_unmatched_receipts(&[&receipt]).await.unwrap();

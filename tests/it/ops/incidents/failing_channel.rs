@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
 use super::shop::Shop;
+use crate::harness::ledger::harness;
+use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{Channel, Config, Supports, World, body, recipient, wait_until};
-use crate::ops::health::{Sent, collect, harness};
 
 /// Moves what [`Shop::pass`] leaves alone a minute into the past.
 const A_MINUTE: &str = "

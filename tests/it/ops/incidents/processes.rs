@@ -8,11 +8,12 @@ use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 
 use super::shop::{stable, wait_for};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::age;
 use crate::harness::{
     Channel, Config, Flow, Proxy, Supports, World, body, execute, reqwest_client, wait_until,
 };
-use crate::ops::alerts::{Chat, age};
-use crate::ops::health::harness;
+use crate::ops::alerts::Chat;
 
 struct Site {
     world: World,

@@ -2,62 +2,15 @@
 
 use std::time::Duration;
 
-use chrono::{TimeDelta, Utc};
-use nuncio::domain::health::Level;
-use nuncio::domain::health::history::{Evaluation, FindingKey, Observation};
-use nuncio::domain::health::incident::{ChannelState, ProviderState};
 use nuncio::domain::phase::Phase::{Failed, Queued};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
+use crate::harness::ledger::fresh::{notification, on_a_fresh_ledger};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::record_outage;
 use crate::harness::wording::stdout_json;
 use crate::harness::{Channel, HttpClient, Supports, World};
-use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
-use crate::ops::health::harness;
-
-/// Records an outage that began an hour ago, and has stopped `sms` and `codes`. RabbitMQ held one message of `codes`.
-pub async fn record_outage(h: &Harness) -> Uuid {
-    let (mut evaluation, since) = (Evaluation::default(), Utc::now() - TimeDelta::hours(1));
-    let key = FindingKey {
-        code: "provider_unavailable".into(),
-        provider: Some("sms".into()),
-        ..FindingKey::default()
-    };
-    evaluation.add(
-        key,
-        Observation {
-            level: Level::Critical,
-            count: 0,
-            total: 0,
-            since: None,
-            sources: [].into(),
-        },
-    );
-    let channel = |in_queue| ChannelState {
-        is_stopped: false,
-        in_queue,
-    };
-    let channels = [
-        ("sms".into(), channel(None)),
-        ("codes".into(), channel(Some((1, since)))),
-    ]
-    .into();
-    let state = ProviderState {
-        channels,
-        failing_since: Some(since),
-        ..ProviderState::default()
-    };
-    evaluation.providers.insert("sms".into(), state);
-    for _ in 0..2 {
-        sqlx::query("update finding set began_at = began_at - interval '1 min'")
-            .execute(&h.pool)
-            .await
-            .unwrap();
-        h.ledger.record_findings(&evaluation).await.unwrap();
-    }
-    h.ledger.open_incidents().await.unwrap()[0].id
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_links_each_count_and_resends_only_what_failed_on_all_channels() {
@@ -141,7 +94,10 @@ async fn the_page_links_each_count_and_resends_only_what_failed_on_all_channels(
     let mut process = world.start_with_roles(&config, "console").await;
     let (http, console) = (
         HttpClient::new(),
-        format!("http://{}", crate::console::address(&mut process).await),
+        format!(
+            "http://{}",
+            crate::harness::console::address(&mut process).await
+        ),
     );
     let page = http
         .get(&format!("{console}/incidents/{id}.json"))

@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
+use crate::harness::ledger::harness;
+use crate::harness::ledger::stats::collect;
 use crate::harness::twilio::signed_post;
 use crate::harness::wording::normalize;
 use crate::harness::{Config, Worker, World, recipient, wait_until};
 use crate::ops::alerts::{Chat, wait_for_health};
-use crate::ops::health::{collect, harness};
 
 /// A row in doubt does not become overdue, which would look like a stalled resolver.
 const AGE: &str = "

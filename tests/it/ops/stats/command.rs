@@ -3,8 +3,8 @@
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
+use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Channel, Config, Supports, World, body, execute, wait_until};
-use crate::providers::fake::{Fake, Reply};
 
 /// A fake Twilio that responds to a numeric text with that error code.
 async fn twilio() -> Fake {
@@ -70,7 +70,7 @@ async fn workers_without_a_console_count_by_country_and_error() {
     }
     world.wait_until_terminal(4).await;
     wait_until("all are counted", async || {
-        let total = super::report(&crate::ledger::open(&world, 1), 1, &[])
+        let total = super::report(&crate::harness::ledger::open(&world, 1), 1, &[])
             .await
             .total();
         (total.sent + total.failed + total.suppressed == 4).then_some(())

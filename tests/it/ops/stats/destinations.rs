@@ -9,22 +9,8 @@ use uuid::Uuid;
 
 use super::{DAY, forget, receipt, recorder, report};
 use crate::harness::execute;
-use crate::ops::harness::{Harness, on_a_fresh_ledger};
-use crate::ops::health::collect;
-
-/// Inserts notifications that were sent `minutes` ago. `to` is an SQL expression of `n`, which counts from 0.
-pub async fn insert(h: &Harness, count: u32, to: &str, minutes: u32) -> Vec<Uuid> {
-    let insert = format!(
-        "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, owner,
-            settled_by, settled_at)
-         select id, 'sms', id::text, {to}, '{{\"text\":\"hello\"}}', at, 'sent', 1, 1, 'gateway', id, 'answer', at
-         from (select n, (left(md5(random()::text), 28) || '0001')::uuid as id, now() - interval '{minutes} min' as at
-            from generate_series(0, {count} - 1) n) rows
-         returning id"
-    );
-    let ids = sqlx::query_scalar(sqlx::AssertSqlSafe(insert)).fetch_all(&h.pool);
-    ids.await.expect("rows are inserted")
-}
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::stats::{collect, insert};
 
 /// Records a receipt with an SMTP reply for each notification.
 pub async fn receive(h: &Harness, ids: &[Uuid], delivery: Delivery, code: Option<&str>) {

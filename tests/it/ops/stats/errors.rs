@@ -8,8 +8,8 @@ use nuncio::domain::send::outcome::Doubt;
 use serde_json::{Value, json};
 
 use super::{forget, receipt, recorder};
+use crate::harness::ledger::fresh::{Harness, TO, notification, on_a_fresh_ledger};
 use crate::harness::{execute, wait_until};
-use crate::ops::harness::{Harness, TO, notification, on_a_fresh_ledger};
 
 async fn explained(h: &Harness, key: &str) -> Value {
     let (_, json) = h.explain(&[key, "--channel", "sms", "--json"]).await;

@@ -18,7 +18,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::harness::execute;
-use crate::ops::harness::{Harness, args, names, non_interactive};
+use crate::harness::ledger::fresh::{Harness, args, names, non_interactive};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -67,7 +67,7 @@ async fn forget(h: &Harness, recipient: &str) {
     let code = nuncio::cli::forget::run(
         &h.ledger,
         &names,
-        &crate::ops::harness::no_broker,
+        &crate::harness::ledger::fresh::no_broker,
         &line,
         &mut non_interactive(&mut out),
     )

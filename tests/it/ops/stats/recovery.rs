@@ -6,9 +6,9 @@ use nuncio::ledger::stats::StatsQuery;
 use sqlx::AssertSqlSafe;
 
 use super::{DAY, assert_matches_direct_count, insert_sent, report};
+use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
+use crate::harness::ledger::open;
 use crate::harness::{World, execute};
-use crate::ledger::open;
-use crate::ops::harness::{Harness, on_a_fresh_ledger};
 use crate::ops::prune;
 
 const UNDELIVERED: &str = "update entry set delivery = 'undelivered', delivery_at = now()";

@@ -17,8 +17,8 @@ use uuid::Uuid;
 
 use super::{DAY, assert_matches_direct_count, forget, insert_sent, receipt, recorder, report};
 use crate::harness::execute;
-use crate::ledger::first;
-use crate::ops::harness::{Harness, notification, on_a_fresh_ledger};
+use crate::harness::ledger::first;
+use crate::harness::ledger::fresh::{Harness, notification, on_a_fresh_ledger};
 
 /// Creates a notification, or moves an existing one along a random legal transition.
 async fn random_change(h: &Harness, random: &mut fastrand::Rng, claims: &mut Vec<(Uuid, Uuid)>) {

@@ -10,8 +10,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
+use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Channel, Config, HttpClient, Proxy, Supports, World, wait_until};
-use crate::providers::fake::{Fake, Reply};
 
 const NUMBER: &str = "15550001234";
 const TEXT: &str = "code 918273";
@@ -93,7 +93,7 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
     let closed = nowhere.local_addr().expect("bound");
     drop(nowhere);
     let user = world.broker.prefix.replace('.', "");
-    crate::intake::broker::add_user(&world, &user, "AMQPMARK").await;
+    crate::harness::rabbitmqctl::add_user(&world, &user, "AMQPMARK").await;
     let channel = |name, address: SocketAddr| {
         let mut channel = Channel::new(name, AtMostOnce, Supports::Lookup).provider_at(address);
         channel.provider_extra = "auth = { bearer = \"BEARERMARK\" }\n".into();
@@ -245,5 +245,5 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
         }
         assert!(!text.contains("panicked"), "{text}");
     }
-    crate::intake::broker::delete_user(&user).await;
+    crate::harness::rabbitmqctl::delete_user(&user).await;
 }

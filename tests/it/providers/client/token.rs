@@ -10,9 +10,9 @@ use nuncio::provider::client::{Client, RequestFailure};
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use crate::harness::fake::{AcceptedMessage, Fake, FakeRequest, Fault, Reply, ServiceState};
 use crate::harness::wording::normalize;
 use crate::providers::account::{Account, accepted, json_fault};
-use crate::providers::fake::{AcceptedMessage, Fake, FakeRequest, Fault, Reply, ServiceState};
 
 const SETTINGS: &str = r#"
 kind = "http"

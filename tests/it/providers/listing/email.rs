@@ -4,8 +4,8 @@ use chrono::TimeDelta;
 use serde_json::{Value, json};
 
 use super::{REFERENCE, hour, list, summary, time};
+use crate::harness::fake::{FakeRequest, Reply, ServiceState};
 use crate::providers::account::Account;
-use crate::providers::fake::{FakeRequest, Reply, ServiceState};
 
 #[tokio::test]
 async fn resend_lists_the_whole_period_and_a_bounce_suppresses_nobody() {

@@ -7,8 +7,8 @@ use nuncio::provider::listing::PageQuery;
 use serde_json::{Value, json};
 
 use super::{REFERENCE, cost, hour, list, summary, time};
+use crate::harness::fake::{FakeRequest, Reply, ServiceState};
 use crate::providers::account::{Account, json_fault};
-use crate::providers::fake::{FakeRequest, Reply, ServiceState};
 
 const TWILIO: &str = "kind = \"twilio\"\naccount_sid = \"AC0123\"\nsecret = \"env:TOKEN\"";
 

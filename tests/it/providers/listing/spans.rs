@@ -10,8 +10,8 @@ use nuncio::time_zone::TimeZone;
 use serde_json::{Value, json};
 
 use super::{REFERENCE, hour, list, summary, time};
+use crate::harness::fake::{FakeRequest, Reply, ServiceState};
 use crate::providers::account::{Account, json_fault};
-use crate::providers::fake::{FakeRequest, Reply, ServiceState};
 
 /// `count` times, evenly spread over `period`.
 fn spread(period: &Range<DateTime<Utc>>, count: i32) -> Vec<DateTime<Utc>> {

@@ -159,7 +159,7 @@ async fn a_closed_window_delays_the_decision_and_its_hours_do_not_count() {
     campaign
         .assert_prints("status", &["Nothing: the send window is closed"])
         .await;
-    let groups = crate::ledger::open(&campaign.world, 1)
+    let groups = crate::harness::ledger::open(&campaign.world, 1)
         .doubt_groups(&[])
         .await
         .unwrap();

@@ -2,7 +2,8 @@
 
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 
-use super::{seed, wait_for_rows};
+use super::wait_for_rows;
+use crate::harness::ledger::backlog::seed;
 use crate::harness::twilio::{Twilio, TwilioAccount};
 use crate::harness::{Channel, Supports, World, wait_until};
 

@@ -3,7 +3,8 @@
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
 
-use super::{count, fail_log, logged, lookups, seed, seed_sent, wait_for_rows};
+use super::{count, fail_log, logged, lookups, seed_sent, wait_for_rows};
+use crate::harness::ledger::backlog::seed;
 use crate::harness::{Channel, Config, Supports, World, execute};
 
 fn config(world: &World, resolve_within: &str) -> Config {

@@ -3,7 +3,8 @@
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use serde_json::{Value, json};
 
-use super::{count, lookups, seed, seed_sent, wait_for_rows};
+use super::{count, lookups, seed_sent, wait_for_rows};
+use crate::harness::ledger::backlog::seed;
 use crate::harness::{Channel, Supports, World, execute};
 
 /// Moves the requests of all rows to the present, where the sandbox's records are.

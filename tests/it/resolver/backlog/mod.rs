@@ -10,34 +10,14 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::{Fault, Settings};
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
-use uuid::Uuid;
 
+use crate::harness::ledger::backlog::seed;
 use crate::harness::{Channel, HttpClient, Sandbox, Supports, World, execute, wait_until};
 
 /// A channel whose provider keeps a punctual log for a day, which can only be searched row by row.
 fn logged(mut channel: Channel) -> Channel {
     channel.retention = "24h".into();
     channel.without_listing().with_punctual_log()
-}
-
-/// Adds rows with the keys 1 to `rows` that have been in doubt for two hours.
-pub async fn seed(world: &World, channel: &str, rows: usize) -> Vec<Uuid> {
-    let ids: Vec<Uuid> = (1..=rows)
-        .map(|key| World::reference(channel, &key.to_string()))
-        .collect();
-    sqlx::query(
-        r#"insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
-            request_hash, owner, first_request_at, last_request_at, due_at, doubt_since, doubt_cause, doubt_generation)
-         select id, $1, n, '+' || 447900100000 + n, '{"text":"hello"}', t, 'sending', 1, 1, $1,
-            '', gen_random_uuid(), t, t, t + n * interval '1 ms', t, 'timeout', 1
-         from unnest($2::uuid[]) with ordinality u(id, n), (select now() - interval '2 hours') past(t)"#,
-    )
-    .bind(channel)
-    .bind(&ids)
-    .execute(&world.database.pool)
-    .await
-    .unwrap();
-    ids
 }
 
 /// As [`seed`], for messages that the provider has accepted.

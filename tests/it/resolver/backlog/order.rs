@@ -7,7 +7,8 @@ use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::Ledger;
 use nuncio::ledger::doubt::backlog::{BacklogSelection, ResolverStep, SelectedChannel};
 
-use super::{logged, seed, wait_for_rows};
+use super::{logged, wait_for_rows};
+use crate::harness::ledger::backlog::seed;
 use crate::harness::{Channel, Supports, World, execute};
 
 const HOUR: Duration = Duration::from_secs(3600);

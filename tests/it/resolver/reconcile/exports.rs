@@ -138,7 +138,7 @@ async fn extra_segments_lead_the_report_and_only_a_log_with_segments_clears_them
     assert!(lines[3].starts_with("Next step: "), "{lines:#?}");
     assert!(lines.contains(&"sms GB 2 0".to_owned()), "{lines:#?}");
 
-    let ledger = crate::ledger::open(&world, 1);
+    let ledger = crate::harness::ledger::open(&world, 1);
     let stored = ledger
         .reconciliation_findings("sms", None, 0, 9)
         .await

@@ -15,12 +15,12 @@ use nuncio::telemetry::metrics::Metrics;
 use serde_json::{Value, json};
 
 use super::{count, reconcile, send};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::record_outage;
+use crate::harness::receipts::receipt;
 use crate::harness::{
     Channel, Config, HttpClient, Sandbox, Supports, Worker, World, execute, recipient, wait_until,
 };
-use crate::ops::health::harness;
-use crate::ops::incidents::resend::record_outage;
-use crate::receipts::phases::receipt;
 
 /// A channel that resends once, after a second.
 fn codes(supports: Supports) -> Channel {
@@ -45,7 +45,7 @@ impl Shop {
             channel
         };
         let config = world.config().channel(channel);
-        let ledger = crate::ledger::open(&world, 1);
+        let ledger = crate::harness::ledger::open(&world, 1);
         Self {
             world,
             spare,
@@ -367,7 +367,7 @@ async fn a_delivery_resend_is_shown_counted_and_reconciled_at_both_providers() {
     );
 
     let (id, to) = (World::reference("sms", "k"), recipient("k"));
-    let console = crate::console::address(&mut worker).await;
+    let console = crate::harness::console::address(&mut worker).await;
     let get = async |url: String| HttpClient::new().get(&url).await;
     let failure = format!(
         "undelivered, error 30008 ({})",

@@ -199,7 +199,7 @@ async fn a_discrepancy_is_reported_until_a_complete_run_covers_its_time() {
 
     let world = World::new().await;
     let config = world.config().channel(sms());
-    let ledger = crate::ledger::open(&world, 1);
+    let ledger = crate::harness::ledger::open(&world, 1);
     ledger.migrate().await.unwrap();
     let now = Utc::now();
     let at = now - TimeDelta::hours(5);

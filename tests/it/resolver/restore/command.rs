@@ -6,9 +6,9 @@ use nuncio::domain::phase::Phase::{Parked, Queued};
 use serde_json::{Value, json};
 
 use super::{CHANNELS, config, dated, sends};
+use crate::harness::ledger::audit_entries;
 use crate::harness::wording::lines_with;
 use crate::harness::{Row, World, execute};
-use crate::ops::audit::audit_entries;
 
 /// As after restoring a disk snapshot, which leaves no trace in the ledger.
 #[tokio::test(flavor = "multi_thread")]

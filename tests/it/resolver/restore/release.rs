@@ -9,9 +9,9 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::{config, dated, make_due, schedule, sends};
+use crate::harness::ledger::audit_entries;
 use crate::harness::wording::transcript;
 use crate::harness::{Channel, Config, Supports, Worker, World, execute, recipient, wait_until};
-use crate::ops::audit::audit_entries;
 
 const GAP: [&str; 2] = ["--since", "1s"];
 

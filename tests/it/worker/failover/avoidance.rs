@@ -15,8 +15,8 @@ use super::refusals::{config, twilio};
 use super::resends::with_spare;
 use super::routes::{american, ledger, message, send};
 use super::routing::sent;
+use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Channel, Supports, World, execute, wait_until};
-use crate::providers::fake::{Fake, Reply};
 
 const END_WAIT: &str = "update failing_provider set record = jsonb_set(record, '{avoidance,trials_from}', to_jsonb(now()))";
 pub(super) const TEST_NOW: &str = "update failing_provider set record = jsonb_set(record, '{avoidance,next_test}', to_jsonb(now()))";

@@ -16,8 +16,8 @@ use super::requests::requests;
 use super::resends::{operate, with_spare};
 use super::routes::{american, ledger, message, send};
 use super::routing::sent;
+use crate::harness::receipts::receipt;
 use crate::harness::{Channel, Config, Publisher, Supports, Worker, World, execute, wait_until};
-use crate::receipts::phases::receipt;
 
 fn codes(policy: Policy, supports: Supports) -> Channel {
     Channel::new("sms", policy, supports).setting("latest_only = true\nexpires_after = \"1h\"")

@@ -15,10 +15,10 @@ use super::requests::requests;
 use super::resends::{operate, with_spare};
 use super::routes::{american, ledger, message, send};
 use super::routing::sent;
+use crate::harness::receipts::receipt;
 use crate::harness::{
     Channel, Config, Publisher, Sandbox, Supports, Worker, World, execute, wait_until,
 };
-use crate::receipts::phases::receipt;
 
 const ROLES: &str = "worker,resolver,receipts";
 

@@ -5,9 +5,9 @@ use nuncio::domain::policy::Policy::AtLeastOnce;
 
 use super::routes::{american, message, send};
 use super::schedule::wait_for_any;
+use crate::harness::receipts::receipts_url;
 use crate::harness::twilio::{SECRET, Twilio, TwilioAccount, signed_post};
 use crate::harness::{Channel, Supports, World, execute, reqwest_client, wait_until};
-use crate::receipts::postmark::receipts_url;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receipt_causes_its_resend_although_a_listing_read_the_failure_first() {

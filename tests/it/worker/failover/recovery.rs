@@ -15,8 +15,8 @@ use super::avoidance::TEST_NOW;
 use super::breaker::make_unavailable;
 use super::refusals::config;
 use super::routes::ledger;
+use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Channel, Row, Supports, World, body, execute, wait_until};
-use crate::providers::fake::{Fake, Reply};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

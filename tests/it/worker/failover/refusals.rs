@@ -10,9 +10,9 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::breaker::{keys, wait_for_breaker};
+use crate::harness::fake::{Fake, Reply};
 use crate::harness::wording::normalize;
 use crate::harness::{Channel, Config, Publisher, Row, Supports, World, body, wait_until};
-use crate::providers::fake::{Fake, Reply};
 
 /// A Twilio error code that the adapter does not know.
 const UNKNOWN: u32 = 99_999;

@@ -9,8 +9,8 @@ use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 use serde_json::json;
 
 use super::breaker::keys;
+use crate::harness::fake::{Fake, Fault, Reply};
 use crate::harness::{Channel, Config, Supports, World, wait_until};
-use crate::providers::fake::{Fake, Fault, Reply};
 
 /// A gateway that checks the account's credit before the idempotency key.
 async fn gateway(has_credit: Arc<AtomicBool>) -> Fake {

@@ -17,9 +17,9 @@ use uuid::Uuid;
 
 use super::resends::with_spare;
 use super::routes::ledger;
+use crate::harness::ledger::first;
+use crate::harness::receipts::receipt;
 use crate::harness::{Channel, Config, Row, Supports, World, wait_until};
-use crate::ledger::first;
-use crate::receipts::phases::receipt;
 
 pub(super) async fn requests(world: &World, key: &str) -> Vec<ProviderRequest> {
     let id = World::reference("sms", key);

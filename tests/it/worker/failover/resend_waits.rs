@@ -14,8 +14,8 @@ use super::requests::requests;
 use super::resends::operate;
 use super::routes::{american, ledger};
 use super::routing::sent;
+use crate::harness::receipts::receipts_url;
 use crate::harness::{HttpClient, World, execute, wait_until};
-use crate::receipts::postmark::receipts_url;
 
 impl Shop {
     async fn json(&self, command: &str) -> Value {

@@ -13,8 +13,8 @@ use serde_json::Value;
 use super::breaker::{always, keys};
 use super::routes::ledger;
 use super::routing::{audit, sent};
+use crate::harness::receipts::receipt;
 use crate::harness::{Channel, Config, Row, Sandbox, Supports, World, execute, wait_until};
-use crate::receipts::phases::receipt;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use super::breaker::always;
 use super::refusals::{config, twilio};
 use super::resends::{operate, with_spare};
+use crate::harness::fake::Fault;
+use crate::harness::receipts::receipt;
 use crate::harness::{Channel, Config, Publisher, Row, Supports, World, execute, wait_until};
 use crate::providers::account::json_fault;
-use crate::providers::fake::Fault;
-use crate::receipts::phases::receipt;
 
 /// Logged by each process that learns of a route to avoid.
 const AVOIDED: &str = "the channel prefers its other providers";

@@ -12,8 +12,8 @@ use serde_json::json;
 
 use super::breaker::always;
 use super::routes::ledger;
+use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Channel, Supports, World, execute, wait_until};
-use crate::providers::fake::{Fake, Reply};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -14,9 +14,9 @@ use super::refusals::{config, twilio};
 use super::requests::requests;
 use super::resends::operate;
 use super::routes::{american, at_least_once, ledger, message, send};
+use crate::harness::fake::{Fake, Reply};
+use crate::harness::receipts::receipt;
 use crate::harness::{World, execute, wait_until};
-use crate::providers::fake::{Fake, Reply};
-use crate::receipts::phases::receipt;
 
 const TRIAL_ACCOUNT: u32 = 21608;
 const NO_ROUTE: u32 = 21612;

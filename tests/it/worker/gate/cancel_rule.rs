@@ -6,8 +6,8 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{ANN, delivered, lock, lose_requests, message, run, wait_for_stale_facts};
+use crate::harness::rules::wait_for_count;
 use crate::harness::{Channel, Config, Supports, Worker, World};
-use crate::intake::rules::wait_for_count;
 
 const RULES: &str = "same_text_within = '10m'
 [[channels.sms.rules]]\nwhen = 'event.cancel is defined'\ncancel = true\nkey = '{{ event.cancel }}'

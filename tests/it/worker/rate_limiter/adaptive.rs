@@ -204,7 +204,7 @@ async fn the_backlog_fails_over_when_every_request_is_throttled() {
 #[tokio::test]
 async fn samples_add_up_and_one_process_adjusts_the_rate_until_it_is_forgotten() {
     let world = World::new().await;
-    let ledger: Ledger = crate::ledger::open(&world, 1);
+    let ledger: Ledger = crate::harness::ledger::open(&world, 1);
     let add = async |throttled, pause| {
         let sample = Sample {
             requests: 10,

@@ -60,7 +60,7 @@ async fn used(world: &World) -> i64 {
 #[tokio::test]
 async fn one_statement_decides_each_request_and_charges_only_those_that_pass() {
     let world = World::new().await;
-    let ledger = crate::ledger::open(&world, 2);
+    let ledger = crate::harness::ledger::open(&world, 2);
     let block =
         "insert into pause (part, name, paused_by, reason) values ('prefix', '+49', 'ben', 'test')";
     execute(&world, block).await;
@@ -104,7 +104,7 @@ async fn batches_in_any_order_stay_exact_beside_the_budget_statement_of_a_releas
     let (terms, budget) = (terms(3, 120), 120_i64);
 
     let new_worker = async |seed: u64| {
-        let ledger = crate::ledger::open(&world, 1);
+        let ledger = crate::harness::ledger::open(&world, 1);
         let mut requests: Vec<_> = recipients.iter().map(|to| (&**to, 1)).collect();
         let mut snapshots = Vec::new();
         for round in 0..3 {
@@ -135,7 +135,7 @@ async fn batches_in_any_order_stay_exact_beside_the_budget_statement_of_a_releas
 #[tokio::test]
 async fn a_charge_does_not_read_the_versions_that_an_open_snapshot_keeps() {
     let world = World::new().await;
-    let ledger = crate::ledger::open(&world, 1);
+    let ledger = crate::harness::ledger::open(&world, 1);
     pass(&ledger, &terms(1, 1), &[("ann@example.org", 1)]).await;
     let mut backup = world.database.session().await;
     let begin = "begin isolation level repeatable read; select from budget_usage";

@@ -151,7 +151,7 @@ async fn replays_of_uncharged_claims_stay_within_the_budget() {
 #[tokio::test]
 async fn a_stalled_worker_cannot_refund_a_charge_that_a_replay_relies_on() {
     let world = World::new().await;
-    let ledger = crate::ledger::open(&world, 1);
+    let ledger = crate::harness::ledger::open(&world, 1);
     let period = Duration::from_secs(86_400);
     let budget = Quota { limit: 1, period };
     let request = |sends, attempt| RequestId {

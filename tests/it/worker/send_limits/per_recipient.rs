@@ -80,7 +80,7 @@ async fn a_blocked_resend_ends_unconfirmed_and_counts_no_duplicate() {
     world.publisher(&config).await.json("sms", &first).await;
     world.wait_until_terminal(1).await;
     // In doubt for two hours, and to the same recipient.
-    crate::resolver::backlog::seed(&world, "sms", 1).await;
+    crate::harness::ledger::backlog::seed(&world, "sms", 1).await;
     let row = world.wait_for_row("settled", "sms", "1", |row| {
         !matches!(row.phase, Queued | Sending)
     });

@@ -1,5 +1,8 @@
 //! A fake HTTP service that records accepted messages and can inject faults.
 
+pub mod infobip;
+pub mod postmark;
+
 use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::net::Ipv4Addr;

@@ -22,8 +22,8 @@ use nuncio::ops::OpsError;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, PgPool};
 use uuid::Uuid;
 
-use crate::harness::{HasPool, execute_in};
 use crate::ledger::first;
+use crate::{HasPool, execute_in};
 
 /// Message content that no command may print unless asked to.
 pub const SECRET: &str = "code 918273";
