@@ -54,6 +54,7 @@ mod proxy;
 mod publisher;
 pub mod rabbitmqctl;
 pub mod receipts;
+pub mod releases;
 mod rows;
 pub mod rules;
 mod sandbox;

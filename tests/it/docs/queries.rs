@@ -6,8 +6,7 @@ use chrono::{DateTime, Utc};
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
-use crate::harness::{World, ledger};
-use crate::release;
+use crate::harness::{World, ledger, releases};
 
 const PAGE: &str = "docs/reference/queries.md";
 
@@ -50,7 +49,7 @@ fn send_latency(row: &Value) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_documented_query_agrees_with_the_cli() {
     let world = World::new().await;
-    release::FIRST.restore(&world).await;
+    releases::FIRST.restore(&world).await;
     let migrated = ledger::open(&world, 1).migrate().await;
     migrated.expect("the schema can be applied");
     let fetch = async |query: &str| -> Vec<Value> {
@@ -65,7 +64,7 @@ async fn each_documented_query_agrees_with_the_cli() {
         .await;
     assert_eq!(updated.expect("the update succeeds").rows_affected(), 2);
 
-    let config = release::FIRST.config(&world);
+    let config = releases::FIRST.config(&world);
     let list = async |command: &[&str]| -> Vec<Value> {
         let command = [command, &["list", "--json", "--limit", "1000"]].concat();
         let done = world.nuncio(&config, &command).await;

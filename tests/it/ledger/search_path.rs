@@ -4,8 +4,8 @@ use nuncio::ledger::Ledger;
 
 use super::privileges::sms;
 use super::{alter_database, findings, open, run_command};
+use crate::harness::releases::THIRD;
 use crate::harness::{PgBouncer, World, execute};
-use crate::release::THIRD;
 
 /// What `nuncio outbox install` does for a user called `nuncio`.
 const CREATE_USER_SCHEMA: &str = "create schema authorization current_user";

@@ -12,7 +12,7 @@ use sqlx::postgres::PgRow;
 use sqlx::{Connection as _, Row as _};
 use uuid::Uuid;
 
-use super::{
+use crate::harness::releases::{
     EIGHTH, ELEVENTH, FIFTH, FIRST, FOURTH, NINTH, RELEASES, SECOND, SEVENTH, SIXTH, TENTH, THIRD,
 };
 use crate::harness::{HttpClient, World, wait_until};

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use sqlx::{AssertSqlSafe, Column as _, Either, Executor as _, PgConnection, SqlSafeStr as _};
 use sqlx::{Statement as _, TypeInfo as _};
 
-use super::{RELEASES, Release, SEVENTH};
 use crate::harness::World;
+use crate::harness::releases::{RELEASES, Release, SEVENTH};
 
 /// The schema's columns and write constraints, one per line: kind, table or type, and details.
 const SHAPE: &str = "

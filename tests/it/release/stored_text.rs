@@ -5,8 +5,8 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::stored_text as text;
 use uuid::Uuid;
 
-use super::SEVENTH;
 use crate::harness::World;
+use crate::harness::releases::SEVENTH;
 
 fn bounce_line() -> String {
     let bounce = Receipt {

@@ -19,8 +19,8 @@ use nuncio::telemetry::metrics::{
 };
 use serde_json::Value;
 
-use super::{EIGHTH, ELEVENTH, NINTH, RELEASES, SEVENTH, SIXTH, TENTH};
 use crate::harness::World;
+use crate::harness::releases::{EIGHTH, ELEVENTH, NINTH, RELEASES, SEVENTH, SIXTH, TENTH};
 
 /// The `surface.txt` lines of one kind, from all releases.
 fn lines(kind: &str) -> BTreeSet<String> {

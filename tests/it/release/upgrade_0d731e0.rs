@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
 use serde_json::{Value, json};
 
-use super::SECOND;
 use super::ledger::{entries, message};
 use super::surface::{assert_described, assert_present, fields};
 use super::upgraded::Receiver;
+use crate::harness::releases::SECOND;
 use crate::harness::{HttpClient, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]

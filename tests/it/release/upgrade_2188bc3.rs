@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase;
 
-use super::TENTH;
 use super::upgrade_4d73411::{run, start};
 use super::upgrade_25dd1e2::{
     assert_api_and_incident_keep_fields, assert_init_file_keeps_policies, report,
 };
 use super::upgraded::lines;
+use crate::harness::releases::TENTH;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_row_is_kept_and_the_order_in_doubt_is_resent_but_not_the_cancelled_order() {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::surface::{assert_described, assert_present, fields};
 use super::upgrade_4d73411::{assert_incident_is_posted, call, run, start};
 use super::upgraded::{Upgraded, lines};
-use super::{NINTH, Release};
+use crate::harness::releases::{NINTH, Release};
 
 pub(super) async fn report(upgraded: &Upgraded, id: u32) -> Value {
     let event = json!({ "id": id, "owners": ["ann@example.org", null, "bob@example.org"] });

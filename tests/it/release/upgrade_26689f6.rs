@@ -2,8 +2,8 @@
 
 use mailparse::{MailHeaderMap as _, ParsedMail};
 
-use super::FIFTH;
 use super::upgraded::Upgraded;
+use crate::harness::releases::FIFTH;
 use crate::harness::{HttpClient, Mailpit, SmtpClient};
 
 /// The files in `tests/inputs/smtp` that the release received.

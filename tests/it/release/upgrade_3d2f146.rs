@@ -4,16 +4,12 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase;
 
-use super::ELEVENTH;
 use super::upgrade_4d73411::{run, start};
 use super::upgrade_25dd1e2::{
     assert_api_and_incident_keep_fields, assert_init_file_keeps_policies, report,
 };
 use super::upgraded::lines;
-
-/// Two reminders have failed, but one of them was cancelled afterwards.
-pub(super) const RESEND_FAILED: &str =
-    "resolve --channel paced --phase failed --resend --expect 1 --yes --by ann --reason repaired";
+use crate::harness::releases::{ELEVENTH, RESEND_FAILED};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_row_is_kept_and_the_refused_reminder_is_resent_but_not_the_cancelled_reminder() {

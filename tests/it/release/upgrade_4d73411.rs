@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::surface::{assert_described, assert_present, field_paths, fields};
 use super::upgraded::{Receiver, Upgraded, lines};
-use super::{EIGHTH, Release};
+use crate::harness::releases::{EIGHTH, Release};
 use crate::harness::{Config, World, wait_until};
 
 /// Starts with a receiver for both gateways, events and alerts.

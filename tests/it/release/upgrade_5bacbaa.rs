@@ -5,9 +5,9 @@ use nuncio::domain::phase::Phase::{Sent, Suppressed};
 use reqwest::Method;
 use serde_json::json;
 
-use super::THIRD;
 use super::upgraded::{Upgraded, url};
 use crate::harness::HttpClient;
+use crate::harness::releases::THIRD;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn phases_are_kept_and_erased_messages_still_detect_duplicates_and_conflicts() {

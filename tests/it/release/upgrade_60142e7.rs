@@ -3,7 +3,7 @@
 use nuncio::domain::phase::Phase::{Sent, Suppressed};
 
 use super::upgraded::Upgraded;
-use super::{FIFTH, FOURTH};
+use crate::harness::releases::{FIFTH, FOURTH};
 use crate::harness::{HttpClient, Mailpit, SmtpClient, World};
 
 const RECIPIENTS: [&str; 3] = ["ann@example.org", "bob@example.org", "cat@example.org"];

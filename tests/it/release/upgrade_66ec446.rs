@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use mailparse::MailHeaderMap as _;
 
-use super::SIXTH;
 use super::surface::{assert_present, fields};
 use super::upgraded::{Receiver, Upgraded};
+use crate::harness::releases::SIXTH;
 use crate::harness::{HttpClient, Mailpit, SmtpClient};
 
 #[tokio::test(flavor = "multi_thread")]

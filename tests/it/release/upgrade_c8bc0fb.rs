@@ -3,9 +3,9 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::SEVENTH;
 use super::surface::{assert_present, field_paths};
 use super::upgraded::{Receiver, Upgraded, lines, url};
+use crate::harness::releases::SEVENTH;
 use crate::harness::{HttpClient, wait_until};
 
 /// Starts with a receiver for both gateways, events and alerts, and with a rule that also takes `settled`.

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::surface::{assert_described, assert_present, fields};
-use super::{FIFTH, FOURTH, Release, SEVENTH, SIXTH, THIRD};
+use crate::harness::releases::{FIFTH, FOURTH, Release, SEVENTH, SIXTH, THIRD};
 use crate::harness::{Config, HttpClient, Worker, World, wait_until};
 
 /// The current program, running on a release's ledger.
@@ -132,20 +132,6 @@ pub async fn url(worker: &mut Worker, listener: &str) -> String {
         .wait_for_log(&format!("listening for {listener}"))
         .await;
     format!("http://{}", line.split_once("address=").unwrap().1.trim())
-}
-
-impl Release {
-    /// Compares the rows that have a recipient with `rows.txt`.
-    pub async fn assert_same_phases(&self, world: &World) {
-        let rows = world.rows().await;
-        let phases: BTreeSet<_> = rows
-            .iter()
-            .filter(|row| !row.recipient.is_empty())
-            .map(|row| format!("{}|{}|{}", row.channel, row.key, row.phase))
-            .collect();
-        let released = self.read("rows.txt");
-        assert_eq!(phases, released.lines().map(str::to_owned).collect());
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,8 +20,8 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use tokio::net::TcpListener;
 
 use self::search::Dump;
+use crate::harness::releases::{SECOND, THIRD};
 use crate::harness::{Channel, Config, Supports, Worker, World, execute, wait_until};
-use crate::release::{SECOND, THIRD};
 
 /// Without digits, so that it becomes part of a refusal's signature.
 const SECRET: &str = "qzxwvkjmqzpt";

@@ -7,9 +7,8 @@ use sqlx::AssertSqlSafe;
 
 use super::{DAY, assert_matches_direct_count, insert_sent, report};
 use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
-use crate::harness::ledger::open;
+use crate::harness::ledger::{open, prune};
 use crate::harness::{World, execute};
-use crate::ops::prune;
 
 const UNDELIVERED: &str = "update entry set delivery = 'undelivered', delivery_at = now()";
 
@@ -112,7 +111,7 @@ async fn statistics_follow_the_ledger_through_restores() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_ledger_is_backfilled_and_its_worker_needs_no_new_privileges() {
     let world = World::new().await;
-    crate::release::FIRST.restore(&world).await;
+    crate::harness::releases::FIRST.restore(&world).await;
     let role = format!("{}_old", world.database.url.path().trim_start_matches('/'));
     let pool = sqlx::PgPool::connect(world.database.url.as_str())
         .await
