@@ -250,7 +250,7 @@ groups:
 
       # ---- one rule for each finding -------------------------------------------------------------
 
-      # The rest is generated: NUNCIO_UPDATE_DOCS=1 scripts/test --test it -- docs::generated
+      # The rest is generated: NUNCIO_UPDATE_DOCS=1 scripts/test -- docs::generated
 
       - alert: NuncioDatabaseMisconfigured
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="second_ledger"}) > 0

@@ -12,7 +12,7 @@ use regex::Regex;
 
 use crate::harness::manual::page;
 
-const REGENERATE: &str = "NUNCIO_UPDATE_DOCS=1 scripts/test --test it -- docs::generated";
+const REGENERATE: &str = "NUNCIO_UPDATE_DOCS=1 scripts/test -- docs::generated";
 
 /// Compares, or with `NUNCIO_UPDATE_DOCS` replaces, what follows a page's handwritten introduction.
 fn assert_current(path: &str, generated: &str) {

@@ -1,4 +1,6 @@
-//! Tests of the real programs on a real Postgres and a real RabbitMQ. `scripts/test` runs them.
+//! Tests of what operators use: the commands, the console, the manual, the development server and the demo.
+//!
+//! Most need a real Postgres and a real RabbitMQ. `scripts/test --test operations` runs them.
 
 #![expect(
     clippy::unwrap_used,
@@ -10,17 +12,8 @@ mod cli;
 mod console;
 mod dev;
 mod docs;
-mod events;
-mod fuzz;
-mod intake;
-mod ledger;
 mod ops;
-mod providers;
-mod receipts;
-mod release;
-mod resolver;
 mod simulation;
-mod worker;
 
 use nuncio_harness as harness;
 

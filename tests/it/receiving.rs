@@ -1,0 +1,18 @@
+//! Tests of what nuncio receives: messages, receipts and malformed input, and of the events with which it reports back.
+//!
+//! Most need a real Postgres and a real RabbitMQ. `scripts/test --test receiving` runs them.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a panic is how a test fails"
+)]
+
+mod events;
+mod fuzz;
+mod intake;
+mod receipts;
+
+use nuncio_harness as harness;
+
+harness::register_paths!();

@@ -1,0 +1,17 @@
+//! Tests of the ledger, and of its recovery from a crash, a restore or an upgrade.
+//!
+//! Most need a real Postgres and a real RabbitMQ. `scripts/test --test recovery` runs them.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a panic is how a test fails"
+)]
+
+mod ledger;
+mod release;
+mod resolver;
+
+use nuncio_harness as harness;
+
+harness::register_paths!();

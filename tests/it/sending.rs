@@ -1,0 +1,16 @@
+//! Tests of sending: the worker, and the adapter of each provider.
+//!
+//! Most need a real Postgres and a real RabbitMQ. `scripts/test --test sending` runs them.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a panic is how a test fails"
+)]
+
+mod providers;
+mod worker;
+
+use nuncio_harness as harness;
+
+harness::register_paths!();
