@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::exit::{CONTRADICTED, COULD_NOT_RUN, DONE, NOT_CHANGED};
 use super::terminal::{Confirmation, Terminal};
-use crate::check::account::{self, AccountReport, TestMessage, Verdict};
+use crate::check::account::{self, AccountReport, AssumptionVerdict, TestMessage};
 use crate::config::Config;
 use crate::duration;
 use crate::ledger::Ledger;
@@ -72,11 +72,13 @@ pub(super) async fn run(
         terminal.print(&sanitize_lines(&render(&report)))?;
     }
     let mut all = report.providers.iter().flat_map(|it| &it.assumptions);
-    Ok(match all.any(|it| it.result == Verdict::Contradicted) {
-        true => CONTRADICTED,
-        false if report.ok => DONE,
-        false => COULD_NOT_RUN,
-    })
+    Ok(
+        match all.any(|it| it.result == AssumptionVerdict::Contradicted) {
+            true => CONTRADICTED,
+            false if report.ok => DONE,
+            false => COULD_NOT_RUN,
+        },
+    )
 }
 
 fn describe_plan(messages: &[TestMessage<'_>]) -> String {
@@ -100,9 +102,9 @@ fn render(report: &AccountReport) -> String {
         let _ = writeln!(text, "provider {} ({})", provider.name, provider.kind);
         for it in &provider.assumptions {
             let result = match it.result {
-                Verdict::Confirmed => "confirmed",
-                Verdict::Contradicted => "contradicted",
-                Verdict::Inconclusive | Verdict::NotApplicable => "not tested",
+                AssumptionVerdict::Confirmed => "confirmed",
+                AssumptionVerdict::Contradicted => "contradicted",
+                AssumptionVerdict::Inconclusive | AssumptionVerdict::NotApplicable => "not tested",
             };
             let _ = writeln!(
                 text,
@@ -113,7 +115,7 @@ fn render(report: &AccountReport) -> String {
             if !it.quote.is_empty() {
                 let _ = writeln!(text, "{:16}error: {}", "", it.quote);
             }
-            if it.result == Verdict::Contradicted {
+            if it.result == AssumptionVerdict::Contradicted {
                 let remedy = match it.settings.is_empty() {
                     true => {
                         "no setting changes this: the adapter is wrong. Please report it".into()

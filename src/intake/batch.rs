@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::decode::Rejection;
 use super::persist::Writer;
-use super::place::{Candidate, ChannelState, Placement, place};
+use super::place::{ChannelState, Placement, PlacementFacts, place};
 use super::prepare::{Prepared, PreparedMessage, prepare, quarantined};
 use super::progress::WaitingCaller;
 use super::raw::RawMessage;
@@ -267,7 +267,7 @@ impl Ingester {
 /// The messages of a batch that are in memory together, each with its index in the batch.
 #[derive(Default)]
 struct Slice {
-    singles: Vec<(Candidate, (usize, PreparedMessage))>,
+    singles: Vec<(PlacementFacts, (usize, PreparedMessage))>,
     with_copies: Vec<(usize, copies::PreparedCopies)>,
     rejected: Vec<(usize, IngestResult)>,
     dropped: HashMap<usize, Vec<DroppedRecipient>>,
@@ -297,7 +297,7 @@ impl Slice {
             match prepared {
                 Ok(Prepared::One(message)) => slice
                     .singles
-                    .push((Candidate::of(&message), (index, message))),
+                    .push((PlacementFacts::of(&message), (index, message))),
                 Ok(Prepared::Copies(message)) => slice.with_copies.push((index, *message)),
                 Err(rejection) => {
                     if rejection.is_skip() {
@@ -316,7 +316,7 @@ impl Slice {
 async fn claim_singles(
     writer: &Writer<'_>,
     channel: ChannelState,
-    messages: Vec<(Candidate, (usize, PreparedMessage))>,
+    messages: Vec<(PlacementFacts, (usize, PreparedMessage))>,
     mut slots: Option<&mut Slots>,
 ) -> Option<Vec<(usize, IngestResult)>> {
     let (lane, mut results) = (writer.lane, Vec::with_capacity(messages.len()));

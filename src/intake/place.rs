@@ -21,7 +21,7 @@ pub(super) struct ChannelState {
 
 /// What placement depends on in a message.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Candidate {
+pub(super) struct PlacementFacts {
     provider: usize,
     has_attachments: bool,
     /// It has a `send_at`, or is itself a `reschedule`.
@@ -29,7 +29,7 @@ pub(super) struct Candidate {
     occurred_at: Option<DateTime<Utc>>,
 }
 
-impl Candidate {
+impl PlacementFacts {
     pub(super) fn of(message: &PreparedMessage) -> Self {
         let times = message.times.as_ref();
         Self {
@@ -69,7 +69,7 @@ pub(super) enum Placement {
 /// Groups messages by placement, those to send first. Each group keeps the order of arrival.
 pub(super) fn place<T>(
     channel: ChannelState,
-    messages: Vec<(Candidate, T)>,
+    messages: Vec<(PlacementFacts, T)>,
 ) -> Vec<(Placement, Vec<T>)> {
     let mut groups: Vec<(Placement, Vec<T>)> = Vec::new();
     for (candidate, message) in messages {
@@ -94,14 +94,14 @@ mod tests {
         latest_only_at: None,
     };
 
-    fn to(provider: usize) -> Candidate {
-        Candidate {
+    fn to(provider: usize) -> PlacementFacts {
+        PlacementFacts {
             provider,
-            ..Candidate::default()
+            ..PlacementFacts::default()
         }
     }
 
-    fn placed(channel: ChannelState, messages: &[Candidate]) -> Vec<(Placement, Vec<usize>)> {
+    fn placed(channel: ChannelState, messages: &[PlacementFacts]) -> Vec<(Placement, Vec<usize>)> {
         place(channel, messages.iter().copied().zip(0..).collect())
     }
 
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn messages_with_attachments_are_queued() {
-        let large = Candidate {
+        let large = PlacementFacts {
             has_attachments: true,
             ..to(0)
         };
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn with_latest_only_a_message_from_a_backlog_is_queued() {
         let now = DateTime::UNIX_EPOCH;
-        let aged = |seconds| Candidate {
+        let aged = |seconds| PlacementFacts {
             occurred_at: Some(now - TimeDelta::seconds(seconds)),
             ..to(0)
         };
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn scheduled_messages_are_queued_only_while_catching_up() {
-        let scheduled = Candidate {
+        let scheduled = PlacementFacts {
             is_scheduled: true,
             ..to(0)
         };

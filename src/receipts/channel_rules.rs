@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::record::ReceiptRecorder;
 use crate::config::Channel;
 use crate::domain::evidence::receipt::{Delivery, FailureCause, ReceiptScope};
-use crate::domain::send::choice::{Candidate, Candidates};
+use crate::domain::send::choice::{Candidates, ProviderCandidate};
 use crate::ledger::LedgerError;
 use crate::ledger::receipt::{IncomingReceipt, MessageRouting};
 
@@ -75,10 +75,10 @@ impl Rule {
 
 /// Only SMS providers report an account's limits in receipts, and each of them can carry any text.
 fn is_stand_in(channel: &Channel, index: usize, row: &MessageRouting) -> bool {
-    let candidates = channel.providers.iter().map(|provider| Candidate {
+    let candidates = channel.providers.iter().map(|provider| ProviderCandidate {
         serves: provider.serves_region_of(&row.recipient),
         has_refused: row.refused_by.iter().any(|name| **name == *provider.name),
-        ..Candidate::HEALTHY
+        ..ProviderCandidate::HEALTHY
     });
     Candidates(&Vec::from_iter(candidates)).is_stand_in(index)
 }

@@ -6,7 +6,7 @@ use super::lane::Lane;
 use crate::domain::message::notification::Notification;
 use crate::domain::send::avoidance::{is_risky_probe, trial_delay};
 use crate::domain::send::breaker::Availability;
-use crate::domain::send::choice::{Candidate, Candidates, Choice};
+use crate::domain::send::choice::{Candidates, Choice, ProviderCandidate};
 use crate::ledger::transition::due::{DueRow, ProbeOrder};
 
 /// Where a channel's next claims go.
@@ -63,9 +63,9 @@ impl Lane {
 
     /// The channel's providers for this notification, or for any. Omits refusals and trials.
     #[must_use]
-    pub fn candidates(&self, notification: Option<&Notification>) -> Vec<Candidate> {
+    pub fn candidates(&self, notification: Option<&Notification>) -> Vec<ProviderCandidate> {
         let each = self.channel.providers.iter();
-        each.map(|provider| Candidate {
+        each.map(|provider| ProviderCandidate {
             availability: self
                 .breakers
                 .availability_for(&self.channel, provider, notification)
@@ -76,7 +76,7 @@ impl Lane {
     }
 
     /// The channel's providers for a claimed row.
-    pub(super) fn candidates_for(&self, row: &DueRow) -> Vec<Candidate> {
+    pub(super) fn candidates_for(&self, row: &DueRow) -> Vec<ProviderCandidate> {
         let mut candidates = self.candidates(Some(&row.notification));
         for (candidate, provider) in candidates.iter_mut().zip(&self.channel.providers) {
             candidate.has_refused = row.is_refused_by(&provider.name);
@@ -134,7 +134,9 @@ impl Lane {
     }
 
     pub(super) fn has_responding_provider(&self) -> bool {
-        self.candidates(None).iter().any(Candidate::responds)
+        self.candidates(None)
+            .iter()
+            .any(ProviderCandidate::responds)
     }
 
     /// The avoided providers before the one `in_use` that this channel may try with one message now.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use nuncio::domain::evidence::log_record::LogRecord;
 use nuncio::domain::evidence::receipt::FailureCause;
-use nuncio::domain::send::choice::{Candidate, Candidates};
+use nuncio::domain::send::choice::{Candidates, ProviderCandidate};
 use nuncio::domain::send::outcome::{Blame, Doubt, LookupResult, NotSent, Outcome};
 
 use crate::scenario::{
@@ -251,7 +251,7 @@ impl Provider {
             }
         }
         if scenario.has_limited_spare
-            && Candidates(&[Candidate::HEALTHY; 2]).is_stand_in(flight.at.into())
+            && Candidates(&[ProviderCandidate::HEALTHY; 2]).is_stand_in(flight.at.into())
         {
             let observed = if scenario.mutated(Mutation::AccountLimitIsFinal) {
                 Observed::Refused

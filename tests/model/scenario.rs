@@ -10,7 +10,7 @@ use nuncio::domain::evidence::controls::AbsenceTrust;
 use nuncio::domain::policy::Policy;
 use nuncio::domain::send::avoidance::TRIAL_PENALTY;
 use nuncio::domain::send::breaker::Availability;
-use nuncio::domain::send::choice::Candidate;
+use nuncio::domain::send::choice::ProviderCandidate;
 use nuncio::domain::send::resends::{ResendTimes, Resends};
 use nuncio::domain::send::schedule::Schedule;
 
@@ -318,17 +318,17 @@ impl Scenario {
     }
 
     /// The possible states of the channel's providers, each with its cost in faults.
-    pub fn candidates(&self) -> &'static [(&'static [Candidate], u8)] {
-        const UP: Candidate = Candidate::HEALTHY;
-        const DOWN: Candidate = Candidate {
+    pub fn candidates(&self) -> &'static [(&'static [ProviderCandidate], u8)] {
+        const UP: ProviderCandidate = ProviderCandidate::HEALTHY;
+        const DOWN: ProviderCandidate = ProviderCandidate {
             availability: Availability::Unavailable,
             ..UP
         };
-        const AVOIDED: Candidate = Candidate {
+        const AVOIDED: ProviderCandidate = ProviderCandidate {
             penalty: TRIAL_PENALTY + 1,
             ..UP
         };
-        const ON_TRIAL: Candidate = Candidate {
+        const ON_TRIAL: ProviderCandidate = ProviderCandidate {
             penalty: TRIAL_PENALTY,
             is_trial_due: true,
             ..UP

@@ -6,7 +6,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
 use nuncio::domain::send::attribution::Attribution;
 use nuncio::domain::send::breaker::Availability;
-use nuncio::domain::send::choice::{Binding, Candidate, Candidates};
+use nuncio::domain::send::choice::{Binding, Candidates, ProviderCandidate};
 use nuncio::domain::send::outcome::{Doubt, NotSent, Outcome};
 use nuncio::domain::send::route::Resend;
 use nuncio::domain::send::settle::Attempt;
@@ -100,7 +100,7 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
 fn claim_due(
     steps: &mut Steps<'_>,
     index: usize,
-    providers: &[Candidate],
+    providers: &[ProviderCandidate],
     faults: u8,
     is_released: bool,
 ) {

@@ -15,7 +15,7 @@ pub(crate) enum Assumption {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Verdict {
+pub(crate) enum AssumptionVerdict {
     Confirmed,
     Contradicted,
     /// The evidence does not decide it.
@@ -30,7 +30,7 @@ pub(crate) enum Verdict {
 #[derive(Debug, Serialize)]
 pub(crate) struct Assessment {
     pub assumption: Assumption,
-    pub result: Verdict,
+    pub result: AssumptionVerdict,
     /// The evidence and the remedy, in nuncio's own words only.
     pub detail: String,
     /// The configuration keys to change. Empty for a contradiction if the adapter itself is wrong.
@@ -56,15 +56,15 @@ impl Assumption {
     }
 
     pub(super) fn not_applicable(self, why: &str) -> Assessment {
-        self.is(Verdict::NotApplicable, why)
+        self.is(AssumptionVerdict::NotApplicable, why)
     }
 
     pub(super) fn unidentifiable(self) -> Assessment {
         let why = "the response has no message id, so the message cannot be told from others";
-        self.is(Verdict::Inconclusive, why)
+        self.is(AssumptionVerdict::Inconclusive, why)
     }
 
-    pub(super) fn is(self, result: Verdict, detail: impl Into<String>) -> Assessment {
+    pub(super) fn is(self, result: AssumptionVerdict, detail: impl Into<String>) -> Assessment {
         Assessment {
             assumption: self,
             result,
@@ -83,7 +83,7 @@ impl Assumption {
     ) -> Assessment {
         Assessment {
             settings,
-            ..self.is(Verdict::Contradicted, detail)
+            ..self.is(AssumptionVerdict::Contradicted, detail)
         }
     }
 }

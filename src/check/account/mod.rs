@@ -22,7 +22,7 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::assessment::{Assessment, Verdict};
+pub(crate) use self::assessment::{Assessment, AssumptionVerdict};
 pub(crate) use self::message::TestMessage;
 use self::probe::Probe;
 use self::watch::Watcher;
@@ -104,7 +104,12 @@ pub(crate) async fn run(
     let (providers, (), ()) = tokio::join!(probing, serving, watcher.show_progress(&done));
     let mut all = providers.iter().flat_map(|it| &it.assumptions);
     AccountReport {
-        ok: all.all(|it| matches!(it.result, Verdict::Confirmed | Verdict::NotApplicable)),
+        ok: all.all(|it| {
+            matches!(
+                it.result,
+                AssumptionVerdict::Confirmed | AssumptionVerdict::NotApplicable
+            )
+        }),
         version: env!("NUNCIO_VERSION"),
         providers,
     }

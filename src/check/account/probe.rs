@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::assessment::{Assessment, Assumption, Verdict};
+use super::assessment::{Assessment, Assumption, AssumptionVerdict};
 use super::message::TestMessage;
 use super::verdict::{Copies, Judge, TOO_MANY_RECORDS};
 use super::watch::{MAX_INTERVAL, Observation, Polled, Watcher};
@@ -119,7 +119,7 @@ impl Probe<'_> {
                 let by_response = assess(Copies::NoLog);
                 // By recipient, a second record may be any other message.
                 let in_log = in_log.filter(|_| capability.look_up.proves_absence());
-                if by_response.result == Verdict::Contradicted {
+                if by_response.result == AssumptionVerdict::Contradicted {
                     by_response
                 } else if let Some(lag) = in_log {
                     assess(
@@ -245,7 +245,7 @@ impl Probe<'_> {
                 let seen = seen.await;
                 let mut assessment = self.judge().in_log(Assumption::Log, &seen);
                 if let Err(LookupFailure { text, .. }) = before
-                    && assessment.result == Verdict::Confirmed
+                    && assessment.result == AssumptionVerdict::Confirmed
                 {
                     assessment = Judge::unproven_absence(assessment, text);
                 }

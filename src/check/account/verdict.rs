@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::assessment::{Assessment, Assumption, Verdict};
+use super::assessment::{Assessment, Assumption, AssumptionVerdict};
 use super::watch::Observation;
 use crate::domain::evidence::capability::{Dedupe, ReceiptSupport};
 use crate::domain::evidence::receipt::Delivery;
@@ -49,7 +49,7 @@ impl Judge<'_> {
             Some((Delivery::Delivered, _)) => {}
             Some(_) | None => detail += ". No delivery was reported, so check that it arrived",
         }
-        Assumption::Accepted.is(Verdict::Confirmed, detail)
+        Assumption::Accepted.is(AssumptionVerdict::Confirmed, detail)
     }
 
     fn rejected(&self, summary: &str) -> Assessment {
@@ -78,11 +78,15 @@ impl Judge<'_> {
                 ..
             } => Accepted.contradicted(summary, self.keys(&["send.answers"], &[])),
             Outcome::NotSent { .. } | Outcome::Unknown { .. } => {
-                Accepted.is(Verdict::Inconclusive, summary)
+                Accepted.is(AssumptionVerdict::Inconclusive, summary)
             }
         };
-        let rest = [Log, Listing, RepeatedKey, Receipt]
-            .map(|it| it.is(Verdict::Inconclusive, "it needs an accepted message"));
+        let rest = [Log, Listing, RepeatedKey, Receipt].map(|it| {
+            it.is(
+                AssumptionVerdict::Inconclusive,
+                "it needs an accepted message",
+            )
+        });
         let first = Assessment { quote, ..first };
         [first].into_iter().chain(rest).collect()
     }
@@ -95,7 +99,7 @@ impl Judge<'_> {
     /// The log has the message, but the lookup before it was sent failed with `error`.
     pub(super) fn unproven_absence(found: Assessment, error: &str) -> Assessment {
         Assessment {
-            result: Verdict::Inconclusive,
+            result: AssumptionVerdict::Inconclusive,
             detail: found.detail
                 + ". The lookup before it was sent failed, instead of finding nothing",
             quote: error.to_owned(),
@@ -121,15 +125,15 @@ impl Judge<'_> {
         };
         let mut assessment = by_time(assumption, seen, "`settle`");
         let is_unreadable = seen.error.as_ref().is_some_and(|it| it != TOO_MANY_RECORDS);
-        if is_unreadable && assessment.result != Verdict::Contradicted {
-            assessment.result = Verdict::Contradicted;
+        if is_unreadable && assessment.result != AssumptionVerdict::Contradicted {
+            assessment.result = AssumptionVerdict::Contradicted;
             assessment.detail =
                 "the log cannot be read. Check that the credentials may read it".into();
             assessment.settings = scope;
-        } else if assessment.result == Verdict::Contradicted && seen.found_at.is_some() {
+        } else if assessment.result == AssumptionVerdict::Contradicted && seen.found_at.is_some() {
             assessment.detail += ". Raise `settle` well above that";
             assessment.settings = settle;
-        } else if assessment.result == Verdict::Contradicted {
+        } else if assessment.result == AssumptionVerdict::Contradicted {
             assessment.detail += ". Check that the account, domain or stream that is searched is the one that sends. \
                 A longer --wait shows whether the log is only late";
             assessment.settings = [scope, settle].concat();
@@ -149,30 +153,30 @@ impl Judge<'_> {
         if let Some(delivery) = seen.entries.first() {
             // Such receipts settle no doubt, so nothing depends on their delay.
             if self.receipts == ReceiptSupport::ById {
-                assessment.result = Verdict::Confirmed;
+                assessment.result = AssumptionVerdict::Confirmed;
                 assessment.detail = "found by the provider's id".into();
             }
             assessment.detail += &format!(". It reports `{delivery}`");
-            if assessment.result == Verdict::Contradicted {
+            if assessment.result == AssumptionVerdict::Contradicted {
                 assessment.settings = self.keys(&["receipts.within"], &[]);
             }
         } else if lacks_reference {
-            assessment.result = Verdict::Contradicted;
+            assessment.result = AssumptionVerdict::Contradicted;
             assessment.detail =
                 "a receipt arrived without nuncio's reference, so it could not settle a doubt"
                     .into();
             assessment.settings = self.keys(&["receipts.reference"], &[]);
         } else if let Some(reason @ ("ledger" | "unanswered")) = rejected {
-            assessment.result = Verdict::Inconclusive;
+            assessment.result = AssumptionVerdict::Inconclusive;
             assessment.detail = format!("nuncio could not process a receipt (`{reason}`)");
         } else if let Some(reason) = rejected {
-            assessment.result = Verdict::Contradicted;
+            assessment.result = AssumptionVerdict::Contradicted;
             assessment.detail = format!(
                 "requests to the webhook were rejected as `{reason}`. Check the secret, and that the provider calls \
                  exactly the configured URL"
             );
             assessment.settings = vec![receipts, "receipts.url".into()];
-        } else if assessment.result == Verdict::Contradicted {
+        } else if assessment.result == AssumptionVerdict::Contradicted {
             assessment.detail += ". Check the webhook at the provider, and that its URL reaches nuncio. If workers \
                 received it, their `nuncio_receipts_refused_total` shows a wrong secret";
             assessment.settings = vec!["receipts.url".into(), receipts];
@@ -231,7 +235,7 @@ impl Judge<'_> {
                 let detail = format!("the repeat got no decision: {summary}");
                 return Assessment {
                     quote,
-                    ..it.is(Verdict::Inconclusive, detail)
+                    ..it.is(AssumptionVerdict::Inconclusive, detail)
                 };
             }
         };
@@ -246,22 +250,22 @@ impl Judge<'_> {
         let response_agrees = already || first_id.and(id).is_some_and(is_distinctive);
         match copies {
             Copies::Ids(ids) if response_agrees || ids.iter().any(|id| is_distinctive(id)) => {
-                it.is(Verdict::Confirmed, "the log has one message, `settle` after the repeat")
+                it.is(AssumptionVerdict::Confirmed, "the log has one message, `settle` after the repeat")
             }
             Copies::Ids(_) if self.repeats_ids => it.is(
-                Verdict::Confirmed,
+                AssumptionVerdict::Confirmed,
                 "the log has one message, `settle` after the repeat. Both requests were accepted, so check that only one arrived",
             ),
             Copies::NoLog if response_agrees => it.is(
-                Verdict::Confirmed,
+                AssumptionVerdict::Confirmed,
                 "the response shows that the key was recognized. No log has the message, so check that only one arrived",
             ),
             Copies::Unknown => it.is(
-                Verdict::Inconclusive,
+                AssumptionVerdict::Inconclusive,
                 "the log was not read `settle` after the repeat, when a second copy would be in it",
             ),
             Copies::Ids(_) | Copies::NoLog => it.is(
-                Verdict::Inconclusive,
+                AssumptionVerdict::Inconclusive,
                 "neither the response nor a log can tell a second message from the first",
             ),
         }
@@ -285,12 +289,12 @@ fn by_time(assumption: Assumption, seen: &Observation, limit_name: &str) -> Asse
     let seconds = |age: Duration| (age.as_secs_f64() * 10.0).ceil() / 10.0;
     let limit = format!("{limit_name} is {}", format_duration(seen.limit));
     let result = match seen.found_at {
-        _ if seen.missing_at >= Some(seen.limit) => Verdict::Contradicted,
-        Some(age) if age <= seen.limit => Verdict::Confirmed,
-        Some(_) | None => Verdict::Inconclusive,
+        _ if seen.missing_at >= Some(seen.limit) => AssumptionVerdict::Contradicted,
+        Some(age) if age <= seen.limit => AssumptionVerdict::Confirmed,
+        Some(_) | None => AssumptionVerdict::Inconclusive,
     };
     let detail = match (seen.found_at.map(seconds), seen.missing_at.map(seconds)) {
-        (Some(age), _) if result == Verdict::Inconclusive => {
+        (Some(age), _) if result == AssumptionVerdict::Inconclusive => {
             format!("found after {age} s, and {limit}: it may have been late")
         }
         (Some(age), _) => format!("found after {age} s; {limit}"),
@@ -340,8 +344,8 @@ mod tests {
     #[test]
     fn a_listing_that_is_too_long_does_not_contradict_the_credentials() {
         for (error, expected) in [
-            (TOO_MANY_RECORDS, Verdict::Inconclusive),
-            ("HTTP 403", Verdict::Contradicted),
+            (TOO_MANY_RECORDS, AssumptionVerdict::Inconclusive),
+            ("HTTP 403", AssumptionVerdict::Contradicted),
         ] {
             let seen = Observation {
                 error: Some(error.into()),
@@ -362,10 +366,10 @@ mod tests {
             error: None,
         };
         for (receipts, expected) in [
-            (ReceiptSupport::ById, Verdict::Confirmed),
+            (ReceiptSupport::ById, AssumptionVerdict::Confirmed),
             (
                 ReceiptSupport::ByReference { within },
-                Verdict::Contradicted,
+                AssumptionVerdict::Contradicted,
             ),
         ] {
             let judge = Judge {
@@ -379,9 +383,9 @@ mod tests {
     #[test]
     fn a_receipt_that_nuncio_could_not_process_does_not_contradict_the_secret() {
         for (reason, expected) in [
-            ("forged", Verdict::Contradicted),
-            ("ledger", Verdict::Inconclusive),
-            ("unanswered", Verdict::Inconclusive),
+            ("forged", AssumptionVerdict::Contradicted),
+            ("ledger", AssumptionVerdict::Inconclusive),
+            ("unanswered", AssumptionVerdict::Inconclusive),
         ] {
             let assessment = judge().receipt(&Observation::default(), false, Some(reason));
             assert_eq!(assessment.result, expected, "{reason}");
@@ -391,13 +395,13 @@ mod tests {
     #[test]
     fn only_a_poll_on_the_right_side_of_the_limit_decides() {
         for (missing_at, found_at, expected) in [
-            (None, Some(10), Verdict::Confirmed),
-            (Some(9), Some(11), Verdict::Inconclusive),
-            (None, Some(11), Verdict::Inconclusive),
-            (Some(9), None, Verdict::Inconclusive),
-            (None, None, Verdict::Inconclusive),
-            (Some(10), Some(11), Verdict::Contradicted),
-            (Some(10), None, Verdict::Contradicted),
+            (None, Some(10), AssumptionVerdict::Confirmed),
+            (Some(9), Some(11), AssumptionVerdict::Inconclusive),
+            (None, Some(11), AssumptionVerdict::Inconclusive),
+            (Some(9), None, AssumptionVerdict::Inconclusive),
+            (None, None, AssumptionVerdict::Inconclusive),
+            (Some(10), Some(11), AssumptionVerdict::Contradicted),
+            (Some(10), None, AssumptionVerdict::Contradicted),
         ] {
             let seen = Observation {
                 limit: Duration::from_secs(10),
@@ -415,7 +419,7 @@ mod tests {
 
     #[test]
     fn a_repeat_is_confirmed_only_by_evidence_that_a_second_message_would_change() {
-        use Verdict::{Confirmed, Contradicted, Inconclusive};
+        use AssumptionVerdict::{Confirmed, Contradicted, Inconclusive};
         let window = Duration::from_secs(60);
         let (replay, client_id) = (Dedupe::Replay { window }, Dedupe::ClientId { window });
         let log = |id: &str| Copies::Ids(vec![id.to_owned()]);

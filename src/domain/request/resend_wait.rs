@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use super::{RequestOutcome, Requests};
 use crate::domain::gate::quota::Quota;
 use crate::domain::send::breaker::Availability;
-use crate::domain::send::choice::Candidate;
+use crate::domain::send::choice::ProviderCandidate;
 use crate::domain::send::outcome::{NotSent, Outcome, codes};
 
 /// How long a resend waits in all.
@@ -66,7 +66,7 @@ pub const fn usable_budget(budget: Quota) -> Quota {
 ///
 /// `hold` is [`NotSent::Paused`] or [`NotSent::Throttled`] for a provider that is unavailable but not failing.
 pub fn spares(
-    candidates: &[Candidate],
+    candidates: &[ProviderCandidate],
     hold: impl Fn(usize) -> Option<NotSent>,
 ) -> Result<Vec<usize>, Outcome> {
     let mut spares: Vec<usize> = (0..candidates.len()).collect();

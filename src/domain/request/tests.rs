@@ -13,7 +13,7 @@ use crate::domain::gate::quota::Quota;
 use crate::domain::message::identity::{GENERATIONS, of_generation};
 use crate::domain::phase::Phase;
 use crate::domain::send::breaker::Availability;
-use crate::domain::send::choice::Candidate;
+use crate::domain::send::choice::ProviderCandidate;
 use crate::domain::send::outcome::{Doubt, NotSent, Outcome};
 use crate::domain::send::settle::Source;
 
@@ -274,12 +274,12 @@ fn undelivered_reaches_the_row_with_the_resends_own_failure_and_queues_no_other(
 
 #[test]
 fn a_resend_takes_a_healthy_spare_and_waits_while_there_may_be_one() {
-    let healthy = Candidate::HEALTHY;
-    let own = Candidate {
+    let healthy = ProviderCandidate::HEALTHY;
+    let own = ProviderCandidate {
         has_refused: true,
         ..healthy
     };
-    let with = |availability| Candidate {
+    let with = |availability| ProviderCandidate {
         availability,
         ..healthy
     };
@@ -294,14 +294,14 @@ fn a_resend_takes_a_healthy_spare_and_waits_while_there_may_be_one() {
     for (spare, expected) in [
         (with(Availability::Unavailable), NotSent::NoRoute),
         (
-            Candidate {
+            ProviderCandidate {
                 penalty: 1,
                 ..healthy
             },
             NotSent::NoRoute,
         ),
         (
-            Candidate {
+            ProviderCandidate {
                 serves: false,
                 ..healthy
             },

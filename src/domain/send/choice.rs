@@ -14,11 +14,11 @@ use crate::domain::change::Change;
 
 /// A channel's providers at one moment, in failover order. All results are indexes into it.
 #[derive(Clone, Copy, Debug)]
-pub struct Candidates<'a>(pub &'a [Candidate]);
+pub struct Candidates<'a>(pub &'a [ProviderCandidate]);
 
 /// One provider, as it is for one notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Candidate {
+pub struct ProviderCandidate {
     pub availability: Availability,
     /// How strongly it or its route is avoided: see [`route::prefer`].
     pub penalty: u32,
@@ -29,6 +29,9 @@ pub struct Candidate {
     /// It is avoided, and the channel may try it with one message now.
     pub is_trial_due: bool,
 }
+
+#[deprecated = "renamed to `ProviderCandidate`"]
+pub type Candidate = ProviderCandidate;
 
 /// What binds a claimed row to a provider.
 #[derive(Clone, Copy, Debug, Default)]
@@ -164,7 +167,7 @@ impl Candidates<'_> {
     }
 
     /// Whether a row at an unavailable provider needs a backoff, because the channel keeps claiming for providers that
-    /// the row cannot use. `channel_responds`: one of them [responds](Candidate::responds) for other notifications.
+    /// the row cannot use. `channel_responds`: one of them [responds](ProviderCandidate::responds) for other notifications.
     #[must_use]
     pub fn must_back_off(self, attempt: Attempt, resend: Resend, channel_responds: bool) -> bool {
         if attempt.in_doubt {
@@ -267,7 +270,7 @@ impl Candidates<'_> {
 
     /// The availabilities, with the providers that do not serve it as unavailable.
     fn usable(self) -> Vec<Availability> {
-        let usable = |one: &Candidate| {
+        let usable = |one: &ProviderCandidate| {
             if one.serves {
                 one.availability
             } else {
@@ -284,7 +287,7 @@ impl Candidates<'_> {
     }
 }
 
-impl Candidate {
+impl ProviderCandidate {
     /// A provider that nothing speaks against.
     pub const HEALTHY: Self = Self {
         availability: Availability::Available,

@@ -2,26 +2,26 @@
 
 use super::*;
 
-const UP: Candidate = Candidate::HEALTHY;
-const DOWN: Candidate = Candidate {
+const UP: ProviderCandidate = ProviderCandidate::HEALTHY;
+const DOWN: ProviderCandidate = ProviderCandidate {
     availability: Availability::Unavailable,
     ..UP
 };
-const PROBE: Candidate = Candidate {
+const PROBE: ProviderCandidate = ProviderCandidate {
     availability: Availability::ProbeDue,
     ..UP
 };
-const AVOIDED: Candidate = Candidate { penalty: 2, ..UP };
-const TRIAL: Candidate = Candidate {
+const AVOIDED: ProviderCandidate = ProviderCandidate { penalty: 2, ..UP };
+const TRIAL: ProviderCandidate = ProviderCandidate {
     penalty: TRIAL_PENALTY,
     is_trial_due: true,
     ..UP
 };
-const FOREIGN: Candidate = Candidate {
+const FOREIGN: ProviderCandidate = ProviderCandidate {
     serves: false,
     ..UP
 };
-const REFUSED: Candidate = Candidate {
+const REFUSED: ProviderCandidate = ProviderCandidate {
     has_refused: true,
     ..UP
 };
@@ -41,12 +41,12 @@ const PINNED: Resend = Resend {
     ..FAILED
 };
 
-fn claim(providers: &[Candidate], row: Binding, has_trial: bool) -> usize {
+fn claim(providers: &[ProviderCandidate], row: Binding, has_trial: bool) -> usize {
     let choice = Candidates(providers).for_claim(row);
     choice.alternatives(has_trial).next().unwrap_or(choice.own)
 }
 
-fn attempt(providers: &[Candidate], provider: usize, in_doubt: bool) -> Attempt {
+fn attempt(providers: &[ProviderCandidate], provider: usize, in_doubt: bool) -> Attempt {
     Attempt {
         number: 1,
         sends: 1,
@@ -57,7 +57,12 @@ fn attempt(providers: &[Candidate], provider: usize, in_doubt: bool) -> Attempt 
     }
 }
 
-fn fail(providers: &[Candidate], at: usize, resend: Option<Resend>, cause: NotSent) -> Change {
+fn fail(
+    providers: &[ProviderCandidate],
+    at: usize,
+    resend: Option<Resend>,
+    cause: NotSent,
+) -> Change {
     Candidates(providers).after_attempt(
         attempt(providers, at, resend.is_some()),
         resend.unwrap_or_default(),
@@ -198,7 +203,7 @@ fn a_row_backs_off_only_while_its_channel_claims_for_providers_that_it_cannot_us
         let backs_off = Candidates(&providers).must_back_off(
             attempt(&providers, 0, resend.is_some()),
             resend.unwrap_or_default(),
-            providers.iter().any(Candidate::responds),
+            providers.iter().any(ProviderCandidate::responds),
         );
         assert_eq!(backs_off, expected, "{providers:?} {resend:?}");
     }

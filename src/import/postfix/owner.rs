@@ -33,16 +33,19 @@ pub(crate) enum Owner {
 }
 
 /// A notification, and its application's Message-ID.
-type Candidate<'a> = (&'a ComparedRow, Option<&'a str>);
+type OwnerCandidate<'a> = (&'a ComparedRow, Option<&'a str>);
 
 pub(crate) struct RelayMatcher<'a> {
-    by_recipient: HashMap<String, Vec<Candidate<'a>>>,
-    by_message_id: HashMap<&'a str, Vec<Candidate<'a>>>,
+    by_recipient: HashMap<String, Vec<OwnerCandidate<'a>>>,
+    by_message_id: HashMap<&'a str, Vec<OwnerCandidate<'a>>>,
     tolerance: TimeDelta,
 }
 
 impl<'a> RelayMatcher<'a> {
-    pub(crate) fn new(rows: impl Iterator<Item = Candidate<'a>>, tolerance: TimeDelta) -> Self {
+    pub(crate) fn new(
+        rows: impl Iterator<Item = OwnerCandidate<'a>>,
+        tolerance: TimeDelta,
+    ) -> Self {
         let (mut by_recipient, mut by_message_id) = (HashMap::new(), HashMap::new());
         for candidate @ (row, message_id) in rows.filter(|(row, _)| row.last_request_at.is_some()) {
             let to = normalize_recipient(&row.recipient);
@@ -63,7 +66,7 @@ impl<'a> RelayMatcher<'a> {
         let partial_id = email
             .message_id
             .take_if(|id| id.starts_with('<') && !id.contains('>'));
-        let all: Vec<Candidate<'a>>;
+        let all: Vec<OwnerCandidate<'a>>;
         let candidates = match email.to {
             Some(to) => self.by_recipient.get(to),
             None if partial_id.is_some() => {
@@ -72,7 +75,7 @@ impl<'a> RelayMatcher<'a> {
             }
             None => email.message_id.and_then(|id| self.by_message_id.get(id)),
         };
-        let could_be = |(row, message_id): &&Candidate<'_>| {
+        let could_be = |(row, message_id): &&OwnerCandidate<'_>| {
             let is_in = |(first, last): (DateTime<Utc>, DateTime<Utc>)| {
                 (first - self.tolerance..=last + self.tolerance).contains(&email.at)
             };
@@ -88,7 +91,8 @@ impl<'a> RelayMatcher<'a> {
         if let Some((row, _)) = near.iter().find(|(row, _)| has_queue_id(row)) {
             return Owner::Certain(row.id);
         }
-        let has_message_id = |(_, id): &&Candidate<'_>| id.is_some() && *id == email.message_id;
+        let has_message_id =
+            |(_, id): &&OwnerCandidate<'_>| id.is_some() && *id == email.message_id;
         let mut same = candidates
             .into_iter()
             .flatten()

@@ -14,7 +14,7 @@ use super::verdicts::{
 };
 use super::{ExportLine, ExportStatus, Period, ProofFile};
 use crate::domain::evidence::matching::{
-    Candidate, MatchRules, Ownership, Pairing, UnnamedRecord, by_recipient,
+    MatchCandidate, MatchRules, Ownership, Pairing, UnnamedRecord, by_recipient,
 };
 use crate::domain::request::ProviderRequest;
 use crate::ledger::query::row::Row;
@@ -143,7 +143,7 @@ fn candidates<'a>(
     rows: &'a [Row],
     others: &'a LedgerContext,
     named: &BTreeMap<Uuid, ExportedMessage<'_>>,
-) -> (Vec<Uuid>, Vec<Candidate<'a>>) {
+) -> (Vec<Uuid>, Vec<MatchCandidate<'a>>) {
     let (mut ids, mut all) = (Vec::new(), Vec::new());
     let mut add = |to: &'a str, id: Uuid, is_in_doubt, requests: Period| {
         let due = others.compared.get(&id).map(|row| row.due);
@@ -151,7 +151,7 @@ fn candidates<'a>(
             return;
         };
         ids.push(id);
-        all.push(Candidate {
+        all.push(MatchCandidate {
             to,
             text: others.texts.get(&id).map(String::as_str),
             period,

@@ -30,7 +30,7 @@ pub struct IdleChannel {
 
 /// A message that may have a setback.
 #[derive(Clone, Debug, Default)]
-struct Candidate {
+struct SetbackCandidate {
     channel: String,
     person: i64,
     at: DateTime<Utc>,
@@ -116,12 +116,12 @@ impl Ledger {
         &self,
         idle: &[IdleChannel],
         queues: &[&str],
-    ) -> Result<Vec<Candidate>, LedgerError> {
+    ) -> Result<Vec<SetbackCandidate>, LedgerError> {
         let Some(until) = idle.first().map(|it| it.until) else {
             return Ok(Vec::new());
         };
         let query = named_query!(
-            "read the setbacks of idle channels" as Candidate,
+            "read the setbacks of idle channels" as SetbackCandidate,
             {
                 "channels": "text[]" = &Vec::from_iter(idle.iter().map(|it| it.channel.clone())),
                 "queues": "text[]" = queues as &[&str],
@@ -215,7 +215,7 @@ impl Ledger {
     }
 }
 
-impl Candidate {
+impl SetbackCandidate {
     /// `None` if it was stopped on purpose. [`classify_suppressed`] takes the two settings.
     fn into_setback(self, has_lossy_limits: bool, ignores_suppression: bool) -> Option<Setback> {
         let name = self.reason.as_deref().unwrap_or(&self.state);
@@ -333,13 +333,13 @@ mod tests {
         ] {
             let [state, reason, doubt_cause, failure, last_text] =
                 fields.map(|it| (!it.is_empty()).then(|| it.to_owned()));
-            let candidate = Candidate {
+            let candidate = SetbackCandidate {
                 state: state.unwrap(),
                 reason,
                 doubt_cause,
                 failure,
                 last_text,
-                ..Candidate::default()
+                ..SetbackCandidate::default()
             };
             let reason = candidate.into_setback(true, false).map(|it| it.reason);
             assert_eq!(

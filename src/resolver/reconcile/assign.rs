@@ -9,8 +9,8 @@ use super::scope::Scope;
 use super::{relay, requests};
 use crate::domain::evidence::log_record::RecordMeaning;
 use crate::domain::evidence::matching::{
-    Candidate, MatchGroup, MatchRules, Ownership, Pairing, Period, RecipientMatches, SenderMatch,
-    Senders, by_recipient, identify,
+    MatchCandidate, MatchGroup, MatchRules, Ownership, Pairing, Period, RecipientMatches,
+    SenderMatch, Senders, by_recipient, identify,
 };
 use crate::domain::evidence::reconciliation::LimitationReason;
 use crate::domain::message::identity::generation_of;
@@ -300,7 +300,7 @@ impl<'p> Assignment<'p> {
         let records = Vec::from_iter(records.iter().map(|record| record.as_unnamed()));
         let candidates = slots.iter().map(|slot| {
             let row = self.rows[slot.row].row;
-            Candidate {
+            MatchCandidate {
                 to: &row.recipient,
                 text: row.text.as_deref(),
                 period: slot.period,

@@ -36,7 +36,7 @@ use crate::domain::event::Destination;
 use crate::domain::message::notification::Notification;
 use crate::domain::recipient::destination::in_range;
 use crate::domain::send::breaker::{Availability, HealthSignal, TripCause, health_signal};
-use crate::domain::send::choice::Candidate;
+use crate::domain::send::choice::ProviderCandidate;
 use crate::domain::send::outcome::{NotSent, Outcome, label};
 use crate::domain::send::schedule::Schedule;
 use crate::domain::stored_text::{RUN_DETAIL, response_status};
@@ -105,12 +105,16 @@ impl Breakers {
 
     /// A provider as it is now for this notification, or for any. Omits refusals and trials.
     #[must_use]
-    pub fn candidate(&self, provider: &Provider, notification: Option<&Notification>) -> Candidate {
-        Candidate {
+    pub fn candidate(
+        &self,
+        provider: &Provider,
+        notification: Option<&Notification>,
+    ) -> ProviderCandidate {
+        ProviderCandidate {
             availability: self.availability(provider).0,
             penalty: self.penalty(provider, notification),
             serves: notification.is_none_or(|it| provider.serves(it)),
-            ..Candidate::HEALTHY
+            ..ProviderCandidate::HEALTHY
         }
     }
 

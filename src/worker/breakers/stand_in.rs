@@ -3,7 +3,7 @@
 use super::Breakers;
 use crate::domain::recipient::destination;
 use crate::domain::send::attribution::Hint;
-use crate::domain::send::choice::{Candidate, Candidates};
+use crate::domain::send::choice::{Candidates, ProviderCandidate};
 use crate::domain::send::outcome::{Outcome, describe};
 use crate::domain::send::route::CountryRoute;
 use crate::ledger::LedgerError;
@@ -85,10 +85,10 @@ fn is_stand_in(gate: &Gate<'_>, provider: &Provider, refused_by: &[String]) -> b
     };
     let earlier: Vec<_> = channel.providers[..index]
         .iter()
-        .map(|other| Candidate {
+        .map(|other| ProviderCandidate {
             serves: other.serves(notification) && can_render(other),
             has_refused: refused_by.iter().any(|name| **name == *other.name),
-            ..Candidate::HEALTHY
+            ..ProviderCandidate::HEALTHY
         })
         .collect();
     Candidates(&earlier).is_stand_in(index)

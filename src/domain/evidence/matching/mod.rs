@@ -19,10 +19,13 @@ use uuid::Uuid;
 
 pub use self::due::DueTimes;
 pub use self::likeness::Likeness;
-pub use self::recipient::{Candidate, MatchGroup, RecipientMatches, by_recipient};
+pub use self::recipient::{MatchCandidate, MatchGroup, RecipientMatches, by_recipient};
 pub use self::rules::{MatchRules, Ownership, SenderMatch, Senders, UnnamedRecord};
 pub use self::text::plain;
 use crate::domain::message::identity::notification_of;
+
+#[deprecated = "renamed to `MatchCandidate`"]
+pub type Candidate<'a> = MatchCandidate<'a>;
 
 /// How far a provider's clock may be from the database's.
 pub const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::seconds(60);

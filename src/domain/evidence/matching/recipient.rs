@@ -9,7 +9,7 @@ use super::{MatchRules, Ownership, Period, SenderMatch, UnnamedRecord};
 
 /// A notification that a record may belong to.
 #[derive(Clone, Copy, Debug)]
-pub struct Candidate<'a> {
+pub struct MatchCandidate<'a> {
     pub to: &'a str,
     /// The text or subject.
     pub text: Option<&'a str>,
@@ -51,7 +51,7 @@ type Prepared = (usize, Option<ComparableText>);
 #[must_use]
 pub fn by_recipient(
     records: &[UnnamedRecord<'_>],
-    candidates: &[Candidate<'_>],
+    candidates: &[MatchCandidate<'_>],
     mut rules: MatchRules,
 ) -> RecipientMatches {
     let prepared = prepare(records, candidates);
@@ -163,7 +163,7 @@ fn closest_text<'c>(
 fn is_proof(
     rules: &MatchRules,
     records: &[UnnamedRecord<'_>],
-    candidates: &[Candidate<'_>],
+    candidates: &[MatchCandidate<'_>],
 ) -> bool {
     let periods = candidates.iter().map(|it| it.period);
     let period = periods
@@ -185,7 +185,7 @@ fn is_proof(
 /// The candidates of the records' recipients, each list sorted by time.
 fn prepare(
     records: &[UnnamedRecord<'_>],
-    candidates: &[Candidate<'_>],
+    candidates: &[MatchCandidate<'_>],
 ) -> HashMap<String, Vec<Prepared>> {
     let recipients = records.iter().map(|one| (one.to.to_owned(), Vec::new()));
     let mut prepared: HashMap<String, Vec<Prepared>> = recipients.collect();

@@ -72,13 +72,13 @@ struct SampledRequest {
     poll_at: Option<DateTime<Utc>>,
     /// Its age at the last poll without a final receipt. A receipt's own time does not show that it arrived late.
     silent_for: TimeDelta,
-    verdict: Verdict,
+    verdict: SampleState,
     has_failed: bool,
     is_rescued: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-enum Verdict {
+enum SampleState {
     /// The ledger does not have the acceptance yet.
     #[default]
     Unrecorded,
@@ -135,10 +135,10 @@ impl RouteSample {
                     None => {}
                 }
             }
-            is_next &= request.verdict != Verdict::Open;
-            if is_next && let Verdict::Ready(verdict) = &request.verdict {
+            is_next &= request.verdict != SampleState::Open;
+            if is_next && let SampleState::Ready(verdict) = &request.verdict {
                 events.push(verdict.clone());
-                request.verdict = Verdict::Reported;
+                request.verdict = SampleState::Reported;
             }
             observations.extend(events.into_iter().map(|event| Observation {
                 accepted_at: request.accepted_at,
@@ -147,7 +147,7 @@ impl RouteSample {
             }));
         }
         self.0
-            .retain(|it| it.poll_at.is_some() || matches!(it.verdict, Verdict::Ready(_)));
+            .retain(|it| it.poll_at.is_some() || matches!(it.verdict, SampleState::Ready(_)));
         observations
     }
 }
@@ -165,21 +165,21 @@ impl SampledRequest {
         let blames_route = progress.delivery == Some(Delivery::Undelivered)
             && progress.cause.is_some_and(FailureCause::allows_resend);
         let mut events = Vec::new();
-        if matches!(self.verdict, Verdict::Unrecorded | Verdict::Open) {
+        if matches!(self.verdict, SampleState::Unrecorded | SampleState::Open) {
             let reported_at = progress.delivery_at.filter(|_| is_final).unwrap_or(now);
             let latency = (reported_at - self.accepted_at)
                 .min(age)
                 .max(self.silent_for);
             self.verdict = if progress.delivery.is_some_and(Delivery::is_failure) {
-                Verdict::Ready(RouteEvent::Failed { blames_route })
+                SampleState::Ready(RouteEvent::Failed { blames_route })
             } else if latency > PROMPT {
-                Verdict::Ready(RouteEvent::Late)
+                SampleState::Ready(RouteEvent::Late)
             } else if is_final {
                 events.push(RouteEvent::Reached);
-                Verdict::Ready(RouteEvent::Prompt(latency.to_std().unwrap_or_default()))
+                SampleState::Ready(RouteEvent::Prompt(latency.to_std().unwrap_or_default()))
             } else {
                 self.silent_for = age;
-                Verdict::Open
+                SampleState::Open
             };
         } else if blames_route && !self.has_failed {
             events.push(RouteEvent::FailedLater);
