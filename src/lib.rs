@@ -65,7 +65,7 @@
 //!
 //! A module may import only those listed after it. A test enforces this.
 //!
-//! - commands: [`cli`], [`dev`], [`simulation`], [`app`], [`check`], [`preview`]
+//! - commands: [`cli`], [`jobs`], [`dev`], [`simulation`], [`app`], [`check`], [`preview`]
 //! - roles: [`submission`], [`api`], [`console`], [`outbox`], [`ops`], [`resolver`], [`import`], [`events`], [`broker`], [`intake`], [`worker`], [`receipts`]
 //! - infrastructure: [`http`], [`telemetry`], [`ledger`]
 //! - configuration: [`config`], [`rules`], [`provider`], [`section`], [`output`]
@@ -89,6 +89,8 @@ pub mod events;
 pub mod http;
 pub mod import;
 pub mod intake;
+#[path = "../jobs/mod.rs"]
+pub mod jobs;
 #[cfg(test)]
 mod layers_tests;
 pub mod ledger;

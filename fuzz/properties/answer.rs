@@ -12,7 +12,7 @@ use nuncio::domain::message::identity::notification_id;
 use nuncio::domain::message::notification::{Content, Kind, Notification};
 use nuncio::domain::send::outcome::{LookupResult, Outcome};
 use nuncio::provider::client::MAX_RESPONSE_BYTES;
-use nuncio::provider::{LookupQuery, LookupStep, Message, Response};
+use nuncio::provider::{LookupQuery, LookupStep, Response};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// The recipient of every message.
@@ -114,7 +114,7 @@ pub(super) fn lookup_query<'q>(
 ) -> LookupQuery<'q> {
     let from = DateTime::<Utc>::UNIX_EPOCH + TimeDelta::days(20_000);
     LookupQuery {
-        message: Message::new(channel, notification, 1),
+        message: channel.message(notification, 1),
         from,
         until: from + TimeDelta::seconds(10),
     }

@@ -10,7 +10,6 @@ use nuncio::domain::recipient::mailbox::{address, breaks_header, mailbox};
 use nuncio::domain::recipient::phone;
 use nuncio::intake::decode::{MAX_BODY_BYTES, MAX_NAME_BYTES, Rejection, decode};
 use nuncio::intake::envelope::Envelope;
-use nuncio::provider::Message;
 use serde_json::json;
 
 use super::{channel, line, text};
@@ -178,7 +177,7 @@ fn assert_round_trips(channel: &Channel, read: &Notification) {
 /// A redelivery, a retry and a replay render the bytes of the first request.
 fn assert_stable_request(channel: &Channel, read: &Notification) {
     let render = || {
-        let message = Message::new(channel, read, 1);
+        let message = channel.message(read, 1);
         let request = channel.providers[0].adapter.request(&message);
         request.map(|request| request.hash())
     };

@@ -14,7 +14,7 @@ use crate::provider::client::Client;
 use crate::provider::credentials::{
     AccountStatus, CredentialsError, CredentialsFault, CredentialsTest,
 };
-use crate::provider::{LookupQuery, Message, Provider, log};
+use crate::provider::{LookupQuery, Provider, log};
 
 /// Tests each provider's credentials, and looks up a message that cannot exist.
 pub(super) async fn test(config: &Config, report: &mut CheckReport) {
@@ -111,7 +111,7 @@ async fn look_up(channel: &Channel, provider: &Provider, client: &Client) -> Res
         seq: None,
     };
     let lookup = LookupQuery {
-        message: Message::new(channel, &notification, 1),
+        message: channel.message(&notification, 1),
         from: Utc::now(),
         until: Utc::now(),
     };

@@ -47,6 +47,7 @@ use crate::app::{self, Role};
 use crate::cli::terminal::Terminal;
 use crate::config::{self, Config, ConfigErrors, Loader, Needs, Outline};
 use crate::dev::DevArgs;
+use crate::jobs::{prune, reconcile};
 use crate::ledger::Ledger;
 use crate::ops::{self, OpsError};
 use crate::output::terminal::{print_result, print_stderr, sanitize_lines};
@@ -58,10 +59,8 @@ use crate::telemetry;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use tokio_util::sync::CancellationToken;
 
-#[path = "../../jobs/mod.rs"]
-pub mod jobs;
-
-use jobs::{prune, reconcile};
+/// The former path of [`crate::jobs`].
+pub use crate::jobs;
 
 const DEFAULT_CONFIG: &str = "nuncio.toml";
 

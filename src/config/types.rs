@@ -332,6 +332,23 @@ impl ChannelSettings {
 }
 
 impl Channel {
+    /// Builds the message for one generation of a notification.
+    #[must_use]
+    pub fn message<'a>(&'a self, notification: &'a Notification, generation: u32) -> Message<'a> {
+        Message {
+            send_key: notification.send_key(generation),
+            kind: self.kind,
+            to: &notification.to,
+            content: &notification.content,
+            default_from: self.from.as_deref(),
+            expires_at: notification.expires_at,
+            auto_submitted: false,
+            untracked: !self.tracking,
+            overrides: &self.overrides,
+            validity: None,
+        }
+    }
+
     /// Whether it is set to [resend undelivered messages](crate::domain::request::delivery_resend), and can.
     #[must_use]
     pub fn has_delivery_resends(&self) -> bool {
@@ -397,26 +414,6 @@ impl Channel {
     #[must_use]
     pub fn smtputf8(&self) -> bool {
         self.providers.iter().all(|provider| provider.smtputf8)
-    }
-}
-
-impl<'a> Message<'a> {
-    /// Builds the message for one generation of a notification. Defined here because `provider` does not depend on
-    /// `config`.
-    #[must_use]
-    pub fn new(channel: &'a Channel, notification: &'a Notification, generation: u32) -> Self {
-        Self {
-            send_key: notification.send_key(generation),
-            kind: channel.kind,
-            to: &notification.to,
-            content: &notification.content,
-            default_from: channel.from.as_deref(),
-            expires_at: notification.expires_at,
-            auto_submitted: false,
-            untracked: !channel.tracking,
-            overrides: &channel.overrides,
-            validity: None,
-        }
     }
 }
 

@@ -270,7 +270,7 @@ impl Console {
         overdue: &[OverdueRow],
     ) -> Result<Vec<minijinja::Value>, ConsoleError> {
         let rows = rows.iter().map(|row| {
-            let is_orphan = self.names.missing_for(row) == Some(MissingConfig::Channel);
+            let is_orphan = row.missing_config(&self.names) == Some(MissingConfig::Channel);
             (
                 row,
                 is_orphan.then_some(OverdueCause::NotConfigured),

@@ -31,7 +31,7 @@ pub(super) struct Sandboxes {
 }
 
 struct RunningSandbox {
-    control: Arc<EmbeddedSandbox>,
+    control: Arc<SandboxControl>,
     send_url: Url,
     adapter: Arc<dyn Adapter>,
 }
@@ -140,16 +140,19 @@ impl Sandboxes {
             }
         })?;
         Ok(RunningSandbox {
-            control: Arc::new(control),
+            control: Arc::new(SandboxControl(control)),
             send_url: format!("http://{address}/send").parse()?,
             adapter: provider.adapter,
         })
     }
 }
 
-impl ProviderControl for EmbeddedSandbox {
+/// Connects the buttons of the inbox to a sandbox.
+struct SandboxControl(EmbeddedSandbox);
+
+impl ProviderControl for SandboxControl {
     fn fault(&self) -> SimulatedFault {
-        let plan = self.remaining_faults();
+        let plan = self.0.remaining_faults();
         let mut faults = SimulatedFault::ALL.into_iter();
         faults
             .find(|fault| plan_for(*fault) == plan)
@@ -157,7 +160,7 @@ impl ProviderControl for EmbeddedSandbox {
     }
 
     fn set_fault(&self, fault: SimulatedFault) -> Result<(), String> {
-        self.set_faults(plan_for(fault))
+        self.0.set_faults(plan_for(fault))
     }
 }
 

@@ -3,7 +3,6 @@
 use crate::config::{self, Config};
 use crate::intake::decode::decode;
 use crate::intake::envelope::Envelope;
-use crate::provider::Message;
 use crate::worker::templates::in_use;
 
 fn parse(channel: &str, infobip: &str) -> Result<Config, String> {
@@ -47,7 +46,7 @@ fn overrides_are_stored_as_the_providers_keys_and_replay_the_same_bytes() {
     ]
     .map(|(channel, provider)| {
         provider
-            .request(&Message::new(channel, &code, 1))
+            .request(&channel.message(&code, 1))
             .expect("a request")
             .hash()
     });

@@ -22,7 +22,7 @@ use crate::ledger::claim::reschedule::RequestedTimes;
 use crate::ledger::quarantine::{self, Quarantined, StoredEvent};
 use crate::ledger::suppression::key::ListKey;
 use crate::ledger::suppression::unsubscribe::UnsubscribeToken;
-use crate::provider::{Message, Provider, RenderError, Request};
+use crate::provider::{Provider, RenderError, Request};
 use crate::worker::lane::Lane;
 
 /// The quarantine reason for a message that made our own code panic.
@@ -201,7 +201,7 @@ pub fn render(
     provider: usize,
     notification: &Notification,
 ) -> Result<(usize, Request), Rejection> {
-    let message = Message::new(channel, notification, 1);
+    let message = channel.message(notification, 1);
     let render = |index: usize| {
         let request = channel.providers[index].request(&message);
         request.map(|request| (index, request))

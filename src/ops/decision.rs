@@ -160,7 +160,7 @@ pub(super) fn decide_checked(
         // The worker skips those that are unavailable or avoided.
         names.providers_of(&row.channel).first().map(String::as_str)
     } else {
-        names.replacement_provider(row)
+        row.replacement_provider(names)
     };
     Ok(match provider.filter(|_| is_resend) {
         Some(provider) => change.with(provider.into()),

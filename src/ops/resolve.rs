@@ -252,7 +252,7 @@ async fn write(
         let again = [OperatorResend {
             id: row.id,
             attempt: row.attempt,
-            provider: names.replacement_provider(row),
+            provider: row.replacement_provider(names),
         }];
         let why = not_delivered(&request.reason);
         let again = ledger.requeue_undelivered(&again, &request.by, &why, None);

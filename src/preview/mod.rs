@@ -20,7 +20,7 @@ use crate::intake::decode::DecodedMessage;
 use crate::intake::manual;
 use crate::intake::prepare::{render, unrenderable};
 
-use crate::provider::{Message, Provider, RenderError, Request};
+use crate::provider::{Provider, RenderError, Request};
 use crate::rules::EventOrigin;
 use crate::section::values::unknown_name;
 use crate::worker::gate::{not_in_only_to, region_fault};
@@ -112,7 +112,7 @@ pub fn run(
         notes.extend(self::notes(channel, &notification));
         let rendered = match named {
             Some(named) => {
-                let request = named.request(&Message::new(channel, &notification, 1));
+                let request = named.request(&channel.message(&notification, 1));
                 request.map_err(|error| unrenderable(named, &error))
             }
             None => render(
@@ -178,7 +178,7 @@ fn without_files(
     for attachment in &mut notification.content.attachments {
         attachment.bytes = Some(Bytes::new());
     }
-    provider.request(&Message::new(channel, &notification, 1))
+    provider.request(&channel.message(&notification, 1))
 }
 
 /// Finds a provider that supports the channel's kind, even if the channel does not list it.

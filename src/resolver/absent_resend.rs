@@ -35,7 +35,7 @@ use crate::ledger::doubt::absence_holds::StoredHold;
 use crate::ledger::doubt::absent::AbsenceCandidate;
 use crate::ledger::transition::Move;
 use crate::periodic::{interval, repeat, schedule};
-use crate::provider::{LookupQuery, Message, Provider};
+use crate::provider::{LookupQuery, Provider};
 use crate::worker::gate::Gate;
 
 /// The shortest pause between two listings of a provider's log.
@@ -296,7 +296,7 @@ impl Resolver {
             tokio::time::sleep(self.every).await;
         }
         let query = LookupQuery {
-            message: Message::new(channel, &notification, listed.generation),
+            message: channel.message(&notification, listed.generation),
             from: listed.requests.0,
             until: ledger.now().await?,
         };

@@ -22,8 +22,8 @@ use crate::ledger::doubt::backlog::ResolverStep;
 use crate::ledger::doubt::log_controls::{ControlCandidates, ControlQuery};
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;
+use crate::provider::LookupQuery;
 use crate::provider::log::{failed, hiding_header, reads_content};
-use crate::provider::{LookupQuery, Message};
 
 /// Lookups of rows per round. A round takes up to nine lookups of controls, which is 7 %.
 const ROUND_SIZE: usize = 128;
@@ -281,7 +281,7 @@ impl LogSession<'_> {
             return Ok(Ok(ControlResult::None));
         };
         let query = LookupQuery {
-            message: Message::new(channel, &control.notification, control.generation),
+            message: channel.message(&control.notification, control.generation),
             from: control.requested.start,
             until: control.requested.end,
         };

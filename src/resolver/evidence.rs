@@ -22,7 +22,7 @@ use crate::ledger::claim::gate::Snapshot;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::provider::client::LATE_RESPONSE_WAIT;
 use crate::provider::log::hiding_header;
-use crate::provider::{Message, Provider, Request};
+use crate::provider::{Provider, Request};
 use crate::worker::attachments::{LoadError, run_blocking};
 use crate::worker::gate::Gate;
 
@@ -171,7 +171,7 @@ impl Resolver {
             .load(&self.ledger, attachments, since + RATE_LIMIT_WAIT)
             .await?;
         let size = total_size(attachments);
-        let message = Message::new(channel, &notification, row.generation);
+        let message = channel.message(&notification, row.generation);
         let may_move = channel.policy == Policy::AtLeastOnce && !row.is_pinned;
         let spares = channel
             .providers
@@ -204,7 +204,7 @@ impl Resolver {
         since: Instant,
     ) -> Result<Option<Request>, LedgerError> {
         let (generation, hash) = (row.generation, &row.request_hash[..]);
-        let message = Message::new(channel, notification, generation);
+        let message = channel.message(notification, generation);
         let size = total_size(&notification.content.attachments);
         let present = run_blocking(size, || provider.request(&message).ok());
         let is_unchanged = run_blocking(size, || {

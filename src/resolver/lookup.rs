@@ -24,7 +24,7 @@ use crate::ledger::doubt::lookup_failures::WHOLE_LOG;
 use crate::ledger::transition::takeover::StaleRow;
 use crate::lock::Mutex;
 use crate::provider::log::{LogReader, LookupFailure, LookupRecords, failed};
-use crate::provider::{LookupQuery, LookupStep, Message, Provider};
+use crate::provider::{LookupQuery, LookupStep, Provider};
 use crate::telemetry::traces::MessageSpan;
 use crate::worker::limiter::{Limiter, Permit};
 
@@ -304,7 +304,7 @@ impl LogSession<'_> {
         channel: &Channel,
     ) -> Result<LookupResult, Interrupted> {
         let query = LookupQuery {
-            message: Message::new(channel, &row.notification, row.generation),
+            message: channel.message(&row.notification, row.generation),
             from: row.first_request_at,
             until: row.last_request_at,
         };

@@ -18,7 +18,7 @@ use crate::ledger::Ledger;
 use crate::ledger::claim::batch::OwnClaim;
 use crate::ledger::claim::latest_only::Diversion;
 use crate::ledger::transition::due::{DueRow, RequestRecord};
-use crate::provider::{Message, RenderError, Request};
+use crate::provider::{RenderError, Request};
 
 /// Hands each row to the send tasks, or settles it as not sent.
 pub(super) async fn dispatch(
@@ -259,7 +259,7 @@ fn render(
     if row.claim.in_doubt && is_same_provider {
         provider.to_mut().private_copies = true;
     }
-    let message = |generation| Message::new(&lane.channel, &row.notification, generation);
+    let message = |generation| lane.channel.message(&row.notification, generation);
     let request = provider.request(&message(row.generation))?;
     let hash = request.hash();
     let keeps_key = match &row.request_hash {

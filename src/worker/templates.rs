@@ -105,7 +105,7 @@ impl TemplateCache {
             let message = Message {
                 default_from: earlier.from.as_deref(),
                 overrides: &[],
-                ..Message::new(channel, notification, generation)
+                ..channel.message(notification, generation)
             };
             let request = earlier.provider.request(&message).ok()?;
             (request.hash()[..] == *hash).then_some(request)

@@ -136,7 +136,7 @@ impl<'c> TestMessage<'c> {
     }
 
     pub(super) fn message(&self) -> Message<'_> {
-        Message::new(self.channel, &self.notification, 1)
+        self.channel.message(&self.notification, 1)
     }
 
     /// The provider's `kind`.

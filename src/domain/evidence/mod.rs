@@ -9,6 +9,7 @@ pub mod export_summary;
 pub mod gap;
 pub mod log_record;
 pub mod matching;
+pub(crate) mod notation;
 pub mod outlook;
 pub mod receipt;
 pub mod reconciliation;

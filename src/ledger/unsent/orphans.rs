@@ -27,11 +27,11 @@ pub enum MissingConfig {
     Provider,
 }
 
-impl ConfiguredNames {
+impl Row {
     /// Explains why no process with this configuration can continue with a notification.
-    pub(crate) fn describe_missing(&self, row: &Row) -> Option<String> {
-        let (channel, provider) = (format::name(&row.channel), format::name(&row.provider));
-        Some(match self.missing_for(row)? {
+    pub(crate) fn describe_missing_config(&self, names: &ConfiguredNames) -> Option<String> {
+        let (channel, provider) = (format::name(&self.channel), format::name(&self.provider));
+        Some(match self.missing_config(names)? {
             MissingConfig::Channel => format!(
                 "Channel {channel} is not configured here. Unless another process serves it, this notification is \
                  neither sent nor settled."
@@ -44,20 +44,20 @@ impl ConfiguredNames {
 
     /// The provider for a resend, if the row's provider no longer belongs to its channel.
     #[must_use]
-    pub fn replacement_provider(&self, row: &Row) -> Option<&str> {
-        let providers = self.providers_of(&row.channel);
+    pub fn replacement_provider<'a>(&self, names: &'a ConfiguredNames) -> Option<&'a str> {
+        let providers = names.providers_of(&self.channel);
         let first = providers.first()?;
-        (!providers.contains(&row.provider)).then_some(first)
+        (!providers.contains(&self.provider)).then_some(first)
     }
 
     /// What the configuration lacks for an open notification. One that is not in doubt can use any provider of its channel.
     #[must_use]
-    pub fn missing_for(&self, row: &Row) -> Option<MissingConfig> {
-        if row.phase.is_final() {
+    pub fn missing_config(&self, names: &ConfiguredNames) -> Option<MissingConfig> {
+        if self.phase.is_final() {
             None
-        } else if !self.channels.contains_key(&row.channel) {
+        } else if !names.channels.contains_key(&self.channel) {
             Some(MissingConfig::Channel)
-        } else if row.in_doubt_since().is_some() && !self.providers.contains_key(&row.provider) {
+        } else if self.in_doubt_since().is_some() && !names.providers.contains_key(&self.provider) {
             Some(MissingConfig::Provider)
         } else {
             None

@@ -221,7 +221,7 @@ impl Applier<'_> {
                 Ok(_) if row.phase == Phase::Sent => again.push(OperatorResend {
                     id: row.id,
                     attempt: row.attempt,
-                    provider: self.names.replacement_provider(row),
+                    provider: row.replacement_provider(self.names),
                 }),
                 Ok(change)
                     if item.action == Action::Sent

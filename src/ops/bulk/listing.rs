@@ -22,7 +22,7 @@ use crate::ops::OpsError;
 use crate::output::format;
 use crate::provider::client::Client;
 use crate::provider::listing::{LogPage, PageQuery};
-use crate::provider::{LookupQuery, Message, Provider};
+use crate::provider::{LookupQuery, Provider};
 use crate::resolver::reconcile::{
     FINAL_LOOKUPS, FetchedListing, LISTING_MARGIN, LogPager, Reconciler, SenderQueues,
     listable_from,
@@ -281,7 +281,7 @@ impl ListedProvider<'_> {
             return Ok(Some(HoldReason::Unsendable.into()));
         };
         let query = LookupQuery {
-            message: Message::new(channel, &notification, row.generation),
+            message: channel.message(&notification, row.generation),
             from: request_period(row).0,
             until: row.now,
         };

@@ -17,7 +17,6 @@ use crate::ledger::LedgerError;
 use crate::ledger::receipt::IncomingReceipt;
 use crate::ledger::reconcile::pages::{StagedPage, StagedRecord};
 use crate::ledger::transition::takeover::StaleRow;
-use crate::provider::Message;
 use crate::provider::log::retain_similar;
 use crate::resolver::Resolver;
 use crate::resolver::lookup::LogSession;
@@ -40,7 +39,7 @@ impl Resolver {
         if is_by_recipient {
             retain_similar(
                 provider,
-                &Message::new(channel, &row.notification, row.generation),
+                &channel.message(&row.notification, row.generation),
                 &mut records,
             );
         }

@@ -8,12 +8,12 @@ use serde::Serialize;
 use super::catalogue::{CatalogueEntry, catalogue};
 use super::decision::Prices;
 use super::memory::{MemoryInputs, RedeliveryAge};
-use super::notation::parse_duration;
 use super::probability::Probability;
 use super::simulation::RunInputs;
 use super::situation::Situation;
 use super::sweep::Sweep;
 use crate::config::Channel;
+use crate::domain::evidence::notation::parse_duration;
 use crate::domain::evidence::{
     capability::{Dedupe, Lookup},
     controls::AbsenceTrust,

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{
-    notation::{all_as_text, as_text, compact},
-    text::{bytes, grouped, table, wrap},
-};
+use super::text::{bytes, grouped, table, wrap};
+use crate::domain::evidence::notation::{all_as_text, as_text, compact};
 
 /// A way in which a message comes again, and how late it can come.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -11,7 +11,7 @@
 //! | `formulas`, `simulation`, `memory` | closed forms, a seeded run, the size of a dedup memory |
 //! | `report`, `render`, `assumptions` | the whole result as one value, and as text; what it assumes |
 //! | `catalogue` | the capabilities of known providers |
-//! | `probability`, `notation`, `text` | probabilities; the syntax of capabilities and durations; figures and tables |
+//! | `probability`, `text` | probabilities; figures and tables |
 //!
 //! The assumption to remember: losses are independent. An outage that loses everything for longer than the
 //! provider remembers a key, or longer than its log lags, is worse than these numbers.
@@ -22,7 +22,6 @@ mod catalogue;
 mod decision;
 mod formulas;
 mod memory;
-mod notation;
 mod paths;
 mod predict;
 mod probability;

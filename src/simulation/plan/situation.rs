@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::notation::as_text;
 use super::probability::Probability;
 use crate::domain::evidence::capability::{Dedupe, Lookup};
 use crate::domain::evidence::controls::AbsenceTrust;
+use crate::domain::evidence::notation::as_text;
 use crate::domain::policy::Policy;
 use crate::domain::send::resends::Resends;
 

@@ -7,7 +7,7 @@ use crate::domain::send::choice::{Candidates, ProviderCandidate};
 use crate::domain::send::outcome::{Outcome, describe};
 use crate::domain::send::route::CountryRoute;
 use crate::ledger::LedgerError;
-use crate::provider::{Message, Provider};
+use crate::provider::Provider;
 use crate::worker::gate::Gate;
 
 impl Breakers {
@@ -79,9 +79,7 @@ fn is_stand_in(gate: &Gate<'_>, provider: &Provider, refused_by: &[String]) -> b
     // Attachments are no longer in memory.
     let can_render = |other: &Provider| {
         !notification.content.attachments.is_empty()
-            || other
-                .request(&Message::new(channel, notification, 1))
-                .is_ok()
+            || other.request(&channel.message(notification, 1)).is_ok()
     };
     let earlier: Vec<_> = channel.providers[..index]
         .iter()

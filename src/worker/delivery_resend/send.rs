@@ -23,7 +23,7 @@ use crate::domain::send::outcome::{NotSent, Outcome, label};
 use crate::ledger::claim::gate::Snapshot;
 use crate::ledger::request::delivery_resend::SentNotification;
 use crate::ledger::{LedgerError, SegmentCounter as _};
-use crate::provider::{Message, Provider, Request};
+use crate::provider::{Provider, Request};
 use crate::reconnect::retry;
 use crate::telemetry::metrics::{channel, result};
 use crate::worker::attachments::run_blocking;
@@ -182,7 +182,7 @@ impl ResendLane {
             .await?;
         loop {
             for index in usable {
-                let message = Message::new(channel, notification, generation_of(lease.send_key));
+                let message = channel.message(notification, generation_of(lease.send_key));
                 if let Ok(request) =
                     run_blocking(size, || channel.providers[index].request(&message))
                 {

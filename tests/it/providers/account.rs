@@ -136,7 +136,7 @@ impl Account {
     }
 
     fn message(&self) -> Message<'_> {
-        Message::new(&self.config.channels[0], &self.notification, 1)
+        self.config.channels[0].message(&self.notification, 1)
     }
 
     /// The request that sends the message.

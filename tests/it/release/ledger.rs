@@ -5,7 +5,6 @@ use std::sync::Arc;
 use nuncio::domain::message::notification::Notification;
 use nuncio::domain::phase::Phase::{Parked, Sent, Suppressed};
 use nuncio::ledger::Ledger;
-use nuncio::provider::Message;
 use reqwest::Method;
 use serde_json::{Value, json};
 use sqlx::postgres::PgRow;
@@ -235,7 +234,7 @@ async fn every_released_request_renders_to_the_same_bytes() {
                 assert!(is_complete.expect("the files can be read"));
             }
             let generation = u32::try_from(entry.get::<i32, _>("generation")).expect("above zero");
-            let message = Message::new(channel, &notification, generation);
+            let message = channel.message(&notification, generation);
             let provider = provider.expect("its provider is configured");
             let request = match release.commit != FIRST.commit && release.commit != SECOND.commit {
                 true => provider.request(&message),

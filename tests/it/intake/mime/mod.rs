@@ -15,7 +15,6 @@ use nuncio::config::{self, Channel};
 use nuncio::domain::message::notification::Notification;
 use nuncio::intake::decode::{Rejection, decode};
 use nuncio::intake::raw::RawMessage;
-use nuncio::provider::Message;
 use nuncio::submission::message::{self, Transaction};
 use serde_json::{Value, json};
 
@@ -89,7 +88,7 @@ fn request(provider: &str, email: impl AsRef<[u8]>) -> String {
     let provider = CHANNEL.providers.iter().find(|it| *it.name == *provider);
     let mut provider = provider.unwrap().clone();
     provider.private_copies = true;
-    let request = provider.request(&Message::new(&CHANNEL, &notification, 1));
+    let request = provider.request(&CHANNEL.message(&notification, 1));
     String::from_utf8_lossy(&request.unwrap().body).into_owned()
 }
 

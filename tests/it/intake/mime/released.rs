@@ -1,6 +1,5 @@
 //! Emails that release 60142e7 accepted. A retry across the upgrade must be a duplicate, and a replay the same request.
 
-use nuncio::provider::Message;
 use sha2::{Digest as _, Sha256};
 
 use super::{channel, decode, example, fixture, try_read};
@@ -28,7 +27,7 @@ fn an_email_keeps_its_key_its_content_hash_and_its_replayable_request() {
         assert_eq!(digest(&compared), content, "{source}");
         // Resend deduplicates. The release refused some emails for it.
         if request != "-" {
-            let sent = channel.providers[0].request(&Message::new(&channel, &notification, 1));
+            let sent = channel.providers[0].request(&channel.message(&notification, 1));
             assert_eq!(digest(&sent.expect(source).hash()), request, "{source}");
         }
     }

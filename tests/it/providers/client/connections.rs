@@ -6,7 +6,6 @@ use nuncio::domain::message::identity::notification_id;
 use nuncio::domain::message::notification::{Content, Notification};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
-use nuncio::provider::Message;
 use nuncio::provider::client::{Client, RequestFailure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
@@ -177,7 +176,7 @@ async fn exchange(url: &str) -> Result<nuncio::provider::Response, RequestFailur
         stream: None,
         seq: None,
     };
-    let message = Message::new(channel, &notification, 1);
+    let message = channel.message(&notification, 1);
     let request = channel.providers[0]
         .adapter
         .request(&message)

@@ -97,7 +97,7 @@ impl Serialize for Lookup {
 
 /// Writes a duration as one word so that [`parse_duration`] reads it back, to the millisecond. The units have a
 /// fixed length: with calendar units, 400 days would read as a year, a month and four days.
-pub(super) fn compact(duration: Duration) -> String {
+pub(crate) fn compact(duration: Duration) -> String {
     let mut left = duration.as_millis();
     if left == 0 {
         return "0s".to_owned();
@@ -119,15 +119,15 @@ pub(super) fn compact(duration: Duration) -> String {
 }
 
 /// Reads `15m`, `1h30m`, `45d`. The error is a sentence.
-pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     duration::parse(text).map_err(|error| format!("{text:?} is not a duration like 15m: {error}"))
 }
 
-pub(super) fn as_text<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn as_text<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&compact(*time))
 }
 
-pub(super) fn all_as_text<S: Serializer>(
+pub(crate) fn all_as_text<S: Serializer>(
     times: &[Duration],
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
