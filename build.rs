@@ -1,11 +1,15 @@
 //! Build configuration, for both a checkout and `cargo install`.
 
+#[path = "crates/ledger/queries.rs"]
+mod queries;
+
 use std::path::Path;
 use std::process::Command;
 
 /// Everything that is compiled into the programs.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "src",
+    "crates",
     "jobs",
     "migrations",
     ".sqlx",
@@ -16,23 +20,10 @@ const SOURCES: [&str; 8] = [
 ];
 
 fn main() {
-    check_queries();
+    queries::choose_source();
     set_version();
     #[cfg(feature = "jemalloc")]
     configure_allocator();
-}
-
-/// Checks queries against `.sqlx`, ignoring any `DATABASE_URL` in the shell, unless `scripts/sqlx-prepare` provides a
-/// database.
-fn check_queries() {
-    println!("cargo::rerun-if-env-changed=NUNCIO_QUERIES_DATABASE_URL");
-    match std::env::var("NUNCIO_QUERIES_DATABASE_URL") {
-        Ok(url) => {
-            println!("cargo::rustc-env=DATABASE_URL={url}");
-            println!("cargo::rustc-env=SQLX_OFFLINE=false");
-        }
-        Err(_) => println!("cargo::rustc-env=SQLX_OFFLINE=true"),
-    }
 }
 
 /// The commit for `--version` comes from `NUNCIO_COMMIT`, else from `cargo package`'s metadata, else from git.

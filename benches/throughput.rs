@@ -3,6 +3,12 @@
 //! Every program runs in its own process, on real RabbitMQ and Postgres. Run it with `scripts/bench`;
 //! `docs/operations/benchmark.md` describes the method.
 
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "benchmarks report by printing"
+)]
+
 #[path = "throughput/args.rs"]
 mod args;
 #[path = "throughput/bench.rs"]

@@ -2,8 +2,8 @@
 //! (`jobs/bin`).
 //!
 //! These files only read arguments and print results. **The job that settles messages stuck in `sending` is
-//! [`crate::resolver`]**, in `src/resolver/`: `nuncio run` runs it continuously, and `nuncio reconcile` runs one pass.
-//! Its decisions are in [`crate::domain::evidence::resolve`]. Pruning is in `src/ops/prune.rs`.
+//! [`nuncio_resolver`]**, in `crates/resolver/`: `nuncio run` runs it continuously, and `nuncio reconcile` runs one pass.
+//! Its decisions are in [`nuncio_domain::evidence::resolve`]. Pruning is in `crates/ops/src/prune.rs`.
 
 mod full_reconcile;
 pub mod prune;

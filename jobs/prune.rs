@@ -4,14 +4,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::cli::exit::{COULD_NOT_RUN, DONE};
-use crate::config::Outline;
-use crate::duration;
-use crate::ledger::Ledger;
-use crate::ops::prune::{self, PruneRequest};
-use crate::ops::{events, time};
-use crate::output::terminal::{print_result, print_stderr};
-use crate::signals::stop_on_signal;
-use crate::telemetry;
+use nuncio_config::Outline;
+use nuncio_domain::duration;
+use nuncio_ledger::Ledger;
+use nuncio_ops::prune::{self, PruneRequest};
+use nuncio_ops::{events, time};
+use nuncio_output::terminal::{print_result, print_stderr};
+use nuncio_runtime::signals::stop_on_signal;
+use nuncio_telemetry as telemetry;
 
 /// Delete notifications that ended longer ago than `retention.keep`.
 ///

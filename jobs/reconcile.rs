@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use super::full_reconcile::{self, FullArgs};
 use crate::cli::exit::COULD_NOT_RUN;
-use crate::config::Config;
-use crate::duration;
-use crate::ledger::{Ledger, LedgerError};
-use crate::output::terminal::{print_result, print_stderr};
-use crate::provider::client::Client;
-use crate::resolver::{Resolver, ResolverReport, Scheduler};
-use crate::signals::stop_on_signal;
-use crate::telemetry;
-use crate::telemetry::metrics::Metrics;
-use crate::worker::breakers::Breakers;
-use crate::worker::limiter::Limiters;
-use crate::worker::poll::{Wakeups, keep_polling};
+use nuncio_config::Config;
+use nuncio_domain::duration;
+use nuncio_engine::worker::breakers::Breakers;
+use nuncio_engine::worker::limiter::Limiters;
+use nuncio_engine::worker::poll::{Wakeups, keep_polling};
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_output::terminal::{print_result, print_stderr};
+use nuncio_provider::client::Client;
+use nuncio_resolver::{Resolver, ResolverReport, Scheduler};
+use nuncio_runtime::signals::stop_on_signal;
+use nuncio_telemetry as telemetry;
+use nuncio_telemetry::metrics::Metrics;
 
 /// Find out what happened to notifications in doubt, once. `nuncio run` does this continuously.
 ///

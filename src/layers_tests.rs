@@ -1,31 +1,15 @@
-//! Modules import only what stands after them in the list of `lib.rs`, so there are no circles.
+//! The layer rules that the compiler does not enforce: those between the modules of one crate, and the domain's libraries.
 
-use std::path::{Path, PathBuf};
+use nuncio_test_files::{files, read};
 
-const MAP: &str = include_str!("lib.rs");
-
-/// The list: the modules of the crate, the highest first.
-fn order() -> Vec<&'static str> {
-    let (_, list) = MAP.split_once("//! # Layers\n").expect("a heading");
-    let lines = list.lines().skip_while(|line| !line.starts_with("//! - "));
-    let lines = lines.take_while(|line| line.starts_with("//! - "));
-    let names = lines.flat_map(|line| line.split('`').skip(1).step_by(2));
-    names.collect()
+/// The modules in the table "Layers" of a `lib.rs`, the highest first.
+fn order(map: &str) -> Vec<&str> {
+    let (_, table) = map.split_once("//! # Layers\n").expect("a heading");
+    let rows = table.lines().filter_map(|it| it.strip_prefix("//! | [`"));
+    rows.filter_map(|row| row.split('`').next()).collect()
 }
 
-fn sources(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).expect("a folder");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
-    paths
-        .flat_map(|path| match path.is_dir() {
-            true => sources(&path),
-            false => vec![path],
-        })
-        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
-        .collect()
-}
-
-/// The modules that a line of code names.
+/// The modules of its own crate that a line of code names.
 fn named(line: &str) -> impl Iterator<Item = &str> {
     let code = if line.trim_start().starts_with("//") {
         ""
@@ -41,40 +25,37 @@ fn named(line: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn a_module_imports_only_those_after_it_in_the_list_of_layers() {
-    let order = order();
-    let position = |module: &str| order.iter().position(|listed| *listed == module);
-    let declared = MAP.lines().filter_map(|line| line.strip_prefix("pub mod "));
-    for module in declared {
-        let module = module.trim_end_matches(';');
-        assert!(position(module).is_some(), "{module} is not in the list");
-    }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut violations = Vec::new();
-    for file in ["src", "jobs"]
-        .iter()
-        .flat_map(|it| sources(&root.join(it)))
-    {
-        let text = std::fs::read_to_string(&file).expect("a text");
-        let file = file
-            .strip_prefix(root)
-            .expect("in the package")
-            .display()
-            .to_string();
-        let module = match file.strip_prefix("src/") {
-            Some(path) => path.split(['/', '.']).next().unwrap_or_default(),
-            // `jobs/` is compiled as a part of this module.
-            None => "cli",
-        };
-        // lib.rs, main.rs and the modules for tests are in no layer.
-        let Some(own) = position(module) else {
-            continue;
-        };
-        for (line, number) in text.lines().zip(1..) {
-            let upwards = |used: &&str| *used != "manual" && position(used) < Some(own);
-            for used in named(line).filter(upwards) {
-                violations.push(format!("{file}:{number}: {module} uses {used}"));
+    for folder in ["src", "crates/engine/src"] {
+        let map = read(&format!("{folder}/lib.rs"));
+        let order = order(map);
+        let position = |module: &str| order.iter().position(|listed| *listed == module);
+        for module in map.lines().filter_map(|line| line.strip_prefix("pub mod ")) {
+            let module = module.trim_end_matches(';');
+            assert!(position(module).is_some(), "{module} is not in the table");
+        }
+        for file in files(folder).iter().filter(|file| file.ends_with(".rs")) {
+            let module = file[folder.len() + 1..].split(['/', '.']).next();
+            // lib.rs, main.rs and this file are in no layer.
+            let Some(own) = module.and_then(position) else {
+                continue;
+            };
+            for (line, number) in read(file).lines().zip(1..) {
+                for used in named(line).filter(|used| position(used) < Some(own)) {
+                    violations.push(format!("{file}:{number} uses {used}"));
+                }
             }
         }
     }
     assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn the_domain_depends_on_no_async_runtime_and_no_other_layer() {
+    let manifest = read("crates/domain/Cargo.toml");
+    let (_, rest) = manifest.split_once("\n[dependencies]\n").expect("a table");
+    let (dependencies, _) = rest.split_once("\n[").expect("another table");
+    for name in ["tokio", "futures", "nuncio"] {
+        assert!(!dependencies.contains(name), "it depends on {name}");
+    }
 }

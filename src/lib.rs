@@ -6,7 +6,8 @@
 //! # Supported interface
 //!
 //! The supported interface is the program: its commands, configuration, message format, HTTP routes, events, metrics
-//! and SQL views. The modules of this crate are public only for its tests and benchmarks, and may change in any commit.
+//! and SQL views. The modules of the crates are public only for each other, the tests and the benchmarks, and may change
+//! in any commit.
 //!
 //! # The path of a message
 //!
@@ -61,56 +62,73 @@
 //!
 //! `docs/internals/proof.md` lists the tests for each.
 //!
+//! # Crates
+//!
+//! This crate is the program. It re-exports the others, which are in `crates/`. A crate may depend only on those below
+//! it in this table, and its `lib.rs` says where to start reading.
+//!
+//! | crate | path here | purpose |
+//! |---|---|---|
+//! | `nuncio-console` | [`console`] | the web console |
+//! | `nuncio-submission` | [`submission`] | SMTP submission |
+//! | `nuncio-api` | [`api`] | the HTTP API |
+//! | `nuncio-ops` | [`ops`] | operator actions and status |
+//! | `nuncio-resolver` | [`resolver`] | settles messages that are in doubt |
+//! | `nuncio-engine` | [`outbox`], [`events`], [`broker`], [`intake`], [`worker`], [`receipts`], [`http`] | the path of a message |
+//! | `nuncio-import` | [`import`] | reads operators' lists and providers' logs |
+//! | `nuncio-telemetry` | [`telemetry`] | logs, metrics and traces |
+//! | `nuncio-ledger` | [`ledger`] | the tables in Postgres, and all of their SQL |
+//! | `nuncio-config` | [`config`] | loads and validates the configuration |
+//! | `nuncio-sandbox` | [`simulation::sandbox`] | a local provider that fails on demand |
+//! | `nuncio-provider` | [`provider`] | provider adapters and their client |
+//! | `nuncio-rules` | [`rules`] | turns an application's events into messages |
+//! | `nuncio-toml` | [`section`] | reads TOML sections and secrets |
+//! | `nuncio-output` | [`output`] | text, tables and spreadsheets for people |
+//! | `nuncio-domain` | [`domain`], [`duration`], [`time_zone`] | types and pure decisions |
+//! | `nuncio-runtime` | [`periodic`], [`reconnect`], [`signals`], [`lock`] | what every long-running task needs |
+//!
 //! # Layers
 //!
-//! A module may import only those listed after it. A test enforces this.
+//! The program's own modules may import only those below them, which a test enforces. As an exception, the [`jobs`]
+//! use the exit codes and arguments of [`cli`].
 //!
-//! - commands: [`cli`], [`jobs`], [`dev`], [`simulation`], [`app`], [`check`], [`preview`]
-//! - roles: [`submission`], [`api`], [`console`], [`outbox`], [`ops`], [`resolver`], [`import`], [`events`], [`broker`], [`intake`], [`worker`], [`receipts`]
-//! - infrastructure: [`http`], [`telemetry`], [`ledger`]
-//! - configuration: [`config`], [`rules`], [`provider`], [`section`], [`output`]
-//! - decisions: [`domain`]
-//! - no dependencies: [`reconnect`], [`periodic`], [`signals`], [`duration`], [`time_zone`], [`lock`]
+//! | module | purpose |
+//! |---|---|
+//! | [`cli`] | arguments, prompts, output and exit codes. Start reading here |
+//! | [`jobs`] | `nuncio reconcile` and `nuncio prune`, in `jobs/` |
+//! | [`dev`] | `nuncio dev` |
+//! | [`simulation`] | `nuncio demo` and `nuncio plan` |
+//! | [`app`] | `nuncio run`: start-up, supervision and shutdown |
+//! | [`check`] | `nuncio check` |
+//! | [`preview`] | `nuncio preview` |
 
 #![recursion_limit = "256"] // The futures of commands nest too deeply for the default.
-#![warn(clippy::print_stdout, clippy::print_stderr)] // They panic on a closed pipe: use `output::terminal`.
 
-pub mod api;
 pub mod app;
-pub mod broker;
 pub mod check;
 pub mod cli;
-pub mod config;
-pub mod console;
 pub mod dev;
-pub mod domain;
-pub mod duration;
-pub mod events;
-pub mod http;
-pub mod import;
-pub mod intake;
 #[path = "../jobs/mod.rs"]
 pub mod jobs;
 #[cfg(test)]
 mod layers_tests;
-pub mod ledger;
-pub mod lock;
-#[cfg(test)]
-mod manual;
-pub mod ops;
-pub mod outbox;
-pub mod output;
-pub mod periodic;
 pub mod preview;
-pub mod provider;
-pub mod receipts;
-pub mod reconnect;
-pub mod resolver;
-pub mod rules;
-pub mod section;
-pub mod signals;
 pub mod simulation;
-pub mod submission;
-pub mod telemetry;
-pub mod time_zone;
-pub mod worker;
+
+pub use nuncio_api as api;
+pub use nuncio_config as config;
+pub use nuncio_console as console;
+pub use nuncio_domain as domain;
+pub use nuncio_domain::{duration, time_zone};
+pub use nuncio_engine::{broker, events, http, intake, outbox, receipts, worker};
+pub use nuncio_import as import;
+pub use nuncio_ledger as ledger;
+pub use nuncio_ops as ops;
+pub use nuncio_output as output;
+pub use nuncio_provider as provider;
+pub use nuncio_resolver as resolver;
+pub use nuncio_rules as rules;
+pub use nuncio_runtime::{lock, periodic, reconnect, signals};
+pub use nuncio_submission as submission;
+pub use nuncio_telemetry as telemetry;
+pub use nuncio_toml as section;

@@ -2,6 +2,11 @@
 //!
 //! Each scenario runs real processes with default settings on a database and queues of its own.
 
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "benchmarks report by printing"
+)]
 #![expect(
     clippy::expect_used,
     reason = "a panic fails one scenario, with a message"

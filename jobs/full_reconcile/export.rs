@@ -7,8 +7,8 @@ use std::path::Path;
 
 use super::FullReport;
 use super::text::utc;
-use crate::domain::evidence::reconciliation::Finding;
-use crate::output::{csv, workbook};
+use nuncio_domain::evidence::reconciliation::Finding;
+use nuncio_output::{csv, workbook};
 
 const HEADER: [&str; 12] = [
     "provider",

@@ -1,7 +1,7 @@
 //! Renders what became of an export's lines.
 
-use crate::domain::evidence::export_summary::{CellCounts, ExportSummary};
-use crate::output::format::number;
+use nuncio_domain::evidence::export_summary::{CellCounts, ExportSummary};
+use nuncio_output::format::number;
 
 pub(super) fn render(summary: &ExportSummary) -> String {
     let skipped = summary.skipped;

@@ -14,21 +14,21 @@ use serde::Serialize;
 
 use crate::cli::exit::{COULD_NOT_RUN, DONE, USAGE};
 use crate::cli::resolve::ExportFormatArgs;
-use crate::config::Config;
-use crate::domain::evidence::reconciliation::{Finding, Reconciliation, ReconciliationStatus};
-use crate::ledger::Ledger;
-use crate::ledger::query::filter::{Filter, Moment};
-use crate::ops::time;
-use crate::output::progress::Progress;
-use crate::output::terminal::{print_result, print_stderr};
-use crate::output::{format, json};
-use crate::provider::Provider;
-use crate::resolver::Resolver;
-use crate::resolver::reconcile::{
+use nuncio_config::Config;
+use nuncio_domain::evidence::reconciliation::{Finding, Reconciliation, ReconciliationStatus};
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::{Filter, Moment};
+use nuncio_ops::time;
+use nuncio_output::progress::Progress;
+use nuncio_output::terminal::{print_result, print_stderr};
+use nuncio_output::{format, json};
+use nuncio_provider::Provider;
+use nuncio_resolver::Resolver;
+use nuncio_resolver::reconcile::{
     ExportPages, ReconcileError, ReconcileProgress, ReconcileRequest, Reconciler, RecordSource,
     listable_from,
 };
-use crate::signals::stop_on_signal;
+use nuncio_runtime::signals::stop_on_signal;
 
 /// The default of `--since`.
 const DEFAULT_PERIOD: Duration = Duration::from_secs(86_400);

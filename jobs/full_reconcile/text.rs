@@ -6,11 +6,11 @@ use std::fmt::Write as _;
 use chrono::{DateTime, Utc};
 
 use super::{FullReport, ProviderReport};
-use crate::domain::evidence::reconciliation::{
+use nuncio_domain::evidence::reconciliation::{
     Finding, FindingKind, Reconciliation, ReconciliationStatus, ReconciliationTotal,
 };
-use crate::output::format::{self, number};
-use crate::output::table::{align_right, indented, table};
+use nuncio_output::format::{self, number};
+use nuncio_output::table::{align_right, indented, table};
 
 /// Findings shown of each kind. `--json` and the exports have the others.
 const SHOWN: usize = 10;

@@ -15,18 +15,18 @@ use uuid::Uuid;
 
 use super::RunningProcess;
 use super::periodic::host_name;
-use crate::config::AlertsConfig;
-use crate::domain::health::alert::{
+use nuncio_config::AlertsConfig;
+use nuncio_domain::health::alert::{
     DATABASE_UNREACHABLE, HEALTH_UNKNOWN, MAX_ALERT_AGE, retry_delay,
 };
-use crate::domain::health::history::{FindingChange, FindingEvent, FindingKey};
-use crate::domain::health::local::{LocalFindings, REPEAT_AFTER, is_posted_by_incident};
-use crate::ledger::LedgerError;
-use crate::ledger::incident::alerts::DueAlert;
-use crate::ops::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
-use crate::ops::incident::cost::IncidentCost;
-use crate::ops::next_step;
-use crate::periodic::schedule;
+use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingKey};
+use nuncio_domain::health::local::{LocalFindings, REPEAT_AFTER, is_posted_by_incident};
+use nuncio_ledger::LedgerError;
+use nuncio_ledger::incident::alerts::DueAlert;
+use nuncio_ops::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
+use nuncio_ops::incident::cost::IncidentCost;
+use nuncio_ops::next_step;
+use nuncio_runtime::periodic::schedule;
 
 /// How soon a change is posted.
 const POLL_INTERVAL: Duration = schedule::ALERTS.period;

@@ -6,11 +6,11 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
 use super::RunningProcess;
-use crate::broker::alarm::AlarmProbe;
-use crate::broker::topology::OnMismatch;
-use crate::domain::health::FindingCode::BrokerBlocked;
-use crate::ledger::incident::broker_incidents::BrokerIncident;
-use crate::periodic::{repeat, schedule};
+use nuncio_domain::health::FindingCode::BrokerBlocked;
+use nuncio_engine::broker::alarm::AlarmProbe;
+use nuncio_engine::broker::topology::OnMismatch;
+use nuncio_ledger::incident::broker_incidents::BrokerIncident;
+use nuncio_runtime::periodic::{repeat, schedule};
 
 /// How often alarms are probed, and lasting incidents recorded again. They expire after a minute.
 const PROBE_INTERVAL: Duration = schedule::QUEUES.period;

@@ -3,14 +3,14 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::config::Config;
-use crate::domain::ordering::stream::Ordering;
-use crate::domain::phase::Phase;
-use crate::domain::send::outcome;
-use crate::intake::{REASONS, batch};
-use crate::receipts;
-use crate::resolver;
-use crate::telemetry::metrics::{
+use nuncio_config::Config;
+use nuncio_domain::ordering::stream::Ordering;
+use nuncio_domain::phase::Phase;
+use nuncio_domain::send::outcome;
+use nuncio_engine::intake::{REASONS, batch};
+use nuncio_engine::receipts;
+use nuncio_resolver as resolver;
+use nuncio_telemetry::metrics::{
     ByProvider, ByProviderReason, ByProviderResult, ByReason, Metrics, channel, result,
 };
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::RunningProcess;
-use crate::ledger::{Ledger, LedgerError};
-use crate::periodic::{repeat, schedule};
-use crate::provider::client::Client;
-use crate::provider::credentials::{AccountStatus, CredentialsFault, CredentialsTest};
-use crate::provider::{Adapter, Provider};
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_provider::client::Client;
+use nuncio_provider::credentials::{AccountStatus, CredentialsFault, CredentialsTest};
+use nuncio_provider::{Adapter, Provider};
+use nuncio_runtime::periodic::{repeat, schedule};
 
 /// The time between tests, and without an accepted message before one. Frequent failed logins could lock an account.
 const TEST_INTERVAL: Duration = Duration::from_secs(3600);

@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{RunningProcess, ShutdownReport};
-use crate::http::probes::Health;
-use crate::worker::lane::Lane;
+use nuncio_engine::http::probes::Health;
+use nuncio_engine::worker::lane::Lane;
 
 /// The time allowed after the grace period for each of three steps: stopping background tasks, deregistering, and
 /// closing connections. Orchestrators add a second or two before they kill.

@@ -9,15 +9,15 @@ use tokio::time::Instant;
 
 use super::RunningProcess;
 use super::alerts::log_change;
-use crate::broker::pool::{ConnectionPool, release};
-use crate::http::probes::DeliveryHealth;
-use crate::ledger::LedgerError;
-use crate::ledger::query::filter::Filter;
-use crate::ops::status::queues::{QueueDepths, measure};
-use crate::ops::status::{StatusSection, StatusSnapshot};
-use crate::periodic::repeat;
-use crate::periodic::schedule::{GAUGES, HEALTH, HEARTBEAT, QUEUES, REPEATED_MESSAGES};
-use crate::telemetry::metrics;
+use nuncio_engine::broker::pool::{ConnectionPool, release};
+use nuncio_engine::http::probes::DeliveryHealth;
+use nuncio_ledger::LedgerError;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_ops::status::queues::{QueueDepths, measure};
+use nuncio_ops::status::{StatusSection, StatusSnapshot};
+use nuncio_runtime::periodic::repeat;
+use nuncio_runtime::periodic::schedule::{GAUGES, HEALTH, HEARTBEAT, QUEUES, REPEATED_MESSAGES};
+use nuncio_telemetry::metrics;
 
 /// How soon the first count follows the first heartbeat.
 const READINESS_POLL: Duration = Duration::from_millis(100);

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 
 use super::{RunningProcess, StartError};
-use crate::api::Api;
-use crate::api::search::Searches;
-use crate::config::intake::IntakeConfig;
-use crate::http::capacity::ListenerKind;
-use crate::http::connections::Connections;
-use crate::http::server::{BindError, BoundSocket, ListeningSocket};
-use crate::http::shared::{HttpListener, SharedListeners};
-use crate::intake::submit::Submissions;
-use crate::submission::SmtpServer;
-use crate::submission::certificate::{Certificate, ServedCertificate};
-use crate::telemetry::metrics::Metrics;
+use nuncio_api::Api;
+use nuncio_api::search::Searches;
+use nuncio_config::intake::IntakeConfig;
+use nuncio_engine::http::capacity::ListenerKind;
+use nuncio_engine::http::connections::Connections;
+use nuncio_engine::http::server::{BindError, BoundSocket, ListeningSocket};
+use nuncio_engine::http::shared::{HttpListener, SharedListeners};
+use nuncio_engine::intake::submit::Submissions;
+use nuncio_submission::SmtpServer;
+use nuncio_submission::certificate::{Certificate, ServedCertificate};
+use nuncio_telemetry::metrics::Metrics;
 
 #[derive(Clone, Copy)]
 enum Protocol {

@@ -29,18 +29,18 @@ use tokio_util::task::TaskTracker;
 
 use self::drain::ListenerTasks;
 use self::start::Listeners;
-use crate::broker::connection::BrokerError;
-use crate::broker::topology::Topology;
-use crate::config::Config;
-use crate::http::probes::Health;
-use crate::http::server::BindError;
-use crate::intake::refusals::RefusalLog;
-use crate::ledger::{Ledger, LedgerError, LedgerSettings};
-use crate::ops::status::queues::QueueDepths;
-use crate::periodic::{Pass, repeat};
-use crate::provider::client::{Client, ClientBuildError};
-use crate::telemetry::metrics::Metrics;
-use crate::worker::poll::Wakeups;
+use nuncio_config::Config;
+use nuncio_engine::broker::connection::BrokerError;
+use nuncio_engine::broker::topology::Topology;
+use nuncio_engine::http::probes::Health;
+use nuncio_engine::http::server::BindError;
+use nuncio_engine::intake::refusals::RefusalLog;
+use nuncio_engine::worker::poll::Wakeups;
+use nuncio_ledger::{Ledger, LedgerError, LedgerSettings};
+use nuncio_ops::status::queues::QueueDepths;
+use nuncio_provider::client::{Client, ClientBuildError};
+use nuncio_runtime::periodic::{Pass, repeat};
+use nuncio_telemetry::metrics::Metrics;
 use supervisor::Supervisor;
 
 /// A role that a process can run.

@@ -8,14 +8,14 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Role, RunningProcess};
-use crate::config::{AlertsConfig, UrlFile, WebhookConfig};
-use crate::domain::sanitize::sanitize;
-use crate::ledger::Ledger;
-use crate::ledger::process::processes::ProcessInfo;
-use crate::periodic::Pass;
-use crate::periodic::schedule::{self, Runner, Task};
-use crate::provider::Provider;
-use crate::resolver::{Resolver, Scheduler};
+use nuncio_config::{AlertsConfig, UrlFile, WebhookConfig};
+use nuncio_domain::sanitize::sanitize;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::process::processes::ProcessInfo;
+use nuncio_provider::Provider;
+use nuncio_resolver::{Resolver, Scheduler};
+use nuncio_runtime::periodic::Pass;
+use nuncio_runtime::periodic::schedule::{self, Runner, Task};
 
 /// Linux's limit for a host name.
 const MAX_HOST_LEN: usize = 64;

@@ -8,10 +8,10 @@ use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use super::RunningProcess;
-use crate::config::ChannelSettings;
-use crate::ledger::{Ledger, LedgerError};
-use crate::ops::prune;
-use crate::periodic::schedule::{
+use nuncio_config::ChannelSettings;
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::prune;
+use nuncio_runtime::periodic::schedule::{
     ERASURE_BACKLOG, EXPIRED_CONTENT, EXPIRED_COUNTERS, EXPIRED_PARKED, OVERTAKEN_PARKED, PRUNING,
     QUARANTINE,
 };

@@ -7,10 +7,10 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::RunningProcess;
-use crate::domain::stats::period::{self, HOUR, MINUTE};
-use crate::ledger::stats::StatsPass;
-use crate::ledger::{Ledger, LedgerError};
-use crate::periodic::schedule;
+use nuncio_domain::stats::period::{self, HOUR, MINUTE};
+use nuncio_ledger::stats::StatsPass;
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_runtime::periodic::schedule;
 
 /// A pass is skipped if another process made one more recently.
 const MIN_AGE: Duration = Duration::from_secs(4);

@@ -9,24 +9,24 @@ use tokio_util::task::TaskTracker;
 
 use super::drain::WorkerTasks;
 use super::{RunningProcess, StartError};
-use crate::broker::connection::BrokerError;
-use crate::broker::consumer::QueueConsumer;
-use crate::broker::disabled::track_channels;
-use crate::broker::pool::ConnectionPool;
-use crate::broker::topology::{OnMismatch, Topology};
-use crate::intake::batch::Ingester;
-use crate::intake::submit::Submissions;
-use crate::reconnect::retry;
-use crate::telemetry::log_throttle::LogThrottle;
-use crate::worker::breakers::Breakers;
-use crate::worker::delivery_resend::resend_undelivered;
-use crate::worker::due::claim_due_rows;
-use crate::worker::lane::{Lane, LaneContext};
-use crate::worker::limiter::Limiters;
-use crate::worker::poll::keep_polling;
-use crate::worker::send::send_jobs;
-use crate::worker::settler::Settler;
-use crate::worker::strict_order::advance_streams;
+use nuncio_engine::broker::connection::BrokerError;
+use nuncio_engine::broker::consumer::QueueConsumer;
+use nuncio_engine::broker::disabled::track_channels;
+use nuncio_engine::broker::pool::ConnectionPool;
+use nuncio_engine::broker::topology::{OnMismatch, Topology};
+use nuncio_engine::intake::batch::Ingester;
+use nuncio_engine::intake::submit::Submissions;
+use nuncio_engine::worker::breakers::Breakers;
+use nuncio_engine::worker::delivery_resend::resend_undelivered;
+use nuncio_engine::worker::due::claim_due_rows;
+use nuncio_engine::worker::lane::{Lane, LaneContext};
+use nuncio_engine::worker::limiter::Limiters;
+use nuncio_engine::worker::poll::keep_polling;
+use nuncio_engine::worker::send::send_jobs;
+use nuncio_engine::worker::settler::Settler;
+use nuncio_engine::worker::strict_order::advance_streams;
+use nuncio_runtime::reconnect::retry;
+use nuncio_telemetry::log_throttle::LogThrottle;
 
 impl RunningProcess {
     /// Creates the lanes, and starts the outcome writer. These do not need the broker.

@@ -2,14 +2,14 @@
 //!
 //! `amqp_message_id_last` and `decode_ce_headers` are never advised: they change keys, and so resend messages.
 
-use crate::config::purpose::{Condition, Purpose};
-use crate::config::timeout::TIMEOUT_WITHOUT_SPARE;
-use crate::config::{Channel, Config, LEASE_MARGIN};
-use crate::domain::evidence::controls::AbsenceTrust;
-use crate::provider::Provider;
-use crate::provider::email::EmailFeature;
-use crate::provider::facts::SuppressionScope;
-use crate::section::values::format_duration;
+use nuncio_config::purpose::{Condition, Purpose};
+use nuncio_config::timeout::TIMEOUT_WITHOUT_SPARE;
+use nuncio_config::{Channel, Config, LEASE_MARGIN};
+use nuncio_domain::evidence::controls::AbsenceTrust;
+use nuncio_provider::Provider;
+use nuncio_provider::email::EmailFeature;
+use nuncio_provider::facts::SuppressionScope;
+use nuncio_toml::values::format_duration;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let of_file = [

@@ -9,13 +9,13 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{CheckReport, topology};
-use crate::broker::alarm::{is_key_refused, probe};
-use crate::broker::connection::{BrokerError, OPEN_TIMEOUT, connect};
-use crate::broker::host::BrokerHost;
-use crate::broker::pool::close_connection;
-use crate::broker::publisher::PublishError;
-use crate::config::Config;
-use crate::intake::decode::MAX_BODY_BYTES;
+use nuncio_config::Config;
+use nuncio_engine::broker::alarm::{is_key_refused, probe};
+use nuncio_engine::broker::connection::{BrokerError, OPEN_TIMEOUT, connect};
+use nuncio_engine::broker::host::BrokerHost;
+use nuncio_engine::broker::pool::close_connection;
+use nuncio_engine::broker::publisher::PublishError;
+use nuncio_engine::intake::decode::MAX_BODY_BYTES;
 
 /// Far above the body limit, yet small enough to publish once.
 const OVERSIZED_BYTES: usize = 16 * MAX_BODY_BYTES;

@@ -3,8 +3,8 @@
 use chrono::{TimeDelta, Utc};
 
 use super::CheckReport;
-use crate::config::Config;
-use crate::submission::certificate::Certificate;
+use nuncio_config::Config;
+use nuncio_submission::certificate::Certificate;
 
 /// ACME clients renew well before this, so a renewal has failed.
 const EXPIRY_WARNING: TimeDelta = TimeDelta::days(14);

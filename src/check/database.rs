@@ -1,10 +1,10 @@
 //! Tests the database, and the ledger in it.
 
 use super::{CheckReport, former_names, time_zones, upgrade};
-use crate::config::Config;
-use crate::ledger::schema::sequences::SequenceScope;
-use crate::ledger::{Ledger, LedgerError, LedgerSettings};
-use crate::ops::status::database::findings;
+use nuncio_config::Config;
+use nuncio_ledger::schema::sequences::SequenceScope;
+use nuncio_ledger::{Ledger, LedgerError, LedgerSettings};
+use nuncio_ops::status::database::findings;
 
 const NO_TIMELINES: &str = "the database reports no usable WAL timeline, as on Amazon Aurora and Neon. A point-in-time \
     recovery, a restored snapshot, clone or branch, and a failover to a lagging replica are not detected unless a worker \

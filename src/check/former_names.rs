@@ -1,11 +1,11 @@
 //! Warns about channels and providers that the ledger has used recently and the file lacks.
 
-use crate::config::ConfiguredNames;
-use crate::ledger::query::filter::Filter;
-use crate::ledger::unsent::former_names::{CHANNEL_DAYS, PROVIDER_DAYS};
-use crate::ledger::unsent::orphans::summarize;
-use crate::ledger::{Ledger, LedgerError};
-use crate::output::format;
+use nuncio_config::ConfiguredNames;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_ledger::unsent::former_names::{CHANNEL_DAYS, PROVIDER_DAYS};
+use nuncio_ledger::unsent::orphans::summarize;
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_output::format;
 
 const TASK: &str = "See runbook.md#task-rename-a-channel-or-provider";
 

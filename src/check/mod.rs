@@ -23,15 +23,15 @@ use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
 
-use crate::config::effective::EffectiveSetting;
-use crate::config::purpose::{Condition, Purpose};
-use crate::config::{Channel, Config, describe_copies, max_copies, timeout};
-use crate::ledger::operator::pauses::Pause;
-use crate::ops::alerts::post_test;
-use crate::ops::status::outages::PauseJson;
-use crate::outbox;
-use crate::provider::guarantees::describe_capability;
-use crate::time_zone;
+use nuncio_config::effective::EffectiveSetting;
+use nuncio_config::purpose::{Condition, Purpose};
+use nuncio_config::{Channel, Config, describe_copies, max_copies, timeout};
+use nuncio_domain::time_zone;
+use nuncio_engine::outbox;
+use nuncio_ledger::operator::pauses::Pause;
+use nuncio_ops::alerts::post_test;
+use nuncio_ops::status::outages::PauseJson;
+use nuncio_provider::guarantees::describe_capability;
 
 /// The output of `nuncio check`.
 #[derive(Default, Serialize)]

@@ -7,14 +7,14 @@ use chrono::Utc;
 use uuid::Uuid;
 
 use super::{CheckReport, ProviderTest};
-use crate::config::{Channel, Config};
-use crate::domain::evidence::capability::Lookup;
-use crate::domain::message::notification::{Content, Kind, Notification};
-use crate::provider::client::Client;
-use crate::provider::credentials::{
+use nuncio_config::{Channel, Config};
+use nuncio_domain::evidence::capability::Lookup;
+use nuncio_domain::message::notification::{Content, Kind, Notification};
+use nuncio_provider::client::Client;
+use nuncio_provider::credentials::{
     AccountStatus, CredentialsError, CredentialsFault, CredentialsTest,
 };
-use crate::provider::{LookupQuery, Provider, log};
+use nuncio_provider::{LookupQuery, Provider, log};
 
 /// Tests each provider's credentials, and looks up a message that cannot exist.
 pub(super) async fn test(config: &Config, report: &mut CheckReport) {

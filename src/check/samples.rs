@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::CheckReport;
-use crate::config::{Channel, Config, Sample, SampleResult};
-use crate::domain::message::notification::RenderedBy;
-use crate::intake::manual;
 use crate::preview::{self, PreviewInput};
-use crate::rules::{EventOrigin, Rules, advice, unused};
+use nuncio_config::{Channel, Config, Sample, SampleResult};
+use nuncio_domain::message::notification::RenderedBy;
+use nuncio_engine::intake::manual;
+use nuncio_rules::{EventOrigin, Rules, advice, unused};
 
 pub(super) fn check(config: &Config, report: &mut CheckReport) {
     let mut all_rules = Vec::new();

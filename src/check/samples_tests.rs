@@ -1,7 +1,7 @@
 //! What an offline check says about rules, with and without samples.
 
 use crate::check::CheckReport;
-use crate::config;
+use nuncio_config as config;
 
 const RULE: &str = "[[channels.c.rules]]\nkey = 'k/{{ event.id }}'\noccurred_at = '{{ event.time }}'\n\
     to = 'ann@example.org'\nsubject = 's'\ntemplate = 'mail'\n";

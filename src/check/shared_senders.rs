@@ -2,13 +2,13 @@
 
 use super::CheckReport;
 use super::advice::missing_bulk_stream;
-use crate::config::{Channel, Config};
-use crate::domain::limit::Priority;
-use crate::domain::message::notification::Kind;
-use crate::domain::policy::Policy;
-use crate::domain::recipient::mailbox::sender_key;
-use crate::provider::facts::SuppressionScope;
-use crate::provider::{Credentials, Provider};
+use nuncio_config::{Channel, Config};
+use nuncio_domain::limit::Priority;
+use nuncio_domain::message::notification::Kind;
+use nuncio_domain::policy::Policy;
+use nuncio_domain::recipient::mailbox::sender_key;
+use nuncio_provider::facts::SuppressionScope;
+use nuncio_provider::{Credentials, Provider};
 
 pub(super) fn check(config: &Config, report: &mut CheckReport) {
     for channel in config.channels.iter().filter(|it| is_urgent(it)) {

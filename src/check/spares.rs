@@ -3,11 +3,11 @@
 use serde::Serialize;
 
 use super::CheckReport;
-use crate::config::{Channel, Config};
-use crate::domain::evidence::capability::ReceiptSupport;
-use crate::domain::message::notification::Kind;
-use crate::provider::Provider;
-use crate::provider::facts::InboundTexts;
+use nuncio_config::{Channel, Config};
+use nuncio_domain::evidence::capability::ReceiptSupport;
+use nuncio_domain::message::notification::Kind;
+use nuncio_provider::Provider;
+use nuncio_provider::facts::InboundTexts;
 
 pub(crate) const WITHOUT_SPARE: &str = "in an outage, messages wait or expire";
 pub(crate) const WITHOUT_RECEIPTS: &str = "late and failed deliveries go unnoticed";

@@ -1,7 +1,7 @@
 //! Warnings about channels that would refuse ordinary email from SMTP.
 
-use crate::config::{Channel, Config};
-use crate::provider::Provider;
+use nuncio_config::{Channel, Config};
+use nuncio_provider::Provider;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let Some((intake, smtp)) = config
@@ -35,7 +35,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use crate::check;
-    use crate::config;
+    use nuncio_config as config;
 
     #[tokio::test]
     async fn each_channel_that_smtp_can_reach_and_that_refuses_a_cc_gets_a_warning() {

@@ -1,7 +1,7 @@
 //! What an offline check says about senders, spares, receipts and missing protections.
 
 use super::CheckReport;
-use crate::config;
+use nuncio_config as config;
 
 const PROVIDERS: &str = r#"
 [providers]

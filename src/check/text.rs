@@ -1,10 +1,10 @@
 //! The report as text. The most serious lines come last, where a terminal or a CI log ends.
 
 use super::{ChannelGuarantees, CheckReport};
-use crate::config::Config;
-use crate::config::effective::{EffectiveSetting, SettingSource};
-use crate::ops::status::outages::describe_pause_with_command;
-use crate::provider::Provider;
+use nuncio_config::Config;
+use nuncio_config::effective::{EffectiveSetting, SettingSource};
+use nuncio_ops::status::outages::describe_pause_with_command;
+use nuncio_provider::Provider;
 
 pub(crate) fn render(config: &Config, report: &CheckReport, verbose: bool) -> String {
     let mut lines = Vec::new();
@@ -116,7 +116,7 @@ fn with_list(heading: String, items: impl Iterator<Item = String>) -> String {
 mod tests {
     use super::*;
     use crate::check::{self, ProviderTest};
-    use crate::config;
+    use nuncio_config as config;
 
     const FILE: &str = r#"
         broker.enabled = false

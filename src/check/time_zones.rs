@@ -1,7 +1,7 @@
 //! Whether all processes have the same time zone data.
 
-use crate::ledger::Ledger;
-use crate::time_zone;
+use nuncio_domain::time_zone;
+use nuncio_ledger::Ledger;
 
 /// A warning that names the running processes whose data differs from this one's.
 pub(super) async fn warning(ledger: &Ledger) -> Option<String> {

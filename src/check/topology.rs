@@ -6,9 +6,9 @@ use lapin::Connection;
 use lapin::protocol::AMQPSoftError::ACCESSREFUSED;
 
 use super::CheckReport;
-use crate::broker::connection::BrokerError;
-use crate::broker::topology::{BrokerObject, DeclareMode, TopologyClient};
-use crate::config::{Broker, Channel, Config};
+use nuncio_config::{Broker, Channel, Config};
+use nuncio_engine::broker::connection::BrokerError;
+use nuncio_engine::broker::topology::{BrokerObject, DeclareMode, TopologyClient};
 
 /// Records refusals, and what cannot be tested. Fails if the connection does.
 pub(super) async fn test(

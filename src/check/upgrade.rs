@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::ledger::{Ledger, LedgerError};
+use nuncio_ledger::{Ledger, LedgerError};
 
 const NEW_KEYS_WAIT: &str = "New configuration keys must wait until every process is upgraded";
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::CheckReport;
-use crate::config::Config;
-use crate::domain::message::notification::Kind;
-use crate::domain::recipient::mailbox::sender_key;
-use crate::provider::facts::SuppressionScope;
+use nuncio_config::Config;
+use nuncio_domain::message::notification::Kind;
+use nuncio_domain::recipient::mailbox::sender_key;
+use nuncio_provider::facts::SuppressionScope;
 
 /// Shorter senders are short codes, which a different vendor may host in each country.
 const MIN_NUMBER_DIGITS: usize = 9;
@@ -103,7 +103,7 @@ pub(super) fn list_remaining_tracking(config: &Config, report: &mut CheckReport)
 #[cfg(test)]
 mod tests {
     use crate::check;
-    use crate::config;
+    use nuncio_config as config;
 
     /// The warnings and untested items of an offline check of the channels `codes` and `news`.
     async fn warnings(kind: &str, news: &str) -> Vec<String> {

@@ -7,13 +7,13 @@ use uuid::Uuid;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::domain::health::acknowledgement::Acknowledgement;
-use crate::domain::sanitize::sanitize;
-use crate::ledger::Ledger;
-use crate::ops::ack::{AckRequest, acknowledge_incident};
-use crate::ops::status::findings::HealthFinding;
-use crate::ops::{OpsError, operator};
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::acknowledgement::Acknowledgement;
+use nuncio_domain::sanitize::sanitize;
+use nuncio_ledger::Ledger;
+use nuncio_ops::ack::{AckRequest, acknowledge_incident};
+use nuncio_ops::status::findings::HealthFinding;
+use nuncio_ops::{OpsError, operator};
 
 /// Acknowledge a finding that you have handled, which ends it and its alert.
 ///

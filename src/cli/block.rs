@@ -10,12 +10,12 @@ use serde_json::json;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::domain::recipient::{country, destination};
-use crate::ledger::Ledger;
-use crate::ledger::query::filter::{Filter, Moment};
-use crate::ops::{OpsError, operator};
-use crate::output::format;
-use crate::output::table::{indented, table};
+use nuncio_domain::recipient::{country, destination};
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::{Filter, Moment};
+use nuncio_ops::{OpsError, operator};
+use nuncio_output::format;
+use nuncio_output::table::{indented, table};
 
 /// The preview stops counting here, because counting reads every match.
 const MAX_COUNT: u32 = 10_000;

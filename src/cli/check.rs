@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use super::check_account::{self, AccountArgs};
 use super::on_terminal;
 use crate::check;
-use crate::config::Config;
-use crate::output::json;
-use crate::output::terminal::print_result;
+use nuncio_config::Config;
+use nuncio_output::json;
+use nuncio_output::terminal::print_result;
 
 /// Validate the configuration, and test the connections to the database, the broker and the providers.
 ///

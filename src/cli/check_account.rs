@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::exit::{CONTRADICTED, COULD_NOT_RUN, DONE, NOT_CHANGED};
 use super::terminal::{Confirmation, Terminal};
 use crate::check::account::{self, AccountReport, AssumptionVerdict, TestMessage};
-use crate::config::Config;
-use crate::duration;
-use crate::ledger::Ledger;
-use crate::ops::OpsError;
-use crate::output::terminal::{print_stderr, sanitize_lines};
-use crate::provider::client::Client;
-use crate::signals::stop_on_signal;
+use nuncio_config::Config;
+use nuncio_domain::duration;
+use nuncio_ledger::Ledger;
+use nuncio_ops::OpsError;
+use nuncio_output::terminal::{print_stderr, sanitize_lines};
+use nuncio_provider::client::Client;
+use nuncio_runtime::signals::stop_on_signal;
 
 const SIDE_EFFECTS: &str = "The provider may charge for test messages.";
 

@@ -4,13 +4,13 @@ use clap::Args;
 
 use crate::cli::exit::{DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::ledger::Ledger;
-use crate::ledger::operator::decisions::{BulkDecision, ItemResult, SkippedItem};
-use crate::ops::{OpsError, bulk};
-use crate::output::format;
-use crate::output::progress::Progress;
-use crate::output::terminal::print_stderr;
+use nuncio_config::ConfiguredNames;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::decisions::{BulkDecision, ItemResult, SkippedItem};
+use nuncio_ops::{OpsError, bulk};
+use nuncio_output::format;
+use nuncio_output::progress::Progress;
+use nuncio_output::terminal::print_stderr;
 
 /// Skipped notifications that are listed by key.
 const MAX_LISTED: u32 = 20;

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use super::exit::USAGE;
 use super::{DEFAULT_CONFIG, fail, init};
 use crate::dev::{self, ConfigSource, DevArgs, InvalidConfig};
-use crate::signals::stop_on_signal;
-use crate::telemetry;
+use nuncio_runtime::signals::stop_on_signal;
+use nuncio_telemetry as telemetry;
 
 pub(super) async fn run(path: &Path, args: DevArgs) -> ExitCode {
     let stop = stop_on_signal();

@@ -9,15 +9,15 @@ use serde_json::json;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{COULD_NOT_RUN, DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::ConfiguredNames;
-use crate::domain::event::Destination;
-use crate::ledger::Ledger;
-use crate::ledger::event::failed::{FailedEvent, FailedEventFilter};
-use crate::ops::events::{self, EventAction, MAX_PLANNED};
-use crate::ops::{OpsError, operator};
-use crate::output::progress::Progress;
-use crate::output::table::{indented, table};
-use crate::output::{format, plural};
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::event::Destination;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::event::failed::{FailedEvent, FailedEventFilter};
+use nuncio_ops::events::{self, EventAction, MAX_PLANNED};
+use nuncio_ops::{OpsError, operator};
+use nuncio_output::progress::Progress;
+use nuncio_output::table::{indented, table};
+use nuncio_output::{format, plural};
 
 /// List, retry or drop events that a webhook or the exchange has not accepted.
 ///

@@ -1,6 +1,6 @@
 //! Exit codes.
 
-use crate::ops::OpsError;
+use nuncio_ops::OpsError;
 
 /// Done, or nothing to do.
 pub const DONE: u8 = 0;

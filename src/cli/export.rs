@@ -10,14 +10,14 @@ use clap::{ArgGroup, Args};
 use crate::cli::ViewerArg;
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::ledger::Ledger;
-use crate::ledger::query::filter::Filter;
-use crate::ops::export::{Export, ExportFormat, ExportRequest};
-use crate::ops::{OpsError, names};
-use crate::output::progress::Progress;
-use crate::output::terminal::{ignore_broken_pipe, print_stderr};
-use crate::output::{format, plural};
+use nuncio_config::ConfiguredNames;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_ops::export::{Export, ExportFormat, ExportRequest};
+use nuncio_ops::{OpsError, names};
+use nuncio_output::progress::Progress;
+use nuncio_output::terminal::{ignore_broken_pipe, print_stderr};
+use nuncio_output::{format, plural};
 
 #[derive(Clone, Debug, Default, Args)]
 #[command(group(ArgGroup::new("export").args(["csv", "xlsx"]).conflicts_with_all(["limit", "json"])))]

@@ -7,15 +7,15 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Args, Command, FromArgMatches, value_parser};
 
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::import::keys::KeyFile;
-use crate::ledger::Ledger;
-use crate::ledger::query::filter::{Filter, Moment};
-use crate::ops::filter::{self, NOTIFICATIONS, QUARANTINE};
-use crate::ops::keys::{self, KeyMatches};
-use crate::ops::{OpsError, time};
-use crate::output::format;
-use crate::output::terminal::print_stderr;
+use nuncio_config::ConfiguredNames;
+use nuncio_import::keys::KeyFile;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::{Filter, Moment};
+use nuncio_ops::filter::{self, NOTIFICATIONS, QUARANTINE};
+use nuncio_ops::keys::{self, KeyMatches};
+use nuncio_ops::{OpsError, time};
+use nuncio_output::format;
+use nuncio_output::terminal::print_stderr;
 
 /// The flags that select notifications.
 pub type NotificationFilterArgs = FilterArgs<NOTIFICATIONS>;

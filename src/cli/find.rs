@@ -15,21 +15,21 @@ use crate::cli::ViewerArg;
 use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::suppress::show::format_entry;
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::domain::phase::Phase;
-use crate::import::region::region;
-use crate::ledger::Ledger;
-use crate::ledger::query::filter::Moment;
-use crate::ledger::query::recipient::Erasure;
-use crate::ledger::query::row::{HistoryEntry, Row};
-use crate::ops::find::{
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::phase::Phase;
+use nuncio_import::region::region;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::Moment;
+use nuncio_ledger::query::recipient::Erasure;
+use nuncio_ledger::query::row::{HistoryEntry, Row};
+use nuncio_ops::find::{
     FindRequest, FoundNotification, RecipientReport, describe_duplicates, find, identify_recipient,
 };
-use crate::ops::status::queues::BrokerConfigLoader;
-use crate::ops::unsearched::Unsearched;
-use crate::ops::{OpsError, lookup, next_step, time};
-use crate::output::table::{indented, table};
-use crate::output::{format, plural, workbook};
+use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::unsearched::Unsearched;
+use nuncio_ops::{OpsError, lookup, next_step, time};
+use nuncio_output::table::{indented, table};
+use nuncio_output::{format, plural, workbook};
 
 /// The next step is shown for this many of the newest parked notifications. Each takes several queries.
 const MAX_NEXT_STEPS: usize = 3;

@@ -5,18 +5,18 @@ use clap::Args;
 
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::domain::health::FindingCode;
-use crate::domain::health::incident::Incident;
-use crate::domain::health::incident::cause::CauseKind;
-use crate::ledger::query::filter::Moment;
-use crate::ledger::{Ledger, LedgerError};
-use crate::ops::finding_history::{self, FindingHistory, PastFinding};
-use crate::ops::incident::IncidentView;
-use crate::ops::incident::cost::IncidentCost;
-use crate::ops::next_step::{self, NextStep};
-use crate::ops::{OpsError, time};
-use crate::output::format::number;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::health::incident::Incident;
+use nuncio_domain::health::incident::cause::CauseKind;
+use nuncio_ledger::query::filter::Moment;
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::finding_history::{self, FindingHistory, PastFinding};
+use nuncio_ops::incident::IncidentView;
+use nuncio_ops::incident::cost::IncidentCost;
+use nuncio_ops::next_step::{self, NextStep};
+use nuncio_ops::{OpsError, time};
+use nuncio_output::format::number;
 
 /// Show when incidents and their findings began, changed level and ended.
 ///

@@ -4,13 +4,13 @@ use clap::Args;
 
 use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
-use crate::config::Outline;
-use crate::ledger::Ledger;
-use crate::ledger::schema::indexes::IndexProgress;
-use crate::ops::OpsError;
-use crate::ops::migrate::{MigrateRequest, migrate};
-use crate::output::progress::Progress;
-use crate::output::terminal::print_stderr;
+use nuncio_config::Outline;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::schema::indexes::IndexProgress;
+use nuncio_ops::OpsError;
+use nuncio_ops::migrate::{MigrateRequest, migrate};
+use nuncio_output::progress::Progress;
+use nuncio_output::terminal::print_stderr;
 
 /// Update the database schema and build missing indexes while workers keep running.
 ///

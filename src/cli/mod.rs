@@ -45,18 +45,18 @@ use self::help::CommandGroup;
 use self::operator_args::{OperatorArg, OptionalOperatorArg, ViewerArg};
 use crate::app::{self, Role};
 use crate::cli::terminal::Terminal;
-use crate::config::{self, Config, ConfigErrors, Loader, Needs, Outline};
 use crate::dev::DevArgs;
 use crate::jobs::{prune, reconcile};
-use crate::ledger::Ledger;
-use crate::ops::{self, OpsError};
-use crate::output::terminal::{print_result, print_stderr, sanitize_lines};
-use crate::signals::stop_on_signal;
 use crate::simulation::demo::{self, DemoArgs};
 use crate::simulation::plan::{self, PlanArgs};
-use crate::simulation::sandbox::{self, SandboxArgs};
-use crate::telemetry;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use nuncio_config::{self as config, Config, ConfigErrors, Loader, Needs, Outline};
+use nuncio_ledger::Ledger;
+use nuncio_ops::{self as ops, OpsError};
+use nuncio_output::terminal::{print_result, print_stderr, sanitize_lines};
+use nuncio_runtime::signals::stop_on_signal;
+use nuncio_sandbox::{self as sandbox, SandboxArgs};
+use nuncio_telemetry as telemetry;
 use tokio_util::sync::CancellationToken;
 
 /// The former path of [`crate::jobs`].

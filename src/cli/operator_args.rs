@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::ops::{OpsError, operator};
+use nuncio_ops::{OpsError, operator};
 
 // For decisions, which need a name.
 #[derive(Args, Clone, Debug, Default)]

@@ -2,12 +2,12 @@
 
 use anyhow::Context as _;
 
-use crate::config::outbox::SCHEMA;
-use crate::config::{Config, ConfigErrors};
-use crate::domain::message::attachment::{max_body_bytes, parse_max_total};
-use crate::intake::decode::MAX_BODY_BYTES;
-use crate::outbox;
-use crate::section::values::unknown_name;
+use nuncio_config::outbox::SCHEMA;
+use nuncio_config::{Config, ConfigErrors};
+use nuncio_domain::message::attachment::{max_body_bytes, parse_max_total};
+use nuncio_engine::intake::decode::MAX_BODY_BYTES;
+use nuncio_engine::outbox;
+use nuncio_toml::values::unknown_name;
 
 /// Set up an outbox: a table in your application's database that nuncio reads notifications from.
 #[derive(clap::Args, Debug)]

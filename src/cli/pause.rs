@@ -9,18 +9,18 @@ use serde::Serialize;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::{ConfigErrors, ConfiguredNames};
-use crate::ledger::Ledger;
-use crate::ledger::operator::pauses::{Pause, PauseTarget};
-use crate::ledger::unsent::waiting::capped;
-use crate::ops::pause::{PausePlan, affected_channels, check_exists};
-use crate::ops::status::EXPIRY_HORIZON;
-use crate::ops::status::outages::Outages;
-use crate::ops::status::queues::{self, BrokerConfigLoader, ChannelQueues, QueueDepths};
-use crate::ops::time::TimeSpec;
-use crate::ops::{OpsError, operator, time};
-use crate::output::format;
-use crate::output::terminal::print_stderr;
+use nuncio_config::{ConfigErrors, ConfiguredNames};
+use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
+use nuncio_ledger::unsent::waiting::capped;
+use nuncio_ops::pause::{PausePlan, affected_channels, check_exists};
+use nuncio_ops::status::EXPIRY_HORIZON;
+use nuncio_ops::status::outages::Outages;
+use nuncio_ops::status::queues::{self, BrokerConfigLoader, ChannelQueues, QueueDepths};
+use nuncio_ops::time::TimeSpec;
+use nuncio_ops::{OpsError, operator, time};
+use nuncio_output::format;
+use nuncio_output::terminal::print_stderr;
 
 /// Pause a channel or a provider for all workers.
 ///

@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 
-use crate::config::Config;
-use crate::intake::manual::{self, MessageArgs};
-use crate::output::json;
-use crate::output::terminal::print_result;
 use crate::preview::{self, Preview, PreviewInput, ResponsePreview};
+use nuncio_config::Config;
+use nuncio_engine::intake::manual::{self, MessageArgs};
+use nuncio_output::json;
+use nuncio_output::terminal::print_result;
 
 /// The key of a message that has none. It only has to be constant.
 const DEFAULT_KEY: &str = "preview";

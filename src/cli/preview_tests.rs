@@ -6,9 +6,9 @@ use clap::Parser;
 use serde_json::Value;
 
 use super::*;
-use crate::config::{Channel, Loader, Needs};
-use crate::domain::message::notification::Kind;
-use crate::provider::SERVICES;
+use nuncio_config::{Channel, Loader, Needs};
+use nuncio_domain::message::notification::Kind;
+use nuncio_provider::SERVICES;
 
 #[derive(Parser)]
 struct PreviewCli {
@@ -101,8 +101,8 @@ fn a_request_is_shown_with_names_instead_of_secrets() {
 
 #[test]
 fn no_service_shows_a_secret_in_any_form() {
-    let manual = crate::manual::page("docs/reference/providers.md");
-    let gateways = crate::manual::page("docs/guides/http-provider.md");
+    let manual = nuncio_test_files::read("docs/reference/providers.md");
+    let gateways = nuncio_test_files::read("docs/guides/http-provider.md");
     let pages = [manual, gateways].into_iter();
     let blocks = pages.flat_map(|page| page.split("```toml\n").skip(1));
     let blocks = blocks.filter_map(|rest| rest.split("```").next());
@@ -137,7 +137,7 @@ fn no_service_shows_a_secret_in_any_form() {
 
 #[test]
 fn the_manual_shows_what_is_printed() {
-    let manual = crate::manual::page("docs/guides/http-provider.md");
+    let manual = nuncio_test_files::read("docs/guides/http-provider.md");
     let gateway = manual
         .split("```toml\n")
         .nth(1)

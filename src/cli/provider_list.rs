@@ -5,15 +5,15 @@ use std::time::Duration;
 use comfy_table::ContentArrangement;
 use serde::Serialize;
 
-use crate::config::{ConfiguredNames, Outline};
-use crate::ledger::Ledger;
-use crate::ops::status::findings::HealthFinding;
-use crate::ops::status::outages::Outages;
-use crate::output::table::table;
-use crate::output::terminal::print_stderr;
-use crate::provider::SERVICES;
-use crate::provider::guarantees::{HEADER, ServiceSummary, row};
-use crate::section::ConfigErrors;
+use nuncio_config::{ConfiguredNames, Outline};
+use nuncio_ledger::Ledger;
+use nuncio_ops::status::findings::HealthFinding;
+use nuncio_ops::status::outages::Outages;
+use nuncio_output::table::table;
+use nuncio_output::terminal::print_stderr;
+use nuncio_provider::SERVICES;
+use nuncio_provider::guarantees::{HEADER, ServiceSummary, row};
+use nuncio_toml::ConfigErrors;
 
 /// The table needs no database, so it does not wait long for one.
 const LEDGER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,11 +7,11 @@ use serde::Serialize;
 
 use crate::cli::exit::{DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::ledger::Ledger;
-use crate::ops::OpsError;
-use crate::ops::providers::{self, ProviderTest};
-use crate::ops::status::outages::ProviderOutage;
+use nuncio_config::ConfiguredNames;
+use nuncio_ledger::Ledger;
+use nuncio_ops::OpsError;
+use nuncio_ops::providers::{self, ProviderTest};
+use nuncio_ops::status::outages::ProviderOutage;
 
 /// How long a worker may take to start the probe. It polls once a second, and may first have to connect to the broker.
 const START_TIMEOUT: Duration = Duration::from_secs(10);

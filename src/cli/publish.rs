@@ -4,23 +4,23 @@ use anyhow::{anyhow, bail};
 use chrono::Utc;
 use lapin::BasicProperties;
 
-use crate::broker::connection::connect;
-use crate::broker::envelope::with_origin;
-use crate::broker::pool::close_connection;
-use crate::broker::publisher::Publisher;
-use crate::broker::topology;
-use crate::config::{Channel, Config};
-use crate::domain::message::identity::notification_id;
-use crate::intake::direct::DirectIntake;
-use crate::intake::envelope::Envelope;
-use crate::intake::manual::{self, MessageArgs};
-use crate::intake::prepare::render;
-use crate::intake::raw::RawMessage;
-use crate::ledger::claim::Claim;
-use crate::ledger::{Ledger, LedgerSettings};
-use crate::output::json;
-use crate::output::terminal::shell_quote;
-use crate::provider::client::Client;
+use nuncio_config::{Channel, Config};
+use nuncio_domain::message::identity::notification_id;
+use nuncio_engine::broker::connection::connect;
+use nuncio_engine::broker::envelope::with_origin;
+use nuncio_engine::broker::pool::close_connection;
+use nuncio_engine::broker::publisher::Publisher;
+use nuncio_engine::broker::topology;
+use nuncio_engine::intake::direct::DirectIntake;
+use nuncio_engine::intake::envelope::Envelope;
+use nuncio_engine::intake::manual::{self, MessageArgs};
+use nuncio_engine::intake::prepare::render;
+use nuncio_engine::intake::raw::RawMessage;
+use nuncio_ledger::claim::Claim;
+use nuncio_ledger::{Ledger, LedgerSettings};
+use nuncio_output::json;
+use nuncio_output::terminal::shell_quote;
+use nuncio_provider::client::Client;
 
 /// Publish one notification to its channel's queue, or without a broker to the ledger.
 #[derive(clap::Args, Debug)]

@@ -7,13 +7,13 @@ use super::filter::FilterArgs;
 use crate::cli::OptionalOperatorArg;
 use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
-use crate::config::Config;
-use crate::ledger::Ledger;
-use crate::ops::filter::QUEUE;
-use crate::ops::redrive::{self, RedriveReport, RedriveRequest};
-use crate::ops::{OpsError, names, require_broker};
-use crate::output::progress::Progress;
-use crate::output::terminal::print_stderr;
+use nuncio_config::Config;
+use nuncio_ledger::Ledger;
+use nuncio_ops::filter::QUEUE;
+use nuncio_ops::redrive::{self, RedriveReport, RedriveRequest};
+use nuncio_ops::{OpsError, names, require_broker};
+use nuncio_output::progress::Progress;
+use nuncio_output::terminal::print_stderr;
 
 /// Move a channel's dead letters back to its queue. Safe to repeat and to interrupt.
 #[derive(Clone, Debug, Args)]

@@ -7,17 +7,17 @@ use serde::Serialize;
 use crate::cli::OptionalOperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::domain::evidence::gap::GapSignal;
-use crate::ledger::Ledger;
-use crate::ledger::operator::bulk_action::{BulkAction, BulkKind};
-use crate::ledger::query::filter::Moment;
-use crate::ledger::restore::gaps::ByChannel;
-use crate::ledger::restore::report::RecordedGap;
-use crate::ops::restored::{GapPlan, plan_gap, plan_release};
-use crate::ops::{OpsError, time};
-use crate::output::progress::Progress;
-use crate::output::table::{indented, table};
-use crate::output::{format, plural};
+use nuncio_domain::evidence::gap::GapSignal;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::bulk_action::{BulkAction, BulkKind};
+use nuncio_ledger::query::filter::Moment;
+use nuncio_ledger::restore::gaps::ByChannel;
+use nuncio_ledger::restore::report::RecordedGap;
+use nuncio_ops::restored::{GapPlan, plan_gap, plan_release};
+use nuncio_ops::{OpsError, time};
+use nuncio_output::progress::Progress;
+use nuncio_output::table::{indented, table};
+use nuncio_output::{format, plural};
 
 /// After a restore or failover, mark possibly sent messages as in doubt, or release them.
 ///

@@ -10,18 +10,18 @@ use serde_json::{Map, Value};
 use super::filter::warn_if_json;
 use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::domain::recipient::{country, destination};
-use crate::domain::send::failure;
-use crate::domain::stats::{Count, Dimension, GroupKey, Totals};
-use crate::ledger::Ledger;
-use crate::ledger::query::filter::Moment;
-use crate::ledger::stats::{Coverage, StatsQuery, StatsReport};
-use crate::ops::stopped::StoppedMessages;
-use crate::ops::{OpsError, names, time};
-use crate::output::table::{align_right, indented, table};
-use crate::output::terminal::print_stderr;
-use crate::output::{csv, format};
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::recipient::{country, destination};
+use nuncio_domain::send::failure;
+use nuncio_domain::stats::{Count, Dimension, GroupKey, Totals};
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::Moment;
+use nuncio_ledger::stats::{Coverage, StatsQuery, StatsReport};
+use nuncio_ops::stopped::StoppedMessages;
+use nuncio_ops::{OpsError, names, time};
+use nuncio_output::table::{align_right, indented, table};
+use nuncio_output::terminal::print_stderr;
+use nuncio_output::{csv, format};
 
 /// Count what was accepted, sent, delivered and lost, by channel, provider, country, domain, prefix or error.
 ///

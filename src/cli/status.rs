@@ -2,10 +2,10 @@
 
 use clap::Args;
 
-use crate::domain::health::Level;
-use crate::ops::incident::{IncidentView, for_display};
-use crate::ops::list::Listing;
-use crate::ops::status::findings::HealthFinding;
+use nuncio_domain::health::Level;
+use nuncio_ops::incident::{IncidentView, for_display};
+use nuncio_ops::list::Listing;
+use nuncio_ops::status::findings::HealthFinding;
 
 /// Show whether all is well, or what is wrong and what to do next.
 ///

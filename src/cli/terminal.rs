@@ -7,8 +7,8 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::exit::NOT_FOUND;
-use crate::ops::OpsError;
-use crate::output::terminal::ignore_broken_pipe;
+use nuncio_ops::OpsError;
+use nuncio_output::terminal::ignore_broken_pipe;
 
 /// A command's standard streams.
 pub struct Terminal<'a> {
@@ -27,7 +27,7 @@ impl Terminal<'_> {
     }
 
     pub(crate) fn print_json(&mut self, value: &impl Serialize) -> Result<(), OpsError> {
-        self.print(&crate::output::json::print(value))
+        self.print(&nuncio_output::json::print(value))
     }
 
     /// Prints `report` with `--json`, and otherwise `text`.

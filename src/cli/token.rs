@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use crate::http::auth::{generate_token, hash_token};
-use crate::output;
-use crate::section::values;
+use nuncio_engine::http::auth::{generate_token, hash_token};
+use nuncio_output as output;
+use nuncio_toml::values;
 
 /// Generate a token for an application that uses the HTTP API or SMTP, or for a console user.
 #[derive(clap::Args, Debug)]

@@ -4,11 +4,11 @@ use clap::Args;
 
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
-use crate::ledger::Ledger;
-use crate::ops::OpsError;
-use crate::ops::workers::{WorkerReport, current, starts_on_host};
-use crate::output::format;
-use crate::output::table::{indented, table};
+use nuncio_ledger::Ledger;
+use nuncio_ops::OpsError;
+use nuncio_ops::workers::{WorkerReport, current, starts_on_host};
+use nuncio_output::format;
+use nuncio_output::table::{indented, table};
 
 /// The default of `nuncio run --role`, shown as "all".
 const ALL_ROLES: &str = "worker,resolver,receipts,intake,outbox,events,console";

@@ -7,14 +7,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use url::Url;
 
-use crate::console::inbox::{InboxAttachment, InboxContent};
-use crate::domain::evidence::capability::Capability;
-use crate::domain::message::notification::Kind;
-use crate::domain::message::segments::segments;
-use crate::domain::send::outcome::Outcome;
-use crate::provider::attachments::AttachmentLimits;
-use crate::provider::email::EmailFeature;
-use crate::provider::{
+use nuncio_console::inbox::{InboxAttachment, InboxContent};
+use nuncio_domain::evidence::capability::Capability;
+use nuncio_domain::message::notification::Kind;
+use nuncio_domain::message::segments::segments;
+use nuncio_domain::send::outcome::Outcome;
+use nuncio_provider::attachments::AttachmentLimits;
+use nuncio_provider::email::EmailFeature;
+use nuncio_provider::{
     Adapter, BasicAuth, LookupQuery, LookupStep, Message, RenderError, Request, Response,
     WebhookAction, WebhookError, WebhookRequest,
 };

@@ -10,12 +10,12 @@ use anyhow::{anyhow, ensure};
 use lapin::options::{ExchangeDeleteOptions, QueueDeleteOptions};
 use lapin::types::FieldTable;
 
-use crate::broker::connection::connect;
-use crate::broker::pool::close_connection;
-use crate::broker::topology::{
+use nuncio_config::{Binding, Broker, Channel};
+use nuncio_engine::broker::connection::connect;
+use nuncio_engine::broker::pool::close_connection;
+use nuncio_engine::broker::topology::{
     BrokerObject, DeclareMode, TopologyClient, dead_exchange, dead_queue,
 };
-use crate::config::{Binding, Broker, Channel};
 
 pub(super) struct TemporaryQueues {
     pub broker: Broker,

@@ -6,13 +6,13 @@ use anyhow::Context as _;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::config::Config;
-use crate::console::Console;
-use crate::console::inbox::Inbox;
-use crate::http::capacity::ListenerKind;
-use crate::http::server::ListeningSocket;
-use crate::provider::client::Client;
-use crate::telemetry::metrics::Metrics;
+use nuncio_config::Config;
+use nuncio_console::Console;
+use nuncio_console::inbox::Inbox;
+use nuncio_engine::http::capacity::ListenerKind;
+use nuncio_engine::http::server::ListeningSocket;
+use nuncio_provider::client::Client;
+use nuncio_telemetry::metrics::Metrics;
 
 pub(super) struct RunningConsole {
     stop: DropGuard,

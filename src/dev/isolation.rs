@@ -10,14 +10,14 @@ use super::adapter::unsubscribe_url;
 use super::broker::TemporaryQueues;
 use super::ports::{Ports, local};
 use super::providers::Sandboxes;
-use crate::config::console::ConsoleConfig;
-use crate::config::intake::{DevAccess, IntakeConfig};
-use crate::config::smtp::SmtpConfig;
-use crate::config::{
+use nuncio_config::console::ConsoleConfig;
+use nuncio_config::intake::{DevAccess, IntakeConfig};
+use nuncio_config::smtp::SmtpConfig;
+use nuncio_config::{
     Broker, Channel, Config, ConfiguredNames, Database, EventsConfig, HttpConfig, LogConfig,
     LogFormat, ResolverConfig,
 };
-use crate::console::inbox::Inbox;
+use nuncio_console::inbox::Inbox;
 
 /// Signs the events for `--webhook`. It is public, so that an application's development settings can have it.
 pub(super) const WEBHOOK_SECRET: &str = "whsec_bnVuY2lvLWRldi1ub3QtYS1zZWNyZXQh";

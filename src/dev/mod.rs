@@ -37,9 +37,9 @@ use self::providers::Sandboxes;
 pub use self::source::{ConfigSource, InvalidConfig};
 use self::summary::Summary;
 use self::worker::Worker;
-use crate::config::Config;
-use crate::console::inbox::Inbox;
-use crate::output::terminal::{print_result, print_stderr};
+use nuncio_config::Config;
+use nuncio_console::inbox::Inbox;
+use nuncio_output::terminal::{print_result, print_stderr};
 
 /// Start nuncio for development, with an inbox in place of real providers.
 ///

@@ -10,11 +10,11 @@ use uuid::Uuid;
 
 use super::adapter::SandboxAdapter;
 use super::ports;
-use crate::config::{ConfiguredNames, ReceiptsConfig};
-use crate::console::inbox::{Inbox, ProviderControl, SimulatedFault};
-use crate::provider::{Adapter, Provider, ProviderSettings, settings};
-use crate::section::{self, ParseContext};
-use crate::simulation::sandbox::{EmbeddedSandbox, Fault, FaultPlan, Settings, Webhook};
+use nuncio_config::{ConfiguredNames, ReceiptsConfig};
+use nuncio_console::inbox::{Inbox, ProviderControl, SimulatedFault};
+use nuncio_provider::{Adapter, Provider, ProviderSettings, settings};
+use nuncio_sandbox::{EmbeddedSandbox, Fault, FaultPlan, Settings, Webhook};
+use nuncio_toml::{self as section, ParseContext};
 
 /// Connections that the kernel queues for a sandbox.
 const BACKLOG: u32 = 1024;

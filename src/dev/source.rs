@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use crate::check;
-use crate::config::{self, Config};
+use nuncio_config::{self as config, Config};
 
 /// Files are polled, which also works in a container's mounted folder. A change must rest for as long, because editors
 /// write in several steps.

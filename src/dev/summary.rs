@@ -10,9 +10,9 @@ use super::isolation::{LocalServices, smtp_channel};
 use super::ports::local;
 use super::source::ConfigSource;
 use crate::check::rule_warnings;
-use crate::config::{Channel, Config, SampleResult};
-use crate::domain::message::notification::Kind;
-use crate::output::terminal::shell_quote;
+use nuncio_config::{Channel, Config, SampleResult};
+use nuncio_domain::message::notification::Kind;
+use nuncio_output::terminal::shell_quote;
 
 /// Numbers that are reserved for fiction in GB, the US, Canada, Germany, France and Australia.
 const NUMBERS: [&str; 6] = [

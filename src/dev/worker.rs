@@ -9,9 +9,9 @@ use tokio_util::sync::CancellationToken;
 use url::Url;
 
 use crate::app::{self, Role};
-use crate::config::Config;
-use crate::provider::Request;
-use crate::provider::client::Client;
+use nuncio_config::Config;
+use nuncio_provider::Request;
+use nuncio_provider::client::Client;
 
 /// That of a main thread, on which `nuncio run` polls the same future.
 const STACK_BYTES: usize = 8 << 20;

@@ -2,18 +2,18 @@
 
 use serde::Serialize;
 
-use crate::config::Channel;
-use crate::domain::phase::Phase;
-use crate::domain::policy::Policy;
-use crate::domain::send::attribution::{Attribution, Hint, RUN_LENGTH};
-use crate::domain::send::breaker::{Availability, HealthSignal, TripCause, health_signal};
-use crate::domain::send::outcome::{Doubt, NotSent, Outcome, describe, label};
-use crate::domain::send::route;
-use crate::domain::send::settle::{Attempt, settle};
-use crate::provider::guarantees::settlement_steps;
-use crate::provider::{Provider, Response};
-use crate::section::values::format_duration;
-use crate::worker::request::classify;
+use nuncio_config::Channel;
+use nuncio_domain::phase::Phase;
+use nuncio_domain::policy::Policy;
+use nuncio_domain::send::attribution::{Attribution, Hint, RUN_LENGTH};
+use nuncio_domain::send::breaker::{Availability, HealthSignal, TripCause, health_signal};
+use nuncio_domain::send::outcome::{Doubt, NotSent, Outcome, describe, label};
+use nuncio_domain::send::route;
+use nuncio_domain::send::settle::{Attempt, settle};
+use nuncio_engine::worker::request::classify;
+use nuncio_provider::guarantees::settlement_steps;
+use nuncio_provider::{Provider, Response};
+use nuncio_toml::values::format_duration;
 
 /// How nuncio classifies the response to a first request, and what it would do next.
 #[derive(Serialize)]

@@ -12,19 +12,19 @@ use chrono::Utc;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::config::{Channel, Config};
-use crate::domain::gate::NOT_IN_ONLY_TO;
-use crate::domain::message::notification::Notification;
-use crate::domain::message::unsubscribe;
-use crate::intake::decode::DecodedMessage;
-use crate::intake::manual;
-use crate::intake::prepare::{render, unrenderable};
+use nuncio_config::{Channel, Config};
+use nuncio_domain::gate::NOT_IN_ONLY_TO;
+use nuncio_domain::message::notification::Notification;
+use nuncio_domain::message::unsubscribe;
+use nuncio_engine::intake::decode::DecodedMessage;
+use nuncio_engine::intake::manual;
+use nuncio_engine::intake::prepare::{render, unrenderable};
 
-use crate::provider::{Provider, RenderError, Request};
-use crate::rules::EventOrigin;
-use crate::section::values::unknown_name;
-use crate::worker::gate::{not_in_only_to, region_fault};
 pub use classification::ResponsePreview;
+use nuncio_engine::worker::gate::{not_in_only_to, region_fault};
+use nuncio_provider::{Provider, RenderError, Request};
+use nuncio_rules::EventOrigin;
+use nuncio_toml::values::unknown_name;
 pub use request::{MessageSize, RequestPreview};
 
 #[derive(Default)]

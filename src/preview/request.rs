@@ -8,10 +8,10 @@ use base64::engine::general_purpose::STANDARD;
 use reqwest::header::HeaderValue;
 use serde::{Serialize, Serializer};
 
-use crate::domain::message::notification::{Content, Kind};
-use crate::domain::message::segments::{is_gsm, segments};
-use crate::provider::{Credentials, Request};
-use crate::section::secret::with_names;
+use nuncio_domain::message::notification::{Content, Kind};
+use nuncio_domain::message::segments::{is_gsm, segments};
+use nuncio_provider::{Credentials, Request};
+use nuncio_toml::secret::with_names;
 
 /// A request that is safe to print.
 #[derive(Serialize)]

@@ -3,8 +3,8 @@
 use anyhow::{Context as _, ensure};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::provider::client::MAX_RESPONSE_BYTES;
-use crate::provider::{Response, Transport};
+use nuncio_provider::client::MAX_RESPONSE_BYTES;
+use nuncio_provider::{Response, Transport};
 
 /// Parses the output of `curl -i` or `curl -v`, or a bare body with its `status`. `carrier` parses non-HTTP responses.
 ///

@@ -2,4 +2,5 @@
 
 pub mod demo;
 pub mod plan;
-pub mod sandbox;
+
+pub use nuncio_sandbox as sandbox;

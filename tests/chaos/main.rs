@@ -5,6 +5,11 @@
 //! lets the resolver finish, and checks the guarantees. The rounds of [`features`] add features and operator actions.
 //! A failed round of either kind is [`saved`].
 
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "tests report by printing"
+)]
 #![expect(
     clippy::expect_used,
     reason = "a test should panic on unexpected errors"

@@ -2,6 +2,11 @@
 //!
 //! Most need a real Postgres and a real RabbitMQ. `scripts/test --test recovery` runs them.
 
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "tests report by printing"
+)]
 #![expect(
     clippy::unwrap_used,
     clippy::expect_used,

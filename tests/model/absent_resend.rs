@@ -1,4 +1,4 @@
-//! `resend_absent`, as in `src/resolver/absent_resend.rs`: prove absence without holding the row, and later write the resend.
+//! `resend_absent`, as in `crates/resolver/src/absent_resend.rs`: prove absence without holding the row, and later write the resend.
 
 use nuncio::domain::change::Change;
 use nuncio::domain::evidence::absent_resend::{AbsenceCase, DoubtHistory};

@@ -1,4 +1,4 @@
-//! A lookup between its controls, as in `src/resolver/controls.rs`. The controls are not rows of the model: they may
+//! A lookup between its controls, as in `crates/resolver/src/controls.rs`. The controls are not rows of the model: they may
 //! have any age that puts one after the message's record and one before it.
 
 use nuncio::domain::evidence::controls::ControlResult;

@@ -4,7 +4,7 @@
 //! any step. Receipts come late, repeatedly and in any order, and the row can be cancelled or restored. The spare may be
 //! dead or take no receipts. Without one, the first provider's failure blames its account, which may recover.
 
-#[path = "../../src/domain/request/fixture_tests.rs"]
+#[path = "../../crates/domain/src/request/fixture_tests.rs"]
 mod fixture;
 
 use std::time::Duration;

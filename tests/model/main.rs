@@ -6,6 +6,12 @@
 //! shows what fails without each assumption about the environment.
 //! `docs/internals/proof-model.md` has the results. `cargo test --test model -- --nocapture` prints them.
 
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "tests report by printing"
+)]
+
 mod absent_resend;
 mod check;
 mod controls;

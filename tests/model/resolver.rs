@@ -1,4 +1,4 @@
-//! A resolver's steps, as in `src/resolver/mod.rs`: take over, gather evidence, decide, write.
+//! A resolver's steps, as in `crates/resolver/src/lib.rs`: take over, gather evidence, decide, write.
 
 use nuncio::domain::change::Change;
 use nuncio::domain::evidence::controls::ControlResult;

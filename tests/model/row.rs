@@ -1,4 +1,4 @@
-//! The ledger's row and its writes, as the statements in `src/ledger` make them.
+//! The ledger's row and its writes, as the statements in `crates/ledger/src` make them.
 //!
 //! Columns that affect no modelled decision are omitted.
 

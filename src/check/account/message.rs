@@ -4,18 +4,18 @@ use chrono::Utc;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::config::{Channel, Config};
-use crate::domain::gate::{Blocked, Facts, Path, evaluate};
-use crate::domain::message::notification::{Kind, Notification};
-use crate::domain::send::outcome::NotSent;
-use crate::intake::decode::decode_finished;
-use crate::intake::envelope::Envelope;
-use crate::ledger::claim::gate_batch::{GateQuery, GateTerms};
-use crate::ledger::{Ledger, LedgerError};
-use crate::ops::OpsError;
-use crate::provider::{Message, Provider, Request};
-use crate::section::values::unknown_name;
-use crate::worker::gate::{not_in_only_to, region_fault};
+use nuncio_config::{Channel, Config};
+use nuncio_domain::gate::{Blocked, Facts, Path, evaluate};
+use nuncio_domain::message::notification::{Kind, Notification};
+use nuncio_domain::send::outcome::NotSent;
+use nuncio_engine::intake::decode::decode_finished;
+use nuncio_engine::intake::envelope::Envelope;
+use nuncio_engine::worker::gate::{not_in_only_to, region_fault};
+use nuncio_ledger::claim::gate_batch::{GateQuery, GateTerms};
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::OpsError;
+use nuncio_provider::{Message, Provider, Request};
+use nuncio_toml::values::unknown_name;
 
 /// A message for one provider, as one of its channels would send it.
 pub(crate) struct TestMessage<'c> {

@@ -26,20 +26,20 @@ pub(crate) use self::assessment::{Assessment, AssumptionVerdict};
 pub(crate) use self::message::TestMessage;
 use self::probe::Probe;
 use self::watch::Watcher;
-use crate::config::Config;
-use crate::domain::evidence::capability::ReceiptSupport;
-use crate::http::capacity::ListenerKind;
-use crate::http::server::ListeningSocket;
-use crate::http::shared::HttpListener;
-use crate::ledger::Ledger;
-use crate::output::terminal::print_stderr;
-use crate::provider::client::Client;
-use crate::receipts::ReceiptService;
-use crate::telemetry::metrics::Metrics;
-use crate::worker::limiter::Limiters;
+use nuncio_config::Config;
+use nuncio_domain::evidence::capability::ReceiptSupport;
+use nuncio_engine::http::capacity::ListenerKind;
+use nuncio_engine::http::server::ListeningSocket;
+use nuncio_engine::http::shared::HttpListener;
+use nuncio_engine::receipts::ReceiptService;
+use nuncio_engine::worker::limiter::Limiters;
+use nuncio_ledger::Ledger;
+use nuncio_output::terminal::print_stderr;
+use nuncio_provider::client::Client;
+use nuncio_telemetry::metrics::Metrics;
 
 /// The result of `nuncio check --send-to`. Its JSON is meant to be shared, so it has no text from outside nuncio but the
-/// names of providers and channels, and [error codes](crate::domain::send::error_code::clean).
+/// names of providers and channels, and [error codes](nuncio_domain::send::error_code::clean).
 #[derive(Serialize)]
 pub(crate) struct AccountReport {
     /// Every assumption that the configuration makes is confirmed.

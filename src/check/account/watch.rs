@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::output::format;
-use crate::output::progress::Progress;
+use nuncio_output::format;
+use nuncio_output::progress::Progress;
 
 /// The bounds of the pause between polls. Between them it is a quarter of the message's age, which is then the
 /// precision of the measured delay.

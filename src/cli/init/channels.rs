@@ -2,9 +2,9 @@
 
 use super::providers::{ProviderTable, ProviderTemplate, SANDBOX};
 use super::{EDIT_MARK, InitArgs};
-use crate::config::purpose::Purpose;
-use crate::domain::message::notification::Kind;
-use crate::provider::facts::SuppressionScope;
+use nuncio_config::purpose::Purpose;
+use nuncio_domain::message::notification::Kind;
+use nuncio_provider::facts::SuppressionScope;
 
 pub(super) const PURPOSES: [&str; 3] = [CODES, TRANSACTIONAL, MARKETING];
 pub(super) const CODES: &str = Purpose::Codes.as_str();

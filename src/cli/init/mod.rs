@@ -15,10 +15,10 @@ use self::providers::{PROVIDERS, ProviderTemplate, SANDBOX, WITHOUT_DEDUPE};
 use super::exit::{COULD_NOT_RUN, NOT_CHANGED};
 use super::{fail, print};
 use crate::check::spares::{WITHOUT_RECEIPTS, WITHOUT_SPARE};
-use crate::domain::message::notification::Kind;
-use crate::domain::recipient::country;
-use crate::output::terminal::shell_quote;
-use crate::time_zone::TimeZone;
+use nuncio_domain::message::notification::Kind;
+use nuncio_domain::recipient::country;
+use nuncio_domain::time_zone::TimeZone;
+use nuncio_output::terminal::shell_quote;
 
 /// Marks the values that only the user knows.
 const EDIT_MARK: &str = "# EDIT";

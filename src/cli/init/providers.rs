@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use crate::domain::message::notification::Kind;
-use crate::provider::SERVICES;
-use crate::provider::facts::{SuppressionScope, VendorFacts};
+use nuncio_domain::message::notification::Kind;
+use nuncio_provider::SERVICES;
+use nuncio_provider::facts::{SuppressionScope, VendorFacts};
 
 pub(super) const SANDBOX: &str = "sandbox";
 

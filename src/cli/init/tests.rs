@@ -1,12 +1,12 @@
 //! The files and next steps that `nuncio init` writes.
 
 use super::*;
-use crate::config;
-use crate::domain::message::email::ShownRecipients;
-use crate::intake::decode::decode;
-use crate::intake::envelope::Envelope;
-use crate::intake::prepare;
-use crate::provider::SERVICES;
+use nuncio_config as config;
+use nuncio_domain::message::email::ShownRecipients;
+use nuncio_engine::intake::decode::decode;
+use nuncio_engine::intake::envelope::Envelope;
+use nuncio_engine::intake::prepare;
+use nuncio_provider::SERVICES;
 
 fn parse_args(line: &str) -> Result<InitArgs, clap::Error> {
     use clap::{Args as _, FromArgMatches as _};

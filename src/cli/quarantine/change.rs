@@ -10,17 +10,17 @@ use crate::cli::OperatorArg;
 use crate::cli::exit::{COULD_NOT_RUN, DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::filter::FilterArgs;
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::intake::direct::DirectIntake;
-use crate::ledger::{Ledger, LedgerSettings};
-use crate::ops::decision::Remedy;
-use crate::ops::filter::QUARANTINE;
-use crate::ops::quarantine::release::{self, ReleaseOutcome, ReleaseRequest, obstacle};
-use crate::ops::quarantine::{self, QuarantinePlan, messages};
-use crate::ops::{OpsError, operator};
-use crate::output::format;
-use crate::output::progress::Progress;
-use crate::output::table::{indented, table};
-use crate::provider::client::Client;
+use nuncio_engine::intake::direct::DirectIntake;
+use nuncio_ledger::{Ledger, LedgerSettings};
+use nuncio_ops::decision::Remedy;
+use nuncio_ops::filter::QUARANTINE;
+use nuncio_ops::quarantine::release::{self, ReleaseOutcome, ReleaseRequest, obstacle};
+use nuncio_ops::quarantine::{self, QuarantinePlan, messages};
+use nuncio_ops::{OpsError, operator};
+use nuncio_output::format;
+use nuncio_output::progress::Progress;
+use nuncio_output::table::{indented, table};
+use nuncio_provider::client::Client;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReleaseArgs {

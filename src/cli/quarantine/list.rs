@@ -7,13 +7,13 @@ use super::QuarantineContext;
 use crate::cli::exit::DONE;
 use crate::cli::filter::FilterArgs;
 use crate::cli::terminal::Terminal;
-use crate::ledger::quarantine::review::QuarantinedRow;
-use crate::ops::OpsError;
-use crate::ops::filter::QUARANTINE;
-use crate::ops::quarantine::{QuarantineSummary, messages};
-use crate::output::format;
-use crate::output::json::WithWarnings;
-use crate::output::table::{indented, table};
+use nuncio_ledger::quarantine::review::QuarantinedRow;
+use nuncio_ops::OpsError;
+use nuncio_ops::filter::QUARANTINE;
+use nuncio_ops::quarantine::{QuarantineSummary, messages};
+use nuncio_output::format;
+use nuncio_output::json::WithWarnings;
+use nuncio_output::table::{indented, table};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct QuarantineListArgs {

@@ -10,14 +10,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::filter::{FilterArgs, warn_if_json};
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::ledger::Ledger;
-use crate::ledger::quarantine::review::QuarantinedRow;
-use crate::ops::filter::{QUARANTINE, inspects_messages};
-use crate::ops::status::queues::BrokerConfigLoader;
-use crate::ops::{OpsError, names, quarantine};
-use crate::output::progress::Progress;
-use crate::section::values::unknown_name;
+use nuncio_config::ConfiguredNames;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::quarantine::review::QuarantinedRow;
+use nuncio_ops::filter::{QUARANTINE, inspects_messages};
+use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::{OpsError, names, quarantine};
+use nuncio_output::progress::Progress;
+use nuncio_toml::values::unknown_name;
 
 const NOT_CONFIRMED: &str = "Nothing was changed. Not confirmed.\n";
 

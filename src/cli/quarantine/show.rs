@@ -10,12 +10,12 @@ use serde::Serialize;
 use crate::cli::ViewerArg;
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
-use crate::ledger::Ledger;
-use crate::ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
-use crate::ops::OpsError;
-use crate::ops::quarantine::{self, QuarantineSummary};
-use crate::output::format;
-use crate::rules::EventOrigin;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
+use nuncio_ops::OpsError;
+use nuncio_ops::quarantine::{self, QuarantineSummary};
+use nuncio_output::format;
+use nuncio_rules::EventOrigin;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct QuarantineShowArgs {

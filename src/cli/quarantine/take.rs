@@ -5,21 +5,21 @@ use clap::Args;
 use serde::Serialize;
 
 use super::QuarantineContext;
-use crate::broker::inspect::{InspectionPurpose, QueueInspection};
 use crate::cli::OperatorArg;
 use crate::cli::exit::{COULD_NOT_RUN, DONE, NOT_CHANGED};
 use crate::cli::filter::FilterArgs;
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::Channel;
-use crate::intake::TAKEN_OUT;
-use crate::intake::summary::MessageSummary;
-use crate::ops::filter::QUEUE;
-use crate::ops::quarantine::messages;
-use crate::ops::quarantine::take::{self, TakeOutcome};
-use crate::ops::{OpsError, names, operator, require_broker};
-use crate::output::format;
-use crate::output::progress::Progress;
-use crate::output::table::{indented, table};
+use nuncio_config::Channel;
+use nuncio_engine::broker::inspect::{InspectionPurpose, QueueInspection};
+use nuncio_engine::intake::TAKEN_OUT;
+use nuncio_engine::intake::summary::MessageSummary;
+use nuncio_ops::filter::QUEUE;
+use nuncio_ops::quarantine::messages;
+use nuncio_ops::quarantine::take::{self, TakeOutcome};
+use nuncio_ops::{OpsError, names, operator, require_broker};
+use nuncio_output::format;
+use nuncio_output::progress::Progress;
+use nuncio_output::table::{indented, table};
 
 /// Example messages in the plan.
 const SAMPLES: usize = 3;

@@ -5,17 +5,17 @@ use super::{ResolveArgs, SharedArgs, copies, quarantined};
 use crate::cli::decisions;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::ConfiguredNames;
-use crate::ledger::Ledger;
-use crate::ledger::query::filter::Filter;
-use crate::ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProviderLogs};
-use crate::ops::cancel::{CancelSelection, Remaining, SKIPS_ENDED};
-use crate::ops::keys::KeyMatches;
-use crate::ops::status::queues::BrokerConfigLoader;
-use crate::ops::{OpsError, names};
-use crate::outbox::count_waiting;
-use crate::output::terminal::print_stderr;
-use crate::provider::client::Client;
+use nuncio_config::ConfiguredNames;
+use nuncio_engine::outbox::count_waiting;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProviderLogs};
+use nuncio_ops::cancel::{CancelSelection, Remaining, SKIPS_ENDED};
+use nuncio_ops::keys::KeyMatches;
+use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::{OpsError, names};
+use nuncio_output::terminal::print_stderr;
+use nuncio_provider::client::Client;
 
 /// Exits with [`DONE`], or [`NOT_CHANGED`] unless everything in the plan was changed.
 pub(super) async fn run(

@@ -7,13 +7,13 @@ use uuid::Uuid;
 
 use super::ResolveArgs;
 use crate::cli::decisions;
-use crate::ledger::Ledger;
-use crate::ledger::operator::decisions::{Action, BulkDecision, ItemResult};
-use crate::ops::OpsError;
-use crate::ops::bulk::{BulkPlan, MAX_NOTIFICATIONS, ProofReport};
-use crate::ops::cancel::Remaining;
-use crate::ops::decision::{FAILED_RESEND_WARNING, Remedy};
-use crate::ops::resend::LIST_UNREAD;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::decisions::{Action, BulkDecision, ItemResult};
+use nuncio_ops::OpsError;
+use nuncio_ops::bulk::{BulkPlan, MAX_NOTIFICATIONS, ProofReport};
+use nuncio_ops::cancel::Remaining;
+use nuncio_ops::decision::{FAILED_RESEND_WARNING, Remedy};
+use nuncio_ops::resend::LIST_UNREAD;
 
 /// A plan, compared with the decision that applied it.
 pub(super) struct BulkOutcome<'a> {

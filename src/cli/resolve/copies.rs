@@ -6,16 +6,16 @@ use uuid::Uuid;
 use super::{ResolveArgs, ResolveReport, SharedArgs, report};
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::ConfiguredNames;
-use crate::domain::message::copies::rank;
-use crate::domain::phase::Phase;
-use crate::ledger::Ledger;
-use crate::ledger::query::row::Row;
-use crate::ops::decision::{decide, require_parked};
-use crate::ops::keys::KeyMatches;
-use crate::ops::resolve::{self, ResolveRequest};
-use crate::ops::{OpsError, applications, lookup};
-use crate::output::{format, plural};
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::message::copies::rank;
+use nuncio_domain::phase::Phase;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::row::Row;
+use nuncio_ops::decision::{decide, require_parked};
+use nuncio_ops::keys::KeyMatches;
+use nuncio_ops::resolve::{self, ResolveRequest};
+use nuncio_ops::{OpsError, applications, lookup};
+use nuncio_output::{format, plural};
 
 /// The report of the first copy, with the message's phase and all copies.
 #[derive(Serialize)]

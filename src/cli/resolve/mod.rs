@@ -20,21 +20,21 @@ use super::filter::NotificationFilterArgs;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::ConfiguredNames;
-use crate::domain::message::identity::{notification_id, notification_of};
-use crate::ledger::Ledger;
-use crate::ledger::operator::decisions::Action;
-use crate::ledger::query::filter::Filter;
-use crate::ledger::query::row::Row;
-use crate::ops::cancel::OtherCopies;
-use crate::ops::decision::{Decision, Declined, Remedy};
-use crate::ops::explain::requests::RequestList;
-use crate::ops::explain::timeline::details;
-use crate::ops::resolve::{self, ResolveOutcome, ResolveRequest};
-use crate::ops::status::queues::{self, BrokerConfigLoader};
-use crate::ops::unsearched::Unsearched;
-use crate::ops::{OpsError, explain, names, operator, resend};
-use crate::output::format;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::message::identity::{notification_id, notification_of};
+use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::decisions::Action;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_ledger::query::row::Row;
+use nuncio_ops::cancel::OtherCopies;
+use nuncio_ops::decision::{Decision, Declined, Remedy};
+use nuncio_ops::explain::requests::RequestList;
+use nuncio_ops::explain::timeline::details;
+use nuncio_ops::resolve::{self, ResolveOutcome, ResolveRequest};
+use nuncio_ops::status::queues::{self, BrokerConfigLoader};
+use nuncio_ops::unsearched::Unsearched;
+use nuncio_ops::{OpsError, explain, names, operator, resend};
+use nuncio_output::format;
 
 /// The arguments that `-h` shows, by id.
 const COMMON_ARGS: [&str; 13] = [
@@ -251,7 +251,7 @@ pub async fn run(
     args: &ResolveArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
-    crate::ops::restored::require_recorded(ledger).await?;
+    nuncio_ops::restored::require_recorded(ledger).await?;
     let Some(key) = &args.key else {
         return bulk::run(ledger, names, broker, args, terminal).await;
     };

@@ -11,18 +11,18 @@ use encoding_rs::Encoding;
 use rlibphonenumber::Region;
 
 use crate::cli::terminal::Terminal;
-use crate::import::proof::{
+use nuncio_import::proof::{
     ColumnRole, DateOrder, ExportStatus, ProofOptions, Zone, parse_status_definition, role, zone,
 };
-use crate::import::region::region;
-use crate::import::sheet::lines::encoding;
-use crate::ledger::query::filter::Moment;
-use crate::lock::Mutex;
-use crate::ops::bulk::{
+use nuncio_import::region::region;
+use nuncio_import::sheet::lines::encoding;
+use nuncio_ledger::query::filter::Moment;
+use nuncio_ops::bulk::{
     ProofContent, ProofRequest, ProofSource, ProviderLogs, RestAction, tolerance,
 };
-use crate::ops::{OpsError, time};
-use crate::output::format;
+use nuncio_ops::{OpsError, time};
+use nuncio_output::format;
+use nuncio_runtime::lock::Mutex;
 
 /// Standard input is read into memory, and no list of messages in doubt is larger.
 const MAX_FILE_BYTES: u64 = 256 << 20;

@@ -6,12 +6,12 @@ use tokio_util::sync::CancellationToken;
 use super::{ResolveArgs, SharedArgs};
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::ConfiguredNames;
-use crate::ledger::Ledger;
-use crate::ledger::query::filter::Filter;
-use crate::ops::cancel::QuarantinedMatches;
-use crate::ops::status::queues::BrokerConfigLoader;
-use crate::ops::{OpsError, quarantine};
+use nuncio_config::ConfiguredNames;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_ops::cancel::QuarantinedMatches;
+use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::{OpsError, quarantine};
 
 /// A configuration that cannot be loaded must not prevent a cancel, whose report names that error.
 pub(super) async fn find(

@@ -14,17 +14,17 @@ use super::in_category;
 use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
-use crate::config::ConfiguredNames;
-use crate::import::recipients::consent::RowSelection;
-use crate::import::recipients::reader::RecipientFile;
-use crate::import::region::{Regions, region};
-use crate::import::sheet::lines::encoding;
-use crate::ledger::Ledger;
-use crate::ops::suppress::{ListChange, ListUpdate, SuppressRequest};
-use crate::ops::{OpsError, operator};
-use crate::output::progress::Progress;
-use crate::output::terminal::print_stderr;
-use crate::output::{format, json, plural};
+use nuncio_config::ConfiguredNames;
+use nuncio_import::recipients::consent::RowSelection;
+use nuncio_import::recipients::reader::RecipientFile;
+use nuncio_import::region::{Regions, region};
+use nuncio_import::sheet::lines::encoding;
+use nuncio_ledger::Ledger;
+use nuncio_ops::suppress::{ListChange, ListUpdate, SuppressRequest};
+use nuncio_ops::{OpsError, operator};
+use nuncio_output::progress::Progress;
+use nuncio_output::terminal::print_stderr;
+use nuncio_output::{format, json, plural};
 
 /// Arguments of `suppress add` and `suppress remove`.
 #[derive(Clone, Debug, Args)]

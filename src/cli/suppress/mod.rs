@@ -10,12 +10,12 @@ use self::change::{ChangeArgs, change};
 use self::show::{format_groups, format_status};
 use crate::cli::exit::{DONE, NOT_FOUND};
 use crate::cli::terminal::Terminal;
-use crate::config::ConfiguredNames;
-use crate::import::region::{Regions, region};
-use crate::ledger::Ledger;
-use crate::ops::OpsError;
-use crate::ops::suppress::{self, ListChange};
-use crate::output::format;
+use nuncio_config::ConfiguredNames;
+use nuncio_import::region::{Regions, region};
+use nuncio_ledger::Ledger;
+use nuncio_ops::OpsError;
+use nuncio_ops::suppress::{self, ListChange};
+use nuncio_output::format;
 
 /// Manage the suppression list: recipients who get no more messages.
 #[derive(Clone, Debug, Args)]

@@ -1,10 +1,10 @@
 //! The text of `nuncio suppress show` and `list`.
 
 use super::in_category;
-use crate::ledger::suppression::{SuppressionEntry, SuppressionGroup};
-use crate::ops::suppress::{SuppressionStatus, describe_reason};
-use crate::output::format;
-use crate::output::table::{indented, table};
+use nuncio_ledger::suppression::{SuppressionEntry, SuppressionGroup};
+use nuncio_ops::suppress::{SuppressionStatus, describe_reason};
+use nuncio_output::format;
+use nuncio_output::table::{indented, table};
 
 pub(super) fn format_status(status: &SuppressionStatus, category: Option<&str>) -> String {
     let list = format!("on the suppression list for {}", status.kind);

@@ -3,7 +3,7 @@
 use clap::builder::RangedU64ValueParser;
 
 use crate::simulation::plan::Probability;
-use crate::simulation::sandbox::ApiLimit;
+use nuncio_sandbox::ApiLimit;
 
 /// The prefix of every name that a demo uses, so that it never touches other data.
 const NAME: &str = "nuncio-demo";

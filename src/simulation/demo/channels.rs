@@ -12,10 +12,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::args::DemoArgs;
 use super::promise::Promise;
-use crate::domain::evidence::capability::{Dedupe, Lookup};
-use crate::domain::policy::Policy;
 use crate::simulation::plan::Situation;
-use crate::simulation::sandbox::{Fault, FaultPlan, Settings, serve};
+use nuncio_domain::evidence::capability::{Dedupe, Lookup};
+use nuncio_domain::policy::Policy;
+use nuncio_sandbox::{Fault, FaultPlan, Settings, serve};
 
 /// Requests in flight per channel and worker, and so the maximum that one kill leaves in doubt there.
 pub(super) const CONCURRENCY: u32 = 8;

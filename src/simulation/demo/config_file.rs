@@ -14,7 +14,7 @@ use super::channels::{
     WINDOW,
 };
 use super::setup::Servers;
-use crate::domain::policy::Policy;
+use nuncio_domain::policy::Policy;
 
 /// The file's text: `addresses` are those of the channels' providers.
 pub(super) fn text(name: &str, servers: &Servers, addresses: &[SocketAddr]) -> String {
@@ -212,8 +212,8 @@ impl Drop for Folder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config;
     use crate::simulation::demo::setup::servers;
+    use nuncio_config as config;
 
     #[test]
     fn the_configuration_is_valid_and_uses_the_demos_own_database() {

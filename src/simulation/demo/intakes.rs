@@ -19,13 +19,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::setup::{Servers, Setup, delete_topology};
 use crate::app::{self, Role};
-use crate::broker::connection::connect;
-use crate::broker::publisher::Publisher;
-use crate::broker::topology;
-use crate::config;
-use crate::config::outbox::SCHEMA;
-use crate::outbox;
-use crate::simulation::sandbox::{Settings, serve};
+use nuncio_config as config;
+use nuncio_config::outbox::SCHEMA;
+use nuncio_engine::broker::connection::connect;
+use nuncio_engine::broker::publisher::Publisher;
+use nuncio_engine::broker::topology;
+use nuncio_engine::outbox;
+use nuncio_sandbox::{Settings, serve};
 
 /// The channel's name, and its provider's.
 const CHANNEL: &str = "hello";
@@ -65,7 +65,7 @@ pub(super) async fn show(
     tokio::spawn(serve(provider, Settings::default(), stop.clone()));
     sqlx::raw_sql(AssertSqlSafe(outbox::sql(
         SCHEMA,
-        crate::intake::decode::MAX_BODY_BYTES,
+        nuncio_engine::intake::decode::MAX_BODY_BYTES,
     )))
     .execute(&setup.pool)
     .await?;

@@ -1,6 +1,6 @@
 //! `nuncio demo`: runs the whole system on real Postgres and RabbitMQ with injected faults, and reports the result.
 //!
-//! Three channels get the same notifications through RabbitMQ. Their providers ([`sandbox`](crate::simulation::sandbox), in this
+//! Three channels get the same notifications through RabbitMQ. Their providers ([`sandbox`](nuncio_sandbox), in this
 //! process) lose requests and responses, and workers are killed while sending. Once every notification is final or
 //! parked, the providers' physical sends are compared with the ledger, row by row, and with the prediction of
 //! [`plan`](crate::simulation::plan).
@@ -41,8 +41,8 @@ use progress::DemoProgress;
 use report::DemoReport;
 use setup::Setup;
 
-use crate::output::terminal::{print_result, print_stderr};
-use crate::signals::StopSignals;
+use nuncio_output::terminal::{print_result, print_stderr};
+use nuncio_runtime::signals::StopSignals;
 
 /// Some promise was broken.
 const BROKEN: u8 = 1;

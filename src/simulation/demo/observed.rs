@@ -7,9 +7,9 @@ use sqlx::PgPool;
 
 use super::channels::{DemoChannel, DemoProviders};
 use super::setup::Setup;
-use crate::domain::evidence::reconciliation::ReconciliationCounts;
-use crate::domain::message::identity::send_key;
-use crate::domain::phase::Phase;
+use nuncio_domain::evidence::reconciliation::ReconciliationCounts;
+use nuncio_domain::message::identity::send_key;
+use nuncio_domain::phase::Phase;
 
 #[derive(Clone, Debug)]
 pub(super) struct LedgerRow {

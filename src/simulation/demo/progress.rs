@@ -8,8 +8,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::args::DemoArgs;
 use super::channels::CHANNELS;
-use crate::lock::Mutex;
-use crate::output::terminal::print_stderr;
+use nuncio_output::terminal::print_stderr;
+use nuncio_runtime::lock::Mutex;
 
 /// The interval between lines when there is no bar.
 const EVERY: Duration = Duration::from_secs(2);

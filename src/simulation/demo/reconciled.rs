@@ -7,12 +7,12 @@ use chrono::TimeDelta;
 
 use super::channels::LOG_LAG;
 use super::setup::Setup;
-use crate::domain::evidence::reconciliation::ReconciliationCounts;
-use crate::ledger::{Ledger, LedgerSettings};
-use crate::provider::client::Client;
-use crate::resolver::reconcile::{ReconcileRequest, Reconciler, RecordSource};
-use crate::telemetry::metrics::Metrics;
-use crate::worker::limiter::Limiters;
+use nuncio_domain::evidence::reconciliation::ReconciliationCounts;
+use nuncio_engine::worker::limiter::Limiters;
+use nuncio_ledger::{Ledger, LedgerSettings};
+use nuncio_provider::client::Client;
+use nuncio_resolver::reconcile::{ReconcileRequest, Reconciler, RecordSource};
+use nuncio_telemetry::metrics::Metrics;
 
 /// Longer than any demo. Its database and its providers have nothing older.
 const PERIOD: TimeDelta = TimeDelta::days(1);

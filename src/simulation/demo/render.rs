@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use super::channels::CONCURRENCY;
 use super::promise::kept;
 use super::report::{ChannelReport, DemoReport};
-use crate::output::table::{align_right, table};
 use crate::simulation::plan::ExpectedCount;
+use nuncio_output::table::{align_right, table};
 
 const HEADER: [&str; 9] = [
     "channel",

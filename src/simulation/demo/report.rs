@@ -10,10 +10,10 @@ use super::intakes::IntakeResult;
 use super::observed::{ChannelObservation, Counts};
 use super::promise::{Breach, breaches};
 use super::render;
-use crate::domain::evidence::reconciliation::ReconciliationCounts;
-use crate::domain::policy::Policy;
 use crate::simulation::plan::{Prediction, Probability, predict};
-use crate::simulation::sandbox::ApiLimit;
+use nuncio_domain::evidence::reconciliation::ReconciliationCounts;
+use nuncio_domain::policy::Policy;
+use nuncio_sandbox::ApiLimit;
 
 /// What happened on one channel.
 pub(super) struct ChannelReport {

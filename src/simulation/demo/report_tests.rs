@@ -8,8 +8,8 @@ use super::super::channels::CHANNELS;
 use super::super::observed::LedgerRow;
 use super::super::promise::Promise;
 use super::*;
-use crate::domain::message::identity::send_key;
-use crate::domain::phase::Phase::{self, Failed, Parked, Sending, Sent};
+use nuncio_domain::message::identity::send_key;
+use nuncio_domain::phase::Phase::{self, Failed, Parked, Sending, Sent};
 
 #[derive(clap::Parser)]
 struct DemoCli {

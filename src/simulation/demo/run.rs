@@ -19,8 +19,8 @@ use super::reconciled::reconcile;
 use super::report::{ChannelReport, DemoReport};
 use super::setup::{Servers, Setup};
 use super::workers::{Workers, kills};
-use crate::broker::publisher::Publisher;
-use crate::domain::message::notification::Kind;
+use nuncio_domain::message::notification::Kind;
+use nuncio_engine::broker::publisher::Publisher;
 
 /// How often the providers' counters are polled.
 const TICK: Duration = Duration::from_millis(20);

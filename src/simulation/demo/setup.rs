@@ -13,10 +13,10 @@ use url::Url;
 use super::args::DemoArgs;
 use super::channels::{CHANNELS, DemoProviders};
 use super::config_file::{self, Folder};
-use crate::broker::connection::connect;
-use crate::broker::topology;
-use crate::config::{self, Config};
-use crate::ledger::Ledger;
+use nuncio_config::{self as config, Config};
+use nuncio_engine::broker::connection::connect;
+use nuncio_engine::broker::topology;
+use nuncio_ledger::Ledger;
 
 /// The two servers.
 pub(super) struct Servers {

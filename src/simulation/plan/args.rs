@@ -12,13 +12,13 @@ use super::probability::Probability;
 use super::simulation::RunInputs;
 use super::situation::Situation;
 use super::sweep::Sweep;
-use crate::config::Channel;
-use crate::domain::evidence::notation::parse_duration;
-use crate::domain::evidence::{
+use nuncio_config::Channel;
+use nuncio_domain::evidence::notation::parse_duration;
+use nuncio_domain::evidence::{
     capability::{Dedupe, Lookup},
     controls::AbsenceTrust,
 };
-use crate::domain::send::resends::Resends;
+use nuncio_domain::send::resends::Resends;
 
 /// The most attempts that the model follows.
 const MAX_TRIES: u32 = 64;

@@ -4,12 +4,12 @@ use super::decision::MILLION;
 use super::predict::predict;
 use super::situation::Situation;
 use super::text::count;
-use crate::config::describe_times;
-use crate::domain::evidence::capability::{Capability, Lookup};
-use crate::domain::evidence::controls::AbsenceTrust;
-use crate::domain::policy::Policy;
-use crate::domain::send::resends::ResendSchedule;
-use crate::section::values::format_duration;
+use nuncio_config::describe_times;
+use nuncio_domain::evidence::capability::{Capability, Lookup};
+use nuncio_domain::evidence::controls::AbsenceTrust;
+use nuncio_domain::policy::Policy;
+use nuncio_domain::send::resends::ResendSchedule;
+use nuncio_toml::values::format_duration;
 
 const GENERAL: [&str; 8] = [
     "Losses are independent and rates constant. An outage longer than the provider's window or \

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::domain::evidence::capability::{Dedupe, Lookup};
-use crate::provider::SERVICES;
+use nuncio_domain::evidence::capability::{Dedupe, Lookup};
+use nuncio_provider::SERVICES;
 
 /// One provider's promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -9,8 +9,8 @@ use super::{
     predict::{Prediction, predict},
     situation::Situation,
 };
-use crate::domain::evidence::capability::{Dedupe, Lookup};
-use crate::domain::policy::Policy;
+use nuncio_domain::evidence::capability::{Dedupe, Lookup};
+use nuncio_domain::policy::Policy;
 
 /// Counts and costs are given per this many messages.
 pub(super) const MILLION: u32 = 1_000_000;

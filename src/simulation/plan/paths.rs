@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use super::probability::Probability;
 use super::situation::Situation;
-use crate::domain::evidence::log_record::LogRecord;
-use crate::domain::evidence::{
+use nuncio_domain::evidence::log_record::LogRecord;
+use nuncio_domain::evidence::{
     absent_resend::{AbsenceCase, DoubtHistory},
     capability::{Capability, Dedupe, ReceiptSupport},
     controls::ControlResult,
     resolve::{Case, Evidence, Verdict, resolve},
 };
-use crate::domain::policy::Policy;
-use crate::domain::send::{
+use nuncio_domain::policy::Policy;
+use nuncio_domain::send::{
     outcome::{Doubt, LookupResult},
     resends::ApiStatus,
     schedule::Schedule,

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::paths::{FinalPhase, MessagePath, for_each_path};
 use super::probability::ExpectedCount;
 use super::situation::Situation;
-use crate::domain::policy::Policy;
+use nuncio_domain::policy::Policy;
 
 /// What happens to `messages` messages. Every count is a mean with its spread; the messages are
 /// taken as independent of each other.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::super::formulas::ClosedForms;
 use super::super::simulation::Mulberry32;
 use super::*;
-use crate::domain::evidence::capability::{Dedupe, Lookup};
 use crate::simulation::plan::probability::Probability;
+use nuncio_domain::evidence::capability::{Dedupe, Lookup};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const SETTLE: Duration = Duration::from_secs(300);

@@ -8,7 +8,7 @@ use super::report::{MaxCopies, PlanReport};
 use super::simulation::RunInputs;
 use super::sweep::{Sweep, chart};
 use super::text::{count, money, percent, plain, spread, table, wrap};
-use crate::domain::evidence::capability::{Dedupe, Lookup};
+use nuncio_domain::evidence::capability::{Dedupe, Lookup};
 
 /// The output of `nuncio plan`, as text or JSON, without a trailing newline.
 #[must_use]

@@ -13,7 +13,7 @@ use super::{
     situation::Situation,
     sweep::{Sweep, SweepPoint, sweep},
 };
-use crate::domain::policy::Policy;
+use nuncio_domain::policy::Policy;
 
 /// Everything `nuncio plan` can say about one channel. In JSON an infinite number is null.
 #[derive(Clone, Debug, Serialize)]

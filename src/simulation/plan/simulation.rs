@@ -6,8 +6,8 @@ use super::predict::predict;
 use super::probability::{ExpectedCount, Probability};
 use super::situation::Situation;
 use super::text::{grouped, percent, spread, table, wrap};
-use crate::domain::evidence::capability::{Dedupe, Lookup};
-use crate::domain::policy::Policy;
+use nuncio_domain::evidence::capability::{Dedupe, Lookup};
+use nuncio_domain::policy::Policy;
 
 /// What is simulated.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

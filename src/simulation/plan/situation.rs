@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::probability::Probability;
-use crate::domain::evidence::capability::{Dedupe, Lookup};
-use crate::domain::evidence::controls::AbsenceTrust;
-use crate::domain::evidence::notation::as_text;
-use crate::domain::policy::Policy;
-use crate::domain::send::resends::Resends;
+use nuncio_domain::evidence::capability::{Dedupe, Lookup};
+use nuncio_domain::evidence::controls::AbsenceTrust;
+use nuncio_domain::evidence::notation::as_text;
+use nuncio_domain::policy::Policy;
+use nuncio_domain::send::resends::Resends;
 
 /// A channel as far as the numbers need it: everything except its policy.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

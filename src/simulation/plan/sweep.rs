@@ -183,7 +183,7 @@ fn bar(value: f64, max: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::evidence::capability::{Dedupe, Lookup};
+    use nuncio_domain::evidence::capability::{Dedupe, Lookup};
 
     fn point(at_most_once: f64, at_least_once: f64) -> SweepPoint {
         SweepPoint {

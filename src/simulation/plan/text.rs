@@ -5,7 +5,7 @@ use std::fmt::Display;
 use comfy_table::ContentArrangement;
 
 use super::probability::{ExpectedCount, Probability};
-use crate::output::table::align_right;
+use nuncio_output::table::align_right;
 
 /// A count with thousands separators. Fractions matter only while the count is small.
 pub(super) fn count(value: f64) -> String {
@@ -101,7 +101,7 @@ pub(super) fn table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
-    let mut table = crate::output::table::table(header);
+    let mut table = nuncio_output::table::table(header);
     table
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_width(80)

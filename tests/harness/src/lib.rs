@@ -18,6 +18,11 @@
 //!
 //! Nothing here sleeps for a fixed time. [`wait_until`] polls a condition, and names it on timeout.
 
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "tests report by printing"
+)]
 #![expect(
     clippy::unwrap_used,
     clippy::expect_used,

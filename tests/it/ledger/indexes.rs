@@ -83,7 +83,7 @@ async fn migrate_indexes_a_large_ledger_while_a_worker_sends() {
     execute(&world, LARGE).await;
     let mut worker = world.start(&config).await;
     let warned = worker.wait_for_log("entry_tried").await;
-    insta::assert_snapshot!(normalize(&warned), @r#"WARN nuncio::ledger::schema::indexes: the ledger lacks an index, which slows lists, gauges, resolvers and reconciliations: run `nuncio migrate` to build it without stopping workers missing="entry_tried""#);
+    insta::assert_snapshot!(normalize(&warned), @r#"WARN nuncio_ledger::schema::indexes: the ledger lacks an index, which slows lists, gauges, resolvers and reconciliations: run `nuncio migrate` to build it without stopping workers missing="entry_tried""#);
     let check_reports_it = async || {
         let check = world.nuncio(&config, &["check"]).await;
         assert_eq!(check.code, Some(0), "{check:?}");

@@ -47,9 +47,10 @@ fn the_docker_context_has_every_embedded_file() {
         .filter_map(|line| line.strip_prefix('!'))
         .map(|name| root.join(name))
         .collect();
-    let files: Vec<_> = sources(&root.join("src"), "rs")
-        .iter()
-        .flat_map(|source| included(source))
+    let files: Vec<_> = ["crates", "jobs", "src"]
+        .into_iter()
+        .flat_map(|directory| sources(&root.join(directory), "rs"))
+        .flat_map(|source| included(&source))
         .collect();
     assert!(files.len() > 10, "found only {files:?}");
     for file in files {

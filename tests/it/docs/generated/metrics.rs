@@ -7,7 +7,7 @@ use nuncio::telemetry::metrics::Metrics;
 
 use super::{assert_current, capture, regex, row, table_header};
 
-const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/telemetry/metrics");
+const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/telemetry/src/metrics");
 
 #[test]
 fn the_reference_of_metrics_is_current() {

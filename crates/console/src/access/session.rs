@@ -1,0 +1,132 @@
+//! Session cookies. They are signed with a key that all processes read from the ledger, so there is no server-side
+//! session state.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chrono::Utc;
+use ring::hmac::{HMAC_SHA256, Key, sign, verify};
+
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_runtime::lock::Mutex;
+
+/// One shift.
+pub const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+
+/// A restored ledger may have a different key.
+const KEY_CACHE_TTL: Duration = Duration::from_secs(60);
+
+pub const COOKIE_NAME: &str = "nuncio-console";
+
+/// The cached HMAC key for session cookies and CSRF tokens.
+pub struct SigningKey {
+    ledger: Ledger,
+    key: Mutex<Option<(Instant, Arc<Key>)>>,
+}
+
+impl SigningKey {
+    pub fn new(ledger: Ledger) -> Self {
+        let key = Mutex::default();
+        Self { ledger, key }
+    }
+
+    fn cached(&self) -> Option<(Instant, Arc<Key>)> {
+        let cached = self.key.lock();
+        cached.clone()
+    }
+
+    pub async fn key(&self) -> Result<Arc<Key>, LedgerError> {
+        if let Some((read, key)) = self.cached()
+            && read.elapsed() < KEY_CACHE_TTL
+        {
+            return Ok(key);
+        }
+        let key = Arc::new(Key::new(HMAC_SHA256, &self.ledger.console_key().await?));
+        let mut cached = self.key.lock();
+        *cached = Some((Instant::now(), key.clone()));
+        Ok(key)
+    }
+}
+
+/// A session cookie's content. The signature covers the token's hash, so removing the token ends the session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionCookie {
+    pub name: String,
+    /// Unix time.
+    expires: i64,
+    signature: Vec<u8>,
+}
+
+impl SessionCookie {
+    /// `token` is the token's hash, or empty if no tokens are configured.
+    pub fn new(key: &Key, name: &str, token: &[u8]) -> Self {
+        let expires =
+            Utc::now().timestamp() + i64::try_from(SESSION_LIFETIME.as_secs()).unwrap_or_default();
+        let signature = sign(key, &payload(name, expires, token)).as_ref().to_vec();
+        Self {
+            name: name.to_owned(),
+            expires,
+            signature,
+        }
+    }
+
+    pub fn encode(&self) -> String {
+        let (name, signature) = (hex::encode(&self.name), hex::encode(&self.signature));
+        format!("{name}.{}.{signature}", self.expires)
+    }
+
+    /// Parses a cookie without [verifying](SessionCookie::is_valid) it.
+    pub fn parse(cookie: &str) -> Option<Self> {
+        let (name, rest) = cookie.split_once('.')?;
+        let (expires, signature) = rest.split_once('.')?;
+        Some(Self {
+            name: String::from_utf8(hex::decode(name).ok()?).ok()?,
+            expires: expires.parse().ok()?,
+            signature: hex::decode(signature).ok()?,
+        })
+    }
+
+    pub fn is_valid(&self, key: &Key, token: &[u8]) -> bool {
+        let payload = payload(&self.name, self.expires, token);
+        self.expires > Utc::now().timestamp() && verify(key, &payload, &self.signature).is_ok()
+    }
+}
+
+fn payload(name: &str, expires: i64, token: &[u8]) -> Vec<u8> {
+    // Hex encoding keeps a name from imitating the other fields.
+    format!(
+        "session {} {expires} {}",
+        hex::encode(name),
+        hex::encode(token)
+    )
+    .into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_is_valid_only_for_its_token_and_key() {
+        let key = Key::new(HMAC_SHA256, b"one");
+        let session = SessionCookie::new(&key, "ann", b"token");
+        let read = SessionCookie::parse(&session.encode()).expect("it is one");
+        assert_eq!(read, session);
+        assert!(read.is_valid(&key, b"token"));
+        assert!(!read.is_valid(&key, b"another"));
+        assert!(!read.is_valid(&Key::new(HMAC_SHA256, b"two"), b"token"));
+        let longer = SessionCookie {
+            expires: session.expires + 1,
+            ..session.clone()
+        };
+        assert!(!longer.is_valid(&key, b"token"));
+        let as_bob = SessionCookie {
+            name: "bob".into(),
+            ..session
+        };
+        assert!(!as_bob.is_valid(&key, b"token"));
+        for invalid in ["", "616e6e", "616e6e.1", "616e6e.x.00", "zz.1.00"] {
+            assert_eq!(SessionCookie::parse(invalid), None, "{invalid}");
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Forms that are shown again with an error, so that the operator can add what it asks for without retyping the rest.
+
+use std::collections::BTreeMap;
+
+use minijinja::context;
+use minijinja::value::Serde;
+use serde_json::Value;
+
+use super::form::SubmittedForm;
+use super::list_query::is_filter_field;
+
+/// The flags that messages about a bulk decision name, each with the start of its label in `parts/bulk.html`.
+const FIELD_LABELS: [(&str, &str); 16] = [
+    ("--rest", "The rest"),
+    ("--proof-complete", "It lists every message"),
+    ("--proof-made", "When it was created"),
+    ("--proof-zone", "Time zone"),
+    ("--proof-status", "Status meanings"),
+    ("--proof-column", "Columns"),
+    ("--proof-tolerance", "How far its times may be off"),
+    ("--proof-dates", "Date order"),
+    ("--proof-lines", "Number of lines"),
+    ("--region", "Region"),
+    ("--encoding", "Encoding"),
+    ("--provider", "Provider"),
+    ("--phase", "Phase"),
+    ("--cause", "Cause"),
+    ("--since", "Since"),
+    ("--until", "Until"),
+];
+
+/// Replaces the flags in rendered text by the labels of their fields. Commands, which are code, keep theirs.
+pub fn with_field_labels(html: &str) -> String {
+    let parts = html.split_inclusive("</code>").map(|part| {
+        let (text, code) = part.split_at(part.find("<code>").unwrap_or(part.len()));
+        let relabel =
+            |text: String, (flag, label): (&str, &str)| text.replace(flag, &format!("“{label}”"));
+        FIELD_LABELS.into_iter().fold(text.to_owned(), relabel) + code
+    });
+    parts.collect()
+}
+
+/// Submitted values by field name. `metadata` is a list, and the values of other repeated fields are joined.
+pub fn form_values<'f>(
+    fields: impl Iterator<Item = (&'f str, &'f str)>,
+) -> BTreeMap<&'f str, Value> {
+    let mut all: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, value) in fields.filter(|(_, value)| !value.trim().is_empty()) {
+        all.entry(name).or_default().push(value);
+    }
+    let values = all.into_iter().map(|(name, values)| match name {
+        "metadata" => (name, values.into()),
+        "phase" | "delivery" => (name, values.join(",").into()),
+        _ => (name, values.join("\n").into()),
+    });
+    values.collect()
+}
+
+/// The context of `parts/bulk.html` for a submitted bulk decision.
+pub fn bulk_form(form: &SubmittedForm) -> minijinja::Value {
+    let fields = |is_filter| {
+        let fields = form.fields();
+        form_values(fields.filter(move |(name, _)| is_filter_field(name) == is_filter))
+    };
+    context! {
+        decision => Serde(form.get("decision")),
+        wanted => Serde(fields(true)),
+        given => Serde(fields(false)),
+        expanded => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FIELD_LABELS, with_field_labels};
+    use nuncio_ledger::operator::decisions::Action;
+
+    #[test]
+    fn flags_become_labels_except_in_commands() {
+        assert_eq!(
+            with_field_labels("use --since, <code>nuncio list --since 1h</code> or --until"),
+            "use “Since”, <code>nuncio list --since 1h</code> or “Until”"
+        );
+        assert!(!include_str!("../parts/bulk.html").contains("--"));
+    }
+
+    /// Finds the flags in the string literals of the code behind a bulk decision.
+    #[test]
+    fn every_option_that_a_bulk_error_names_has_a_field() {
+        let form = include_str!("../parts/bulk.html");
+        let source = nuncio_test_files::root().join("crates");
+        let mut checked = 0;
+        for directory in ["ops/src/bulk", "import/src/proof", "import/src/sheet"] {
+            for entry in source.join(directory).read_dir().expect("a directory") {
+                let path = entry.expect("an entry").path();
+                let code = std::fs::read_to_string(&path).unwrap_or_default();
+                let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
+                // A whole command line is not an option of the form.
+                let lines = lines
+                    .filter_map(|line| line.split("`nuncio ").next()?.split("`journalctl ").next());
+                for word in lines.flat_map(|line| line.split([' ', '"', '('])) {
+                    let Some(flag) = word.strip_prefix("--") else {
+                        continue;
+                    };
+                    let mut flag = flag.split(|c: char| c != '-' && !c.is_ascii_lowercase());
+                    let name = flag.next().unwrap_or_default().replace('-', "_");
+                    let has_field = form.contains(&format!("name=\"{name}\""))
+                        && FIELD_LABELS
+                            .iter()
+                            .any(|(flag, label)| word.starts_with(flag) && form.contains(label));
+                    // Each decision has a form of its own on the list.
+                    let is_decision = Action::from_name(&name).is_some();
+                    assert!(
+                        has_field || is_decision || name.is_empty(),
+                        "{word} in {path:?}"
+                    );
+                    checked += 1;
+                }
+            }
+        }
+        assert!(checked > 10, "only {checked} flags were found");
+    }
+}

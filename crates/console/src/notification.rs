@@ -1,0 +1,114 @@
+//! The page of one notification.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, Query, State};
+use minijinja::context;
+use minijinja::value::Serde;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::Console;
+use super::forms::form::AuthorizedForm;
+use super::render::page::{ConsoleError, ConsolePage, NoticeQuery, is_json};
+use nuncio_config::visibility::ContentSource;
+use nuncio_domain::message::identity::notification_of;
+use nuncio_domain::message::notification::Content;
+use nuncio_ledger::query::row::Row;
+use nuncio_ops::applications;
+use nuncio_ops::explain::status::{OperatorAction, actions, fence};
+use nuncio_ops::explain::timeline::{TimelineEntry, timeline};
+use nuncio_ops::explain::{Explanation, ExplanationJson};
+use nuncio_ops::outcome::OutcomeSummary;
+use nuncio_output::format;
+use nuncio_output::rich_text::RichText;
+
+#[derive(Serialize)]
+struct NotificationPage<'a> {
+    #[serde(flatten)]
+    explanation: ExplanationJson<'a>,
+    #[serde(skip_serializing_if = "is_json")]
+    request_lines: Vec<RichText>,
+    #[serde(skip_serializing_if = "is_json")]
+    outcome: OutcomeSummary,
+    facts: Vec<(&'static str, RichText)>,
+    events: Vec<TimelineEntry>,
+    ways: Vec<OperatorAction>,
+    /// The labelled values of extended content, if the content is shown.
+    extended: Vec<(&'static str, &'a str)>,
+    content_hidden: bool,
+    remarks: Vec<RichText>,
+    notice: Option<&'a str>,
+    /// The form field that makes a decision conditional: see [`fence`].
+    seen: &'static str,
+}
+
+pub(super) async fn show(
+    State(console): State<Arc<Console>>,
+    Path(id): Path<String>,
+    Query(query): Query<NoticeQuery>,
+) -> Result<ConsolePage, ConsoleError> {
+    let row = console.row(&id).await?;
+    let notice = match query.done.as_deref() {
+        Some("sent") => Some("It is marked as sent."),
+        Some("resend") => Some("It will be sent again by the next free worker."),
+        Some("close") => Some("It is closed, and will not be sent again."),
+        Some("cancel") => Some("It is stopped, and will not be sent."),
+        _ => None,
+    };
+    console.notification_page(row, None, notice).await
+}
+
+/// Shows content and recipient, and records that in the history. Requires the role `act`.
+pub(super) async fn reveal(
+    State(console): State<Arc<Console>>,
+    Path(id): Path<String>,
+    AuthorizedForm(form): AuthorizedForm,
+) -> Result<ConsolePage, ConsoleError> {
+    let row = console.row(&id).await?;
+    console.require_visible(ContentSource::Channel(&row.channel))?;
+    let content = console.ledger.reveal(row.id, &form.user.name).await?;
+    let content = content.ok_or_else(|| ConsoleError::not_found("It has just been pruned."))?;
+    console.notification_page(row, Some(content), None).await
+}
+
+impl Console {
+    /// Finds a notification by any of its send keys.
+    pub(super) async fn row(&self, id: &str) -> Result<Row, ConsoleError> {
+        let none = || ConsoleError::not_found("There is no such notification, or it was pruned.");
+        let id = Uuid::try_parse(id).map_err(|_| none())?;
+        let row = applications::row(&self.ledger, notification_of(id)).await?;
+        row.ok_or_else(none)
+    }
+
+    /// A notification's page, with an optional notice about the last action.
+    pub(super) async fn notification_page(
+        &self,
+        row: Row,
+        content: Option<Content>,
+        notice: Option<&str>,
+    ) -> Result<ConsolePage, ConsoleError> {
+        let explanation = Explanation::read(&self.ledger, &self.names, row, content).await?;
+        let row = &explanation.row;
+        let extended = explanation.content.iter().flat_map(|it| &it.extended);
+        let page = NotificationPage {
+            explanation: explanation.json(),
+            request_lines: explanation.requests.lines(row),
+            outcome: OutcomeSummary::of(row, &explanation.requests),
+            facts: explanation.details(),
+            extended: extended.flat_map(|more| more.labelled()).collect(),
+            events: timeline(row, &explanation.history),
+            ways: actions(&explanation),
+            content_hidden: self
+                .ledger
+                .hides_content(ContentSource::Channel(&row.channel)),
+            remarks: explanation.remarks(),
+            notice,
+            seen: fence(row).0,
+        };
+        Ok(
+            ConsolePage::new("notification", format::key(&row.key), page)
+                .with_context(context! { incidents => Serde(self.incidents_of(row).await?), logs => Serde(self.logs.deciding([row])) }),
+        )
+    }
+}

@@ -1,0 +1,204 @@
+//! Template filters. Every filter that produces markup escapes its input.
+
+use chrono::{DateTime, Utc};
+use minijinja::value::Value;
+use minijinja::{Environment, HtmlEscape, State};
+
+use crate::forms::retry::with_field_labels;
+use nuncio_domain::evidence::log_record::Cost;
+use nuncio_output::format;
+
+pub fn add_to(environment: &mut Environment<'static>) {
+    environment.add_filter("time", time);
+    environment.add_filter("period", period);
+    environment.add_filter("since", since);
+    environment.add_filter("markup", markup);
+    environment.add_filter("field_labels", field_labels);
+    environment.add_filter("number", number);
+    environment.add_filter("money", money);
+    environment.add_filter("task", |link: &str| link.replace("runbook.md#", ""));
+    environment.add_filter("key", |key: &str| format::key(key));
+    environment.add_filter("name", |name: &str| format::name(name));
+}
+
+fn read(value: &Value) -> Option<DateTime<Utc>> {
+    value.as_str()?.parse().ok()
+}
+
+/// The page's `now`, which is the database's clock.
+fn now(state: &State<'_, '_>) -> DateTime<Utc> {
+    let now = state.lookup("now").as_ref().and_then(read);
+    now.unwrap_or_default()
+}
+
+/// A `<time>` element. console.js adds the viewer's local time.
+fn element(at: DateTime<Utc>, shown: &str) -> String {
+    let exact = at.format("%Y-%m-%dT%H:%M:%SZ");
+    format!("<time datetime=\"{exact}\">{}</time>", HtmlEscape(shown))
+}
+
+/// A time, with its date unless it is today's.
+fn time(state: &State<'_, '_>, at: Value) -> Value {
+    let shown = read(&at).map(|at| element(at, &format::time(at, now(state))));
+    Value::from_safe_string(shown.unwrap_or_default())
+}
+
+/// Two times, both with their dates: without one, the end of a 24-hour period looks like its start.
+fn period(start: Value, end: Value) -> Value {
+    let [start, end] = [start, end].map(|at| {
+        let shown = read(&at).map(|at| element(at, &at.format("%Y-%m-%d %H:%M:%S").to_string()));
+        shown.unwrap_or_default()
+    });
+    Value::from_safe_string(format!("{start} to {end}"))
+}
+
+/// "12 min ago", with the time.
+fn since(state: &State<'_, '_>, at: Value) -> Value {
+    let shown = read(&at).map(|at| {
+        let now = now(state);
+        let time = element(at, &format::time(at, now));
+        match at > now {
+            true => format!("{time}<small>, in {}</small>", format::span(at - now)),
+            false => format!("{time}<small>, {} ago</small>", format::span(now - at)),
+        }
+    });
+    Value::from_safe_string(shown.unwrap_or_default())
+}
+
+/// Renders a string or a [`RichText`](nuncio_output::rich_text::RichText), with text between backticks as code.
+fn markup(text: Value) -> Result<Value, minijinja::Error> {
+    if let Some(plain) = text.as_str() {
+        return Ok(Value::from_safe_string(with_code(plain)));
+    }
+    let mut html = String::new();
+    for fragment in text.try_iter()? {
+        let (text, at) = (
+            fragment.get_item_by_index(0)?,
+            fragment.get_item_by_index(1)?,
+        );
+        let text = text.as_str().unwrap_or_default();
+        html += &read(&at).map_or_else(|| with_code(text), |at| element(at, text));
+    }
+    Ok(Value::from_safe_string(html))
+}
+
+/// Like [`markup`], for a message beside the form of a bulk decision.
+fn field_labels(text: Value) -> Result<Value, minijinja::Error> {
+    let html = markup(text)?;
+    Ok(Value::from_safe_string(with_field_labels(
+        html.as_str().unwrap_or_default(),
+    )))
+}
+
+fn with_code(mut text: &str) -> String {
+    let mut html = String::new();
+    while let [before, code, rest] = text.splitn(3, '`').collect::<Vec<_>>()[..] {
+        html += &format!("{}<code>{}</code>", HtmlEscape(before), HtmlEscape(code));
+        text = rest;
+    }
+    html + &HtmlEscape(text).to_string()
+}
+
+/// "12,345", or "10,000+" for a count that was capped at `max`.
+pub fn number(value: i64, max: Option<i64>) -> String {
+    match max.filter(|max| value > *max) {
+        Some(max) => format!("{}+", format::number(max)),
+        None => format::number(value),
+    }
+}
+
+/// An amount in millionths: "1,234.50 EUR", or "0.0079 USD" if it is less than one.
+fn money(micros: i64, currency: &str) -> String {
+    let amount = micros as f64 / 1e6;
+    let decimals = if amount.abs() < 1.0 { 4 } else { 2 };
+    let amount = format::number(format!("{amount:.decimals$}"));
+    match currency {
+        Cost::UNKNOWN_CURRENCY => format!("{amount} (currency unknown)"),
+        _ => format!("{amount} {currency}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use minijinja::value::Serde;
+    use serde_json::json;
+
+    use super::*;
+    use nuncio_output::rich_text::{RichText, text};
+
+    fn rendered(template: &str, value: impl serde::Serialize) -> String {
+        let mut environment = Environment::new();
+        environment.set_auto_escape_callback(|_| minijinja::AutoEscape::Html);
+        add_to(&mut environment);
+        environment
+            .render_str(template, Serde(value))
+            .expect("it renders")
+    }
+
+    #[test]
+    fn only_timestamps_become_time_elements_and_markup_is_escaped() {
+        let now = "2026-02-11T05:00:00Z";
+        let time =
+            |at: &str| RichText::time(at.parse().expect("a time"), now.parse().expect("a time"));
+        let text = text![
+            "in doubt since ",
+            time("2026-02-11T04:12:03Z"),
+            " (<b>), ",
+            time("2026-02-10T23:59:59Z"),
+            "; 04:12:00 `nuncio explain` `",
+        ];
+        assert_eq!(
+            rendered("{{ text|markup }}", BTreeMap::from([("text", &text)])),
+            "in doubt since <time datetime=\"2026-02-11T04:12:03Z\">04:12:03</time> (&lt;b&gt;), <time \
+             datetime=\"2026-02-10T23:59:59Z\">2026-02-10 23:59:59</time>; 04:12:00 <code>nuncio explain</code> `"
+        );
+        assert_eq!(json!(text), text.to_string());
+        let example = rendered(
+            "{{ text|markup }}",
+            json!({ "text": "such as 04:12:00", "now": now }),
+        );
+        assert_eq!(example, "such as 04:12:00");
+        let shown = rendered("{{ now|since }}{{ none|time }}", json!({ "now": now }));
+        assert_eq!(
+            shown,
+            "<time datetime=\"2026-02-11T05:00:00Z\">05:00:00</time><small>, 0 s ago</small>"
+        );
+    }
+
+    #[test]
+    fn an_amount_names_its_currency_or_says_that_it_is_unknown() {
+        let shown = |micros: i64, currency: &str| {
+            let cost = json!({ "micros": micros, "currency": currency });
+            rendered("{{ micros|money(currency) }}", cost)
+        };
+        assert_eq!(shown(1_234_500_000, "EUR"), "1,234.50 EUR");
+        assert_eq!(shown(7900, "XXX"), "0.0079 (currency unknown)");
+    }
+
+    #[test]
+    fn a_period_that_ends_today_shows_both_dates() {
+        let times = json!({ "start": "2026-02-10T05:00:00Z", "now": "2026-02-11T05:00:00Z" });
+        assert_eq!(
+            rendered("{{ start|period(now) }}", times),
+            "<time datetime=\"2026-02-10T05:00:00Z\">2026-02-10 05:00:00</time> to \
+             <time datetime=\"2026-02-11T05:00:00Z\">2026-02-11 05:00:00</time>"
+        );
+    }
+
+    #[test]
+    fn numbers_have_thousands_separators_and_a_cap() {
+        for (value, expected) in [
+            (0, "0"),
+            (999, "999"),
+            (1000, "1,000"),
+            (9_999, "9,999"),
+            (1_234_567, "10,000+"),
+        ] {
+            assert_eq!(number(value, Some(10_000)), expected);
+        }
+        assert_eq!(number(1_234_567, None), "1,234,567");
+        assert_eq!(number(-1000, None), "-1,000");
+    }
+}

@@ -1,0 +1,251 @@
+//! Consent: which messages an opt-out applies to.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use url::Url;
+
+pub use super::keyword::{InboundText, Keyword};
+use crate::message::notification::Kind;
+use crate::send::outcome::codes;
+
+codes! {
+    /// Why a recipient is on the suppression list. Its name is stored in the ledger.
+    SuppressionReason {
+        /// The recipient opted out, by STOP or by unsubscribing.
+        OptedOut = "opted_out",
+        /// The recipient reported a message as spam.
+        Complained = "complained",
+        /// The address does not exist, or permanently rejects messages.
+        Bounced = "bounced",
+        /// An operator or an application added it.
+        ByHand = "by_hand",
+    }
+}
+
+/// A channel's consent settings.
+#[derive(Clone, Debug, Default)]
+pub struct Consent {
+    /// The category of its messages.
+    pub category: Option<Arc<str>>,
+    /// A complaint applies only to the category.
+    pub limits_complaints: bool,
+    /// A STOP applies only to the category.
+    pub limits_stop: bool,
+    /// With `one_click_unsubscribe`: the URL to which a token is appended.
+    pub unsubscribe_url: Option<Url>,
+}
+
+impl Consent {
+    /// The category to which a report about one of the channel's messages applies. `None`: all messages.
+    #[must_use]
+    pub fn scope(&self, kind: Kind, reason: SuppressionReason) -> Option<&str> {
+        let is_limited = match reason {
+            SuppressionReason::OptedOut => kind == Kind::Email || self.limits_stop,
+            SuppressionReason::Complained => self.limits_complaints,
+            SuppressionReason::Bounced | SuppressionReason::ByHand => false,
+        };
+        self.category.as_deref().filter(|_| is_limited)
+    }
+}
+
+/// What attributes a provider's report to a channel.
+#[derive(Clone, Debug)]
+pub struct ChannelConsent {
+    pub name: Arc<str>,
+    pub kind: Kind,
+    /// The name of each of its providers, with the default sender there.
+    pub senders: Vec<(Arc<str>, Option<String>)>,
+    /// Whether it also sends to suppressed recipients.
+    pub ignores_suppression: bool,
+    pub consent: Consent,
+}
+
+/// Where a report that names no message came from.
+#[derive(Clone, Copy, Debug)]
+pub struct ReportOrigin<'a> {
+    pub kind: Kind,
+    pub provider: &'a str,
+    /// For an inbound text: our number.
+    pub number: Option<&'a str>,
+    /// The channels whose messages to this person named that number as their own `from`.
+    pub texted_by: &'a [String],
+}
+
+/// A sender without the plus sign and separators, which providers and producers write differently.
+#[must_use]
+pub fn normalize_sender(sender: &str) -> String {
+    sender.replace(|c: char| !c.is_alphanumeric(), "")
+}
+
+/// The consent settings of all channels. A report that cannot be attributed applies to all messages.
+#[derive(Clone, Debug, Default)]
+pub struct ConsentRules {
+    pub channels: Vec<ChannelConsent>,
+    /// `suppression.stop_keywords`, [normalized](Keyword::normalize).
+    pub stop_keywords: Vec<String>,
+}
+
+impl ConsentRules {
+    #[must_use]
+    pub fn categories(&self) -> BTreeSet<&str> {
+        let channels = self.channels.iter();
+        channels
+            .filter_map(|one| one.consent.category.as_deref())
+            .collect()
+    }
+
+    /// Whether any channel limits a STOP to its category.
+    #[must_use]
+    pub fn limits_any_stop(&self) -> bool {
+        self.channels.iter().any(|one| one.consent.limits_stop)
+    }
+
+    /// [`Consent::scope`] of a channel.
+    #[must_use]
+    pub fn scope(&self, channel: &str, reason: SuppressionReason) -> Option<&str> {
+        let channel = self.channels.iter().find(|one| *one.name == *channel)?;
+        channel.consent.scope(channel.kind, reason)
+    }
+
+    /// The sender of a channel's messages at a provider, unless they have their own.
+    #[must_use]
+    pub fn default_sender(&self, channel: &str, provider: &str) -> Option<&str> {
+        let channel = self.channels.iter().find(|one| *one.name == *channel)?;
+        let (_, sender) = (channel.senders.iter()).find(|(name, _)| **name == *provider)?;
+        sender.as_deref()
+    }
+
+    /// The scopes of an opt-out that names no message: those of every channel that it may refer to.
+    #[must_use]
+    pub fn opt_out_scopes(
+        &self,
+        origin: ReportOrigin<'_>,
+        reason: SuppressionReason,
+    ) -> BTreeSet<Option<&str>> {
+        let channels = self.candidates(origin).into_iter();
+        let channels = channels.filter(|one| !one.ignores_suppression);
+        let scopes: BTreeSet<Option<&str>> = channels
+            .map(|one| one.consent.scope(one.kind, reason))
+            .collect();
+        match scopes.is_empty() || scopes.contains(&None) {
+            true => [None].into(),
+            false => scopes,
+        }
+    }
+
+    /// The scopes in which an opt-in lifts the provider's opt-outs.
+    #[must_use]
+    pub fn opt_in_scopes(&self, origin: ReportOrigin<'_>) -> BTreeSet<Option<&str>> {
+        // START to one category's number must not lift a STOP that was sent to another number.
+        let stop_scopes = self.opt_out_scopes(origin, SuppressionReason::OptedOut);
+        if origin.kind == Kind::Sms && !stop_scopes.contains(&None) {
+            return stop_scopes;
+        }
+        let channels = self.candidates(origin).into_iter();
+        let categories = channels.map(|one| one.consent.category.as_deref());
+        categories.chain([None]).collect()
+    }
+
+    /// The provider's channels, or only those that have the number as their default if there are any; and the channels
+    /// that texted the person from it.
+    fn candidates(&self, origin: ReportOrigin<'_>) -> Vec<&ChannelConsent> {
+        let number = origin.number.map(normalize_sender);
+        let (mut all, mut from_number) = (Vec::new(), Vec::new());
+        for channel in self.channels.iter().filter(|one| one.kind == origin.kind) {
+            let mut senders = channel.senders.iter();
+            let Some((_, from)) = senders.find(|(provider, _)| **provider == *origin.provider)
+            else {
+                continue;
+            };
+            all.push(channel);
+            if number.is_some() && from.as_deref().map(normalize_sender) == number {
+                from_number.push(channel);
+            }
+        }
+        let mut candidates = if from_number.is_empty() {
+            all
+        } else {
+            from_number
+        };
+        // If no channel uses the provider, the report cannot be attributed.
+        if !candidates.is_empty() {
+            let texted =
+                |one: &&ChannelConsent| origin.texted_by.iter().any(|name| **name == *one.name);
+            candidates.extend(self.channels.iter().filter(texted));
+        }
+        candidates
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SuppressionReason::{Bounced, Complained, OptedOut};
+    use super::*;
+
+    fn channel(name: &str, from: &str, category: Option<&str>) -> ChannelConsent {
+        ChannelConsent {
+            name: name.into(),
+            kind: Kind::Sms,
+            senders: vec![("p".into(), Some(from.to_owned()))],
+            ignores_suppression: false,
+            consent: Consent {
+                category: category.map(Arc::from),
+                limits_stop: true,
+                ..Consent::default()
+            },
+        }
+    }
+
+    #[test]
+    fn only_an_unsubscribe_is_limited_to_the_category_by_default() {
+        let mut consent = Consent {
+            category: Some("news".into()),
+            ..Consent::default()
+        };
+        let reports = [
+            (Kind::Email, OptedOut),
+            (Kind::Email, Complained),
+            (Kind::Email, Bounced),
+            (Kind::Sms, OptedOut),
+        ];
+        let limited =
+            |consent: &Consent| reports.map(|(kind, reason)| consent.scope(kind, reason).is_some());
+        assert_eq!(limited(&consent), [true, false, false, false]);
+        (consent.limits_complaints, consent.limits_stop) = (true, true);
+        assert_eq!(limited(&consent), [true, true, false, true]);
+    }
+
+    #[test]
+    fn a_stop_applies_to_everything_unless_its_number_sends_only_categories() {
+        let rules = ConsentRules {
+            channels: vec![
+                channel("offers", "+15550001", Some("news")),
+                channel("orders", "+15550002", None),
+            ],
+            ..ConsentRules::default()
+        };
+        for (provider, number, expected) in [
+            ("p", Some("15550001"), Some("news")),
+            ("p", Some("+15550002"), None),
+            ("p", Some("+15550003"), None),
+            ("p", None, None),
+            ("other", Some("+15550001"), None),
+        ] {
+            let origin = ReportOrigin {
+                kind: Kind::Sms,
+                provider,
+                number,
+                texted_by: &[],
+            };
+            assert_eq!(
+                rules.opt_out_scopes(origin, OptedOut),
+                [expected].into(),
+                "{origin:?}"
+            );
+            let clears_all = rules.opt_in_scopes(origin).contains(&None);
+            assert_eq!(clears_all, expected.is_none(), "{origin:?}");
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! The send gate: which guard applies on which path to a provider, and what becomes of a blocked notification.
+//!
+//! The sender and the resolver both act on [`GUARDS`], and `nuncio_engine::worker::gate` collects the facts.
+//! `docs/internals/gate.md` lists the steps to add a guard.
+
+pub mod consent;
+mod keyword;
+pub mod only_to;
+pub mod quota;
+pub mod same_text;
+pub mod send_window;
+pub mod wall_clock;
+
+use std::time::Duration;
+
+use super::phase::Phase;
+use crate::evidence::absence_hold::HoldReason;
+use crate::recipient::regions::RegionFault;
+use crate::send::outcome::{NotSent, Outcome};
+use crate::stored_text::{self, WINDOW_CLOSED};
+
+/// How a notification comes to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Path {
+    /// Claimed on arrival.
+    FirstClaim,
+    /// Claimed from the ledger: scheduled, retried, or next in its stream.
+    DueClaim,
+    /// Sent again while in doubt, by policy or by an operator.
+    Resend,
+    /// Repeated under the same send key. If the original request never arrived, this is the first real send.
+    Replay,
+}
+
+const CLAIMS: &[Path] = &[Path::FirstClaim, Path::DueClaim, Path::Resend];
+const ALL: &[Path] = &[Path::FirstClaim, Path::DueClaim, Path::Resend, Path::Replay];
+
+/// One reason not to make a request.
+pub struct Guard {
+    cause: NotSent,
+    paths: &'static [Path],
+    /// The final phase of a blocked notification that is not in doubt. `None`: it waits.
+    ends_as: Option<Phase>,
+    /// Returns the detail for the history if the guard blocks.
+    blocks: fn(&Facts<'_>) -> Option<String>,
+}
+
+/// Why `only_to` blocks a notification.
+pub const NOT_IN_ONLY_TO: &str = "`only_to` of this channel does not name the recipient";
+
+/// Why `latest_only` blocks a request, or `resend.latest_only` a resend or replay.
+pub const OVERTAKEN: &str = "the recipient has a newer message on this channel (`latest_only`)";
+
+/// Why a cancellation blocks a request.
+pub const CANCELLED: &str = "its key was cancelled";
+
+/// The first guard that blocks decides, so those that end a notification precede those that delay it.
+pub const GUARDS: &[Guard] = &[
+    Guard {
+        cause: NotSent::Cancelled,
+        paths: ALL,
+        ends_as: Some(Phase::Cancelled),
+        blocks: |facts| when(facts.cancelled, CANCELLED),
+    },
+    Guard {
+        cause: NotSent::TooOld,
+        paths: ALL,
+        ends_as: Some(Phase::Expired),
+        blocks: |facts| when(facts.expired, "it expired while waiting to be sent"),
+    },
+    Guard {
+        cause: NotSent::Superseded,
+        paths: ALL,
+        ends_as: Some(Phase::Superseded),
+        blocks: |facts| when(facts.superseded, "its stream has a newer notification"),
+    },
+    Guard {
+        cause: NotSent::Superseded,
+        paths: ALL,
+        ends_as: Some(Phase::Superseded),
+        blocks: |facts| when(facts.overtaken, OVERTAKEN),
+    },
+    Guard {
+        cause: NotSent::Suppressed,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| when(facts.suppressed, "the recipient is on the suppression list"),
+    },
+    Guard {
+        cause: NotSent::NotInOnlyTo,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| when(facts.not_in_only_to, NOT_IN_ONLY_TO),
+    },
+    Guard {
+        cause: NotSent::OutsideRegions,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| facts.region_fault.map(|fault| fault.to_string()),
+    },
+    Guard {
+        cause: NotSent::RangeBlocked,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| when(facts.range_blocked, "the number is in a blocked range"),
+    },
+    Guard {
+        cause: NotSent::OverRecipientLimit,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| {
+            when(
+                facts.over_recipient_limit,
+                "the recipient has had as many messages as `per_recipient` allows",
+            )
+        },
+    },
+    Guard {
+        cause: NotSent::SameText,
+        paths: ALL,
+        ends_as: Some(Phase::Suppressed),
+        blocks: |facts| {
+            let key = facts.same_text_sent?;
+            Some(stored_text::same_text(key, facts.same_text_in_doubt))
+        },
+    },
+    Guard {
+        cause: NotSent::Replaced,
+        paths: ALL,
+        ends_as: Some(Phase::Superseded),
+        blocks: |facts| when(facts.replaced, HoldReason::Replaced.describe()),
+    },
+    Guard {
+        cause: NotSent::OutsideWindow,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| when(facts.window_wait.is_some(), WINDOW_CLOSED),
+    },
+    Guard {
+        cause: NotSent::ShuttingDown,
+        // A stopping resolver finishes the replays that it has announced.
+        paths: CLAIMS,
+        ends_as: None,
+        blocks: |facts| when(facts.stopping, "the worker was stopping"),
+    },
+    Guard {
+        cause: NotSent::LeaseTooShort,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| {
+            when(
+                facts.lease_too_short,
+                "the lease would have expired during the request",
+            )
+        },
+    },
+    Guard {
+        cause: NotSent::Paused,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| when(facts.channel_paused, ""),
+    },
+    Guard {
+        cause: NotSent::Unavailable,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| when(facts.provider_paused, ""),
+    },
+    Guard {
+        cause: NotSent::SameTextInFlight,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| {
+            when(
+                facts.same_text_pending,
+                "the same text is being sent to the recipient under another key, or is in doubt",
+            )
+        },
+    },
+    Guard {
+        cause: NotSent::RecipientLimitPending,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| {
+            when(
+                facts.recipient_limit_pending,
+                "requests in flight to the recipient may use up `per_recipient`",
+            )
+        },
+    },
+    Guard {
+        cause: NotSent::OverBudget,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| when(facts.over_budget, ""),
+    },
+];
+
+/// What is known about a notification at one moment. The default passes every guard.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Facts<'a> {
+    /// Its key was cancelled.
+    pub cancelled: bool,
+    /// `expires_at` has passed.
+    pub expired: bool,
+    /// A newer notification of its stream was claimed.
+    pub superseded: bool,
+    /// The recipient has a newer message, and `latest_only` or `resend.latest_only` forbids this request.
+    pub overtaken: bool,
+    /// The recipient has a newer message, and this is the resend of `resend_absent` under at-most-once.
+    pub replaced: bool,
+    /// The recipient is on the suppression list that the channel obeys.
+    pub suppressed: bool,
+    /// The channel has an `only_to` that excludes the recipient.
+    pub not_in_only_to: bool,
+    /// The `regions` of the channel or its providers exclude the recipient.
+    pub region_fault: Option<RegionFault>,
+    /// An operator has blocked a range with the recipient.
+    pub range_blocked: bool,
+    /// Other notifications that were sent, or may have been, have used up the recipient's quota.
+    pub over_recipient_limit: bool,
+    /// Requests in flight hold the rest of that quota.
+    pub recipient_limit_pending: bool,
+    /// It is not charged yet, and does not fit into the rest of the budget.
+    pub over_budget: bool,
+    /// The send window is closed: the time until it opens or the notification expires, whichever is first.
+    pub window_wait: Option<Duration>,
+    /// The key of another notification that has, or may have, sent the same text.
+    pub same_text_sent: Option<&'a str>,
+    /// That notification is in doubt.
+    pub same_text_in_doubt: bool,
+    /// Another notification may still send the same text.
+    pub same_text_pending: bool,
+    /// The process is shutting down.
+    pub stopping: bool,
+    /// The lease would end before the request timeout.
+    pub lease_too_short: bool,
+    /// An operator has paused the channel.
+    pub channel_paused: bool,
+    /// An operator has paused the provider.
+    pub provider_paused: bool,
+}
+
+/// Why no request is made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Blocked {
+    /// The code for decisions and metrics.
+    pub cause: NotSent,
+    /// The text for the history.
+    pub detail: String,
+    /// How long to wait, if the guard knows.
+    pub retry_after: Option<Duration>,
+}
+
+impl From<Blocked> for Outcome {
+    fn from(blocked: Blocked) -> Self {
+        Self::NotSent {
+            cause: blocked.cause,
+            retry_after: blocked.retry_after,
+            text: blocked.detail,
+        }
+    }
+}
+
+/// Evaluates the guards of a path.
+///
+/// # Errors
+/// The first guard that blocks.
+pub fn evaluate(path: Path, facts: &Facts<'_>) -> Result<(), Blocked> {
+    for guard in GUARDS.iter().filter(|guard| guard.paths.contains(&path)) {
+        if let Some(detail) = (guard.blocks)(facts) {
+            return Err(Blocked {
+                cause: guard.cause,
+                detail,
+                retry_after: (facts.window_wait).filter(|_| guard.cause == NotSent::OutsideWindow),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// The phase in which this cause ends a notification, once it is certain that no earlier request sent it.
+#[must_use]
+pub fn final_phase(cause: NotSent) -> Option<Phase> {
+    GUARDS.iter().find(|guard| guard.cause == cause)?.ends_as
+}
+
+fn when(blocks: bool, detail: &str) -> Option<String> {
+    blocks.then(|| detail.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change::DoubtAfter;
+    use crate::send::schedule::Schedule;
+    use crate::send::settle::{Attempt, settle};
+
+    #[test]
+    fn a_guard_that_delays_never_hides_one_that_ends_the_notification() {
+        assert!(GUARDS.is_sorted_by_key(|guard| guard.ends_as.is_none()));
+    }
+
+    /// Otherwise the resolver would requeue the row, and the sender hand it back, again and again.
+    #[test]
+    fn a_guard_that_ends_a_resend_also_applies_in_the_resolver() {
+        for guard in GUARDS.iter().filter(|guard| guard.ends_as.is_some()) {
+            let applies = |path| guard.paths.contains(&path);
+            assert!(
+                !applies(Path::Resend) || applies(Path::Replay),
+                "{}",
+                guard.cause
+            );
+        }
+    }
+
+    #[test]
+    fn no_guard_uses_an_attempt_or_ends_doubt() {
+        for guard in GUARDS {
+            let outcome = Blocked {
+                cause: guard.cause,
+                detail: String::new(),
+                retry_after: None,
+            }
+            .into();
+            let [certain, doubtful] = [false, true].map(|in_doubt| {
+                let attempt = Attempt {
+                    number: 1,
+                    sends: 1,
+                    max_sends: 1,
+                    in_doubt,
+                    provider: 0,
+                    another: None,
+                };
+                settle(attempt, &outcome, &Schedule::DEFAULT, 0.0)
+            });
+            assert!(certain.uncounted && doubtful.uncounted, "{}", guard.cause);
+            assert_eq!(certain.to, guard.ends_as.unwrap_or(Phase::Queued));
+            assert_eq!(doubtful.doubt, DoubtAfter::Kept);
+            assert!(!doubtful.to.is_final(), "{}", guard.cause);
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! A limit per period, such as `5/h`: a channel's `per_recipient` and `budget`.
+
+use std::time::Duration;
+
+use crate::health::Level;
+use crate::message::notification::{Kind, Notification};
+use crate::message::segments::segments;
+
+/// At most `limit` in `period`. Unlike a [rate](crate::limit::rate::Rate), it may be used up at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Quota {
+    /// 1 or more.
+    pub limit: u32,
+    /// Whole seconds.
+    pub period: Duration,
+}
+
+impl Quota {
+    /// How urgent it is that this much of a budget is used: a warning from 80 %.
+    #[must_use]
+    pub fn level(self, used: u64, is_exhausted: bool) -> Option<Level> {
+        match is_exhausted {
+            true => Some(Level::Critical),
+            false => (used * 5 >= u64::from(self.limit) * 4).then_some(Level::Warning),
+        }
+    }
+}
+
+/// What a notification takes from a budget: its segments for an SMS, and 1 for an email.
+#[must_use]
+pub fn budget_units(kind: Kind, notification: &Notification) -> u32 {
+    match kind {
+        Kind::Sms => segments(notification.content.text.as_deref().unwrap_or_default()).max(1),
+        Kind::Email => 1,
+    }
+}

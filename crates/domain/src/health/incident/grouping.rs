@@ -1,0 +1,442 @@
+//! Which findings belong together, and when their incidents begin and change level.
+//!
+//! The decisions depend on the findings' records, not on their changes, because a process of an earlier release may
+//! have recorded those.
+
+use std::mem::discriminant;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use uuid::Uuid;
+
+use super::attention::PendingDecisions;
+use super::fault::{Fault, FaultSign};
+use super::{Incident, IncidentFinding};
+use crate::health::FindingCode::{self, *};
+use crate::health::Level;
+use crate::health::alert::DATABASE_UNREACHABLE;
+use crate::health::history::{Evaluation, FindingEvent, FindingKey, FindingRecord};
+
+/// The findings whose `since` is their first failure. That of the others is the start of a fixed period.
+const DATED: [FindingCode; 6] = [
+    ChannelFailing,
+    ResendsWaiting,
+    Undelivered,
+    LateDelivery,
+    Deferred,
+    Refusals,
+];
+
+/// The doubt about an outage's first request can be recorded this long before the outage's first failure is.
+const DOUBT_LEAD_TIME: TimeDelta = TimeDelta::minutes(1);
+
+impl Evaluation {
+    /// Updates the open `incidents` and adds new ones, after [`Evaluation::apply`] has updated the `records`.
+    pub fn group(
+        &self,
+        incidents: &mut Vec<Incident>,
+        records: &mut [FindingRecord],
+        now: DateTime<Utc>,
+        mut new_id: impl FnMut() -> Uuid,
+    ) {
+        self.add_database_outage(incidents, now, &mut new_id);
+        for incident in incidents.iter_mut() {
+            self.advance_incident(incident, records, now);
+        }
+        self.add_faults_without_findings(incidents, now);
+        let shown = self.shown_incidents(records);
+        for record in records.iter() {
+            if record.tracking.is_confirmed && self.findings.contains_key(&record.key) {
+                self.adopt(incidents, record, &shown, now);
+            }
+        }
+        let mut refused_requests = self.refused_requests;
+        for incident in incidents.iter_mut().filter(|it| it.ended_at.is_none()) {
+            if incident.id.is_nil() {
+                incident.id = new_id();
+            }
+            self.refresh(incident);
+            self.update_command(incident);
+            let is_failing =
+                incident.failing_provider().is_some() && incident.recovered_at.is_none();
+            let mut levels = Vec::new();
+            for record in records.iter_mut().filter(|it| it.ended_at.is_none()) {
+                if !incident.has_finding(record.id) {
+                    continue;
+                }
+                levels.extend(self.level_for(incident, record));
+                if record.key == incident.key {
+                    (incident.count, incident.total) = (record.count, record.total);
+                }
+                // A symptom that pauses has not ended: messages in doubt wait to be resent, or expire.
+                if is_failing && record.tracking.absent_since.is_some() {
+                    record.tracking.absent_since = Some(now);
+                }
+            }
+            if let Some(level) = levels.into_iter().min() {
+                incident.set_level(level, now);
+            }
+            if self.findings.contains_key(&incident.key) && incident.changes.is_empty() {
+                let is_tolerated = self.tolerated.contains(&incident.key);
+                if std::mem::replace(&mut incident.is_tolerated, is_tolerated) && !is_tolerated {
+                    incident.record(FindingEvent::Began, now);
+                }
+            }
+            match incident.fault() {
+                Some(Fault::Database) => {
+                    incident.refused_requests += std::mem::take(&mut refused_requests)
+                }
+                Some(fault) if fault.is_doubt() => {
+                    let is_notable = self
+                        .signs
+                        .iter()
+                        .any(|it| it.fault == fault && it.is_notable);
+                    incident.request_attention(self.pending_decisions(incident), is_notable, now);
+                }
+                Some(_) | None => {}
+            }
+        }
+    }
+
+    /// Adds to the open `incidents` the findings that they lack, as if those were recorded now. New ones have a nil id.
+    #[must_use]
+    pub fn preview(&self, mut incidents: Vec<Incident>, now: DateTime<Utc>) -> Vec<Incident> {
+        let mut records = Vec::new();
+        self.apply(&mut records, now, Uuid::nil);
+        let shown = self.shown_incidents(&records);
+        for record in &records {
+            if !incidents
+                .iter()
+                .flat_map(|it| &it.findings)
+                .any(|it| it.key == record.key)
+            {
+                self.adopt(&mut incidents, record, &shown, now);
+            }
+        }
+        incidents
+    }
+
+    /// Records an outage that the process has posted by itself, so that it absorbs what follows.
+    fn add_database_outage(
+        &self,
+        incidents: &mut Vec<Incident>,
+        now: DateTime<Utc>,
+        new_id: impl FnOnce() -> Uuid,
+    ) {
+        let Some(since) = self.database_failed_at else {
+            return;
+        };
+        let key = FindingKey {
+            code: DATABASE_UNREACHABLE.to_owned(),
+            ..FindingKey::default()
+        };
+        if incidents.iter().all(|it| it.key != key) {
+            incidents.push(Incident::new(new_id(), key.clone(), Level::Critical, since));
+        }
+        for incident in incidents.iter_mut().filter(|it| it.key == key) {
+            incident.recovered_at = Some(now);
+        }
+    }
+
+    /// Records a crash even if the resolver settles its messages before they become a finding.
+    fn add_faults_without_findings(&self, incidents: &mut Vec<Incident>, now: DateTime<Utc>) {
+        for sign in self
+            .signs
+            .iter()
+            .filter(|it| it.finding == FindingKey::default())
+        {
+            if !incidents.iter().any(|it| it.is_shown_by(sign)) {
+                let began_at = sign.since.unwrap_or(now);
+                incidents.push(Incident {
+                    fault: Some(sign.fault.clone()),
+                    ..Incident::new(Uuid::nil(), sign.incident_key(), Level::Warning, began_at)
+                });
+            }
+        }
+    }
+
+    fn pending_decisions(&self, incident: &Incident) -> Option<PendingDecisions> {
+        let signs = self.signs.iter().filter(|sign| incident.is_shown_by(sign));
+        signs.map(|sign| sign.decisions).sum()
+    }
+
+    /// The incidents that the findings would open. A symptom can be confirmed before the finding that shows its cause.
+    fn shown_incidents(&self, records: &[FindingRecord]) -> Vec<Incident> {
+        let mut shown = Vec::new();
+        for record in records
+            .iter()
+            .filter(|it| self.findings.contains_key(&it.key))
+        {
+            let signs = self.signs_of(&record.key);
+            shown.extend(signs.iter().map(|sign| self.open(record, Some(sign))));
+        }
+        shown
+    }
+
+    /// Adds a finding to the incidents of the faults that it shows, or else to one that explains it, or else to its own.
+    fn adopt(
+        &self,
+        incidents: &mut Vec<Incident>,
+        record: &FindingRecord,
+        shown: &[Incident],
+        now: DateTime<Utc>,
+    ) {
+        let finding = IncidentFinding::from(record);
+        let open = incidents.iter().filter(|it| it.ended_at.is_none());
+        let unopened = shown
+            .iter()
+            .filter(|new| !open.clone().any(|it| it.covers(new)));
+        let explanation = open
+            .clone()
+            .chain(unopened)
+            .filter(|it| it.explains(&record.key, record.began_at))
+            .min_by_key(|it| it.failing_provider().is_none());
+        // `channel_failing` takes over a lone warning instead, because it describes the fault better.
+        let related = open.filter(|it| {
+            self.shares_failure(it, &record.key)
+                && (it.is_group()
+                    || it.level == Level::Critical
+                    || record.key.code != ChannelFailing.as_str())
+        });
+        let is_outage = explanation.is_some();
+        let explanation = explanation.or(related.min_by_key(|it| it.level)).cloned();
+        let signs = self.signs_of(&record.key);
+        for sign in &signs {
+            // An outage explains failing routes and doubt.
+            let is_explained =
+                is_outage && matches!(sign.fault, Fault::Route { .. } | Fault::Doubt { .. });
+            if !sign.is_pending && !is_explained {
+                self.merge(incidents, self.open(record, Some(sign)), record, now);
+            }
+        }
+        if !incidents
+            .iter()
+            .any(|it| it.ended_at.is_none() && it.findings.contains(&finding))
+            && let Some(incident) =
+                explanation.or_else(|| signs.is_empty().then(|| self.open(record, None)))
+        {
+            self.merge(incidents, incident, record, now);
+        }
+    }
+
+    /// Adds a finding to the open incident that covers `new`, or else opens that.
+    fn merge(
+        &self,
+        incidents: &mut Vec<Incident>,
+        mut new: Incident,
+        record: &FindingRecord,
+        now: DateTime<Utc>,
+    ) {
+        let finding = IncidentFinding::from(record);
+        if let Some(open) = incidents
+            .iter_mut()
+            .find(|it| it.ended_at.is_none() && it.covers(&new))
+        {
+            if !open.findings.contains(&finding) {
+                open.findings.push(finding);
+                // A quiet channel may have failed first, and show it last.
+                if matches!(new.fault, Some(Fault::Route { .. })) {
+                    open.began_at = open.began_at.min(new.began_at);
+                }
+            }
+            return;
+        }
+        new.level = self.level_for(&new, record).unwrap_or(record.level);
+        new.highest_level = new.level;
+        let is_crash = new.fault.as_ref().is_some_and(Fault::is_crash);
+        let earlier = incidents.iter().position(|it| {
+            let is_lone = it.ended_at.is_none() && !it.is_group();
+            !is_crash
+                && (self.is_continued_by(it, &new)
+                    || is_lone && self.shares_failure(it, &record.key))
+        });
+        let (mut event, mut has_paged) = (FindingEvent::Began, false);
+        if let Some(earlier) = earlier.map(|index| incidents.remove(index)) {
+            if new.level < earlier.level && !earlier.changes.is_empty() {
+                event = FindingEvent::Escalated;
+            }
+            let level = new.level.min(earlier.level);
+            has_paged = earlier.key.code == ChannelFailing.as_str() && !earlier.changes.is_empty();
+            // The warning that a failing channel takes over may have been open for days.
+            if new.key.code != ChannelFailing.as_str() {
+                new.began_at = new.began_at.min(earlier.began_at);
+            }
+            (new.level, new.highest_level) = (level, level.min(earlier.highest_level));
+            (new.id, new.findings, new.changes) = (earlier.id, earlier.findings, earlier.changes);
+        }
+        if !new.findings.contains(&finding) {
+            new.findings.push(finding);
+        }
+        // The post about an incident's end has covered the warnings that remain.
+        let is_covered = !is_crash
+            && incidents.iter().any(|it| {
+                it.ended_at.is_some() && it.has_finding(record.id) && !it.changes.is_empty()
+            });
+        let is_quiet = new.fault.as_ref().is_some_and(Fault::is_doubt);
+        let is_due = new.level == Level::Critical
+            || !is_covered && !is_quiet && !self.tolerated.contains(&new.key);
+        if is_due && !has_paged {
+            new.record(event, now);
+        } else if is_covered {
+            new.reported = self.pending_decisions(&new);
+        }
+        incidents.push(new);
+    }
+
+    /// Whether this finding and one of the incident's are `channel_failing` and another report of its commonest reason.
+    fn shares_failure(&self, incident: &Incident, key: &FindingKey) -> bool {
+        let is_related = |failing: &FindingKey, other: &FindingKey| {
+            self.failure_reasons.get(failing).is_some_and(|reason| {
+                reason
+                    .stage
+                    .related_findings()
+                    .iter()
+                    .any(|code| code.as_str() == other.code)
+                    && (other.channel.is_none() || other.channel == failing.channel)
+            })
+        };
+        // A finding without a channel must not link the failures of two channels.
+        let channels = incident
+            .findings
+            .iter()
+            .filter(|it| it.key.code == ChannelFailing.as_str())
+            .map(|it| &it.key.channel);
+        let is_about_other = channels
+            .chain([&incident.key.channel])
+            .any(|it| it.is_some() && *it != key.channel);
+        (key.channel.is_none() || !is_about_other)
+            && incident
+                .findings
+                .iter()
+                .any(|it| is_related(&it.key, key) || is_related(key, &it.key))
+    }
+
+    /// Whether `earlier` has spread to `new`, or was a symptom that appeared before its cause.
+    fn is_continued_by(&self, earlier: &Incident, new: &Incident) -> bool {
+        let key = &earlier.key;
+        let has_spread = match earlier.fault() {
+            None => {
+                key.is_continued_by(&new.key) && !self.findings.contains_key(key)
+                    || self.signs_of(key).iter().any(|sign| new.is_shown_by(sign))
+            }
+            Some(Fault::Route { .. }) => new.covers(earlier),
+            Some(Fault::Doubt { .. }) => new.explains(key, earlier.began_at + DOUBT_LEAD_TIME),
+            Some(_) => return false,
+        };
+        earlier.ended_at.is_none() && (has_spread || new.explains(key, earlier.began_at))
+    }
+
+    /// The incident that a finding begins, without an id. With a `sign` it is that of a fault.
+    fn open(&self, first: &FindingRecord, sign: Option<&FaultSign>) -> Incident {
+        let code = FindingCode::from_name(&first.key.code);
+        let is_dated = code.is_some_and(|code| DATED.contains(&code));
+        let since = sign
+            .and_then(|sign| sign.since)
+            .or(first.tracking.counted_since.filter(|_| is_dated));
+        let key = sign.map_or_else(|| first.key.clone(), FaultSign::incident_key);
+        let mut incident = Incident::new(
+            Uuid::nil(),
+            key,
+            first.level,
+            since.unwrap_or(first.began_at),
+        );
+        incident.fault = sign.map(|sign| sign.fault.clone());
+        if let Some(provider) = incident
+            .failing_provider()
+            .and_then(|name| self.providers.get(name))
+        {
+            incident.began_at = incident
+                .began_at
+                .min(provider.failing_since.unwrap_or(first.began_at));
+            incident.cause.clone_from(&provider.cause);
+        }
+        self.refresh(&mut incident);
+        incident
+    }
+
+    fn update_command(&self, incident: &mut Incident) {
+        let leading = self
+            .commands
+            .iter()
+            .filter(|(key, _)| incident.findings.iter().any(|it| it.key == *key))
+            .min_by_key(|(key, _)| incident.is_symptom(&key.code));
+        if let Some((_, command)) = leading {
+            incident.command.clone_from(command);
+        }
+    }
+
+    /// Updates an incident's cause, and the channels whose messages it counts.
+    fn refresh(&self, incident: &mut Incident) {
+        if let Some(provider) = incident
+            .failing_provider()
+            .and_then(|name| self.providers.get(name))
+        {
+            incident.update(provider);
+        } else if matches!(incident.fault(), Some(Fault::Database | Fault::Broker)) {
+            incident.add_backlogs(&self.backlogs);
+        }
+        let reason = incident
+            .findings
+            .iter()
+            .map(|it| &it.key)
+            .chain([&incident.key])
+            .find_map(|key| self.failure_reasons.get(key));
+        if let Some(reason) = reason {
+            incident.failure_reason = Some(reason.clone());
+        }
+        // The most urgent finding comes first, and its cause wins.
+        for sign in self.signs.iter().rev() {
+            if incident.is_shown_by(sign) {
+                incident.add_sign(sign);
+            }
+        }
+    }
+
+    /// The level that a finding gives one of its incidents. `None` if it is gone, or now shows only other faults of that kind.
+    fn level_for(&self, incident: &Incident, record: &FindingRecord) -> Option<Level> {
+        let Some(fault) = incident.fault() else {
+            return Some(record.level);
+        };
+        // The most urgent level sorts first.
+        let current = self.findings.get(&record.key)?.level.max(record.level);
+        // A level that can fall follows the record, which does not flap.
+        let level = if incident.is_channel_doubt() {
+            record.level
+        } else {
+            current
+        };
+        let mut signs = self.signs_of(&record.key);
+        signs.retain(|sign| {
+            discriminant(&sign.fault) == discriminant(&fault)
+                || sign.fault.is_doubt() && fault.is_doubt()
+        });
+        let own = signs.iter().filter(|sign| fault.covers(&sign.fault));
+        own.map(|sign| level.max(sign.max_level))
+            .min()
+            .or(signs.is_empty().then_some(level))
+    }
+
+    /// The faults that a finding shows.
+    pub(super) fn signs_of(&self, key: &FindingKey) -> Vec<FaultSign> {
+        let failing = self.providers.iter().find(|(_, it)| {
+            key.code == ChannelFailing.as_str()
+                && it.failing_since.is_some()
+                && key
+                    .channel
+                    .as_ref()
+                    .is_some_and(|name| it.channels.contains_key(name))
+        });
+        let failing = failing.map(|(name, _)| Fault::Provider {
+            provider: name.clone(),
+        });
+        self.signs
+            .iter()
+            .filter(|sign| sign.finding == *key)
+            .cloned()
+            .chain(
+                Fault::of_key(key)
+                    .or(failing)
+                    .map(|fault| FaultSign::new(fault, key.clone())),
+            )
+            .collect()
+    }
+}

@@ -1,0 +1,154 @@
+//! When incidents end.
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+use super::Incident;
+use super::fault::{Fault, ROUTE_CODES};
+use crate::health::FindingCode;
+use crate::health::history::{CLEAR_AFTER, EXPIRE_AFTER, Evaluation, FindingEvent, FindingRecord};
+
+/// A finding that disappears this soon after an acknowledgement has not shown a recovery. It spans two evaluations.
+const ACKNOWLEDGEMENT_DELAY: TimeDelta = TimeDelta::minutes(2);
+
+/// A route's failures leave the rates after a day, counted from the start of their hour.
+const FORGOTTEN_AFTER: TimeDelta = TimeDelta::hours(23);
+
+/// What is known about a fault that no finding shows any more.
+enum Recovery {
+    Proven,
+    Unproven,
+    /// Requests fail again, though too few for a finding.
+    Relapsed,
+    /// The incident ends with this event, and without a proof.
+    Waived(FindingEvent),
+}
+
+impl Evaluation {
+    /// Ends an incident if its time has come.
+    pub(super) fn advance_incident(
+        &self,
+        incident: &mut Incident,
+        records: &[FindingRecord],
+        now: DateTime<Utc>,
+    ) {
+        let own = records.iter().find(|record| record.key == incident.key);
+        let expired_at = own.and_then(|it| {
+            it.ended_at
+                .filter(|_| it.ended_at != it.tracking.absent_since)
+        });
+        let end = match (expired_at, incident.fault(), own) {
+            (Some(at), _, _) => Some((FindingEvent::Expired, at)),
+            (None, Some(fault), _) => self.advance_fault(incident, &fault, records, now),
+            (None, None, Some(record)) => record.ended_at.map(|at| (FindingEvent::Ended, at)),
+            // The records omit the codes of later releases.
+            (None, None, None) => {
+                FindingCode::from_name(&incident.key.code).map(|_| (FindingEvent::Ended, now))
+            }
+        };
+        let Some((event, at)) = end else {
+            return;
+        };
+        incident.ended_at = Some(at);
+        let is_database = incident.fault() == Some(Fault::Database);
+        // A gap has its own incident, but the end of the outage that left it must not read as if all were well.
+        let remaining = records
+            .iter()
+            .filter(|it| {
+                incident.has_finding(it.id)
+                    || is_database && it.key.code == FindingCode::LedgerGap.as_str()
+            })
+            .filter(|it| self.findings.contains_key(&it.key));
+        incident.remaining = remaining.map(|record| record.key.clone()).collect();
+        // The processes have posted the beginning of a database outage by themselves.
+        if !incident.changes.is_empty() || is_database {
+            incident.record(event, now);
+        }
+    }
+
+    /// Returns the fault's end, if it has come.
+    fn advance_fault(
+        &self,
+        incident: &mut Incident,
+        fault: &Fault,
+        records: &[FindingRecord],
+        now: DateTime<Utc>,
+    ) -> Option<(FindingEvent, DateTime<Utc>)> {
+        let mut present = records
+            .iter()
+            .filter(|it| it.ended_at.is_none() && it.tracking.absent_since.is_none());
+        let signs = Vec::from_iter(present.clone().flat_map(|it| self.signs_of(&it.key)));
+        if signs
+            .iter()
+            .chain(&self.signs)
+            .any(|sign| fault.covers(&sign.fault))
+        {
+            (incident.absent_since, incident.recovered_at) = (None, None);
+            return None;
+        }
+        // A process that cannot see a finding cannot tell whether it still shows the fault.
+        if present.any(|it| {
+            it.key.code == incident.key.code
+                && incident.has_finding(it.id)
+                && !it.tracking.sources.is_subset(&self.sources)
+        }) {
+            return None;
+        }
+        let absent_since = *incident.absent_since.get_or_insert(now);
+        match self.recovery(incident, fault, absent_since) {
+            Recovery::Proven => incident.recovered_at = incident.recovered_at.or(Some(now)),
+            Recovery::Unproven => {}
+            Recovery::Relapsed => incident.recovered_at = None,
+            Recovery::Waived(event) => {
+                return (now - absent_since >= CLEAR_AFTER).then_some((event, absent_since));
+            }
+        }
+        match incident.recovered_at {
+            Some(at) => (now - at >= CLEAR_AFTER).then_some((FindingEvent::Ended, at)),
+            None => (now - absent_since >= EXPIRE_AFTER)
+                .then_some((FindingEvent::Expired, absent_since)),
+        }
+    }
+
+    fn recovery(
+        &self,
+        incident: &Incident,
+        fault: &Fault,
+        absent_since: DateTime<Utc>,
+    ) -> Recovery {
+        let began_at = Some(incident.began_at);
+        let is_acknowledged = self.acknowledgements.iter().any(|ack| {
+            ROUTE_CODES.contains(&ack.code)
+                && ack.provider.as_deref() == fault.provider()
+                && absent_since - ack.at < ACKNOWLEDGEMENT_DELAY
+                // An acknowledgement on any channel also hides the finding that names none.
+                && incident.findings.iter().any(|it| {
+                    it.key.code == ack.code.as_str()
+                        && (it.key.channel.is_none() || it.key.channel == ack.channel)
+                })
+        });
+        match fault {
+            Fault::Provider { provider } => match self.providers.get(provider) {
+                Some(it) if it.failing_since.is_some() => Recovery::Relapsed,
+                Some(it) if it.accepted_at > began_at && it.refused_at < began_at => {
+                    Recovery::Proven
+                }
+                Some(_) | None => Recovery::Unproven,
+            },
+            Fault::Route { .. } if is_acknowledged => Recovery::Waived(FindingEvent::Ended),
+            Fault::Route { .. }
+                if incident
+                    .failed_at
+                    .is_some_and(|at| absent_since - at >= FORGOTTEN_AFTER) =>
+            {
+                Recovery::Waived(FindingEvent::Expired)
+            }
+            // The findings that show these last until their own test of recovery passes.
+            Fault::Route { .. }
+            | Fault::Crash { .. }
+            | Fault::Doubt { .. }
+            | Fault::Intake { .. }
+            | Fault::Database
+            | Fault::Broker => Recovery::Proven,
+        }
+    }
+}

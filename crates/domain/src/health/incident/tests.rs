@@ -1,0 +1,797 @@
+//! Which findings are grouped, when incidents change, and what their causes and effects are.
+
+use chrono::TimeDelta;
+
+use super::effect::{AffectedMessage, Effect};
+use super::*;
+use crate::evidence::receipt::{Delivery, FailureCause};
+use crate::health::acknowledgement::Acknowledgement;
+use crate::health::failing_channel::{Reason, Stage};
+use crate::health::history::{Evaluation, Observation};
+use crate::phase::Phase;
+use crate::send::outcome::{Doubt, NotSent, Outcome};
+
+const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
+
+/// Each word is a finding, as `CODE/CHANNEL/PROVIDER` with `!` if it is critical, or a fact: `failing`, `accepted` and
+/// `blamed` about `twilio`, which serves `sms`, `database` or `acknowledged`. `>NAME` says that the last
+/// finding shows that route (`*` is all of them) or crash, with `?` while it is pending. `>sms` after `in_doubt` or `parked`
+/// is the channel's doubt. `notable` and `decisions=COUNT@MINUTE` describe the last sign.
+/// `@STAGE` is the commonest reason of the last finding, and `tolerated` says that it is not worth a post.
+fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
+    let (mut evaluation, mut twilio) = (Evaluation::default(), ProviderState::default());
+    twilio
+        .channels
+        .insert("sms".into(), ChannelState::default());
+    let mut last = FindingKey::default();
+    for word in words.split_whitespace() {
+        match word {
+            "failing" => twilio.failing_since = Some(START + TimeDelta::minutes(10)),
+            "accepted" => twilio.accepted_at = Some(now),
+            "blamed" => twilio.refused_at = Some(now),
+            "database" => evaluation.database_failed_at = Some(START),
+            "tolerated" => drop(evaluation.tolerated.insert(last.clone())),
+            "@Refused" | "@Waiting" | "@InDoubt" | "@Quarantined" => {
+                let stage = Stage::ALL.into_iter().find(|it| format!("@{it:?}") == word);
+                let reason = Reason::without_request(stage.unwrap(), "");
+                evaluation.failure_reasons.insert(last.clone(), reason);
+            }
+            "refused" => evaluation.refused_requests = 15,
+            "unexamined" => evaluation.signs.last_mut().unwrap().decisions = None,
+            "notable" => evaluation.signs.last_mut().unwrap().is_notable = true,
+            _ if word.starts_with("decisions=") => {
+                let (count, minute) = word
+                    .trim_start_matches("decisions=")
+                    .split_once('@')
+                    .unwrap();
+                evaluation.signs.last_mut().unwrap().decisions = Some(PendingDecisions {
+                    count: count.parse().unwrap(),
+                    requested_at: Some(START + TimeDelta::minutes(minute.parse().unwrap())),
+                });
+            }
+            "acknowledged" => evaluation.acknowledgements.push(Acknowledgement {
+                code: FindingCode::Undelivered,
+                channel: Some("sms".into()),
+                provider: Some("twilio".into()),
+                headline: String::new(),
+                at: now,
+                by: String::new(),
+                reason: String::new(),
+            }),
+            _ if word.starts_with('>') => {
+                let name = word.trim_matches(['>', '?']).to_owned();
+                let fault = match &*last.code {
+                    "undelivered" | "refusals" => Fault::Route {
+                        provider: "twilio".into(),
+                        destination: Some(name).filter(|it| it != "*"),
+                    },
+                    "quarantined" => Fault::Intake { channel: name },
+                    _ if name == "sms" => Fault::Doubt { channel: name },
+                    _ => Fault::Crash { process: name },
+                };
+                evaluation.signs.push(FaultSign {
+                    is_pending: word.ends_with('?'),
+                    failed_at: Some(START),
+                    ..FaultSign::new(fault, last.clone())
+                });
+            }
+            _ => {
+                let mut parts = word.trim_end_matches('!').split('/').map(str::to_owned);
+                let mut next = || parts.next().filter(|part| !part.is_empty());
+                let key = FindingKey {
+                    code: next().unwrap(),
+                    channel: next(),
+                    provider: next(),
+                    ..FindingKey::default()
+                };
+                last.clone_from(&key);
+                let level = if word.ends_with('!') {
+                    Level::Critical
+                } else {
+                    Level::Warning
+                };
+                evaluation.add(
+                    key,
+                    Observation {
+                        level,
+                        count: 1,
+                        total: 1,
+                        since: None,
+                        sources: [].into(),
+                    },
+                );
+            }
+        }
+    }
+    evaluation.providers.insert("twilio".into(), twilio);
+    evaluation
+}
+
+/// Evaluates every minute until minute `end`. Each step holds from its minute on. Returns the incidents, and the minutes
+/// in which findings ended.
+fn play(steps: &[(i64, &str)], end: i64) -> (Vec<Incident>, Vec<i64>) {
+    let (mut records, mut open, mut ended, mut ends, mut ids) =
+        (vec![], vec![], vec![], vec![], 1..);
+    for minute in 0..=end {
+        let now = START + TimeDelta::minutes(minute);
+        let words = steps
+            .iter()
+            .rfind(|step| step.0 <= minute)
+            .map_or("", |step| step.1);
+        let (evaluation, mut new_id) = (evaluation(words, now), || {
+            Uuid::from_u128(ids.next().unwrap())
+        });
+        evaluation.apply(&mut records, now, &mut new_id);
+        evaluation.group(&mut open, &mut records, now, new_id);
+        ends.extend(
+            records
+                .extract_if(.., |it| it.ended_at.is_some())
+                .map(|_| minute),
+        );
+        ended.extend(open.extract_if(.., |it| it.ended_at.is_some()));
+    }
+    ended.extend(open);
+    (ended, ends)
+}
+
+/// "CODE from MINUTE, with FINDINGS: CHANGES".
+fn describe(incident: &Incident) -> String {
+    let minute = |at: DateTime<Utc>| (at - START).num_minutes();
+    let changes = incident
+        .changes
+        .iter()
+        .map(|it| format!(" {} {} {}", it.event, it.level.as_str(), minute(it.at)));
+    let (code, began) = (&incident.key.code, minute(incident.began_at));
+    format!(
+        "{code} from {began}, with {}:{}",
+        incident.findings.len(),
+        Vec::from_iter(changes).join(",")
+    )
+}
+
+#[track_caller]
+fn check(steps: &[(i64, &str)], expected: &[&str]) {
+    assert_eq!(
+        Vec::from_iter(play(steps, 200).0.iter().map(describe)),
+        expected
+    );
+}
+
+const DOWN: &str = "failing provider_unavailable//twilio!";
+
+#[test]
+fn an_outage_absorbs_its_symptoms_and_what_remains_is_not_posted_again() {
+    let all = format!(
+        "{DOWN} channel_failing/sms! in_doubt/sms lookups_failing//twilio parked/sms/twilio"
+    );
+    check(
+        &[
+            (11, "failing provider_unavailable//twilio"),
+            (14, &all),
+            (30, "accepted parked/sms/twilio"),
+            (50, ""),
+        ],
+        &[
+            "provider_unavailable from 10, with 5: began warning 12, escalated critical 14, ended critical 35",
+            "parked from 14, with 1:",
+        ],
+    );
+}
+
+#[test]
+fn a_critical_finding_that_remains_is_posted() {
+    let all = format!("{DOWN} parked/sms/twilio!");
+    check(
+        &[(11, &all), (20, "accepted parked/sms/twilio!")],
+        &[
+            "provider_unavailable from 10, with 2: began critical 12, ended critical 25",
+            "parked from 11, with 1: began critical 25",
+        ],
+    );
+}
+
+#[test]
+fn a_provider_does_not_absorb_older_findings_or_those_of_other_channels_providers_or_kinds() {
+    for (other, is_absorbed) in [
+        ("in_doubt/sms", true),
+        ("in_doubt/mail", false),
+        ("undelivered/sms/vonage", false),
+        ("dead_letters/sms", false),
+    ] {
+        let (incidents, _) = play(&[(11, &format!("{DOWN} {other}"))], 20);
+        assert_eq!(incidents.len(), if is_absorbed { 1 } else { 2 }, "{other}");
+    }
+    let (incidents, _) = play(
+        &[(9, "in_doubt/sms"), (11, &format!("{DOWN} in_doubt/sms"))],
+        20,
+    );
+    assert_eq!(incidents.len(), 2);
+}
+
+#[test]
+fn an_outage_ends_five_minutes_after_an_acceptance_or_after_a_delivery_if_receipts_began_it() {
+    for (recovery, end) in [
+        (&[(20, "accepted")][..], ", ended critical 25"),
+        (&[(20, ""), (30, "accepted")], ", ended critical 35"),
+        (
+            &[(20, "accepted blamed"), (40, "accepted")],
+            ", ended critical 45",
+        ),
+        (
+            &[(20, "accepted"), (24, DOWN), (25, "accepted")],
+            ", ended critical 30",
+        ),
+        (&[(20, "accepted failing")], ""),
+        (&[(20, "accepted"), (24, "accepted failing")], ""),
+    ] {
+        let steps = [&[(11, DOWN)][..], recovery].concat();
+        let incident = describe(&play(&steps, 60).0[0]);
+        assert!(
+            incident.ends_with(&format!("began critical 12{end}")),
+            "{incident}"
+        );
+    }
+    let (incidents, _) = play(&[(11, DOWN), (20, "")], 1500);
+    assert!(describe(&incidents[0]).ends_with("expired critical 1460"));
+}
+
+#[test]
+fn no_finding_of_an_outage_ends_while_it_lasts() {
+    let (_, ends) = play(
+        &[
+            (11, &format!("{DOWN} in_doubt/sms")),
+            (15, DOWN),
+            (30, "accepted"),
+        ],
+        60,
+    );
+    assert_eq!(ends, [34, 35]);
+}
+
+#[test]
+fn a_symptom_that_precedes_its_cause_becomes_the_outage() {
+    let began = [
+        "began critical 13",
+        "began warning 12, escalated critical 16",
+    ];
+    for (steps, changes) in [
+        (
+            [
+                (12, "failing in_doubt/sms!"),
+                (13, "failing in_doubt/sms! provider_unavailable//twilio"),
+            ],
+            began[0],
+        ),
+        (
+            [
+                (11, "failing in_doubt/sms"),
+                (15, "failing in_doubt/sms channel_failing/sms!"),
+            ],
+            began[1],
+        ),
+    ] {
+        check(
+            &steps,
+            &[&format!("provider_unavailable from 10, with 2: {changes}")],
+        );
+    }
+}
+
+#[test]
+fn a_failing_channel_shares_one_incident_with_the_findings_that_report_its_reason() {
+    // What is open from minute 0, the commonest reason from minute 10, and what follows from minute 20.
+    for (before, stage, after, expected) in [
+        (
+            "",
+            "Refused",
+            "refusals/sms/twilio! >*",
+            &["refusals from 10, with 2: began critical 11"][..],
+        ),
+        (
+            "",
+            "Waiting",
+            "overdue/sms!",
+            &["channel_failing from 10, with 2: began critical 11"],
+        ),
+        (
+            "no_worker/sms!",
+            "Waiting",
+            "",
+            &["no_worker from 0, with 2: began critical 1"],
+        ),
+        (
+            "in_doubt/sms >sms",
+            "InDoubt",
+            "",
+            &["in_doubt from 0, with 2: began critical 11"],
+        ),
+        (
+            "quarantined",
+            "Quarantined",
+            "",
+            &["channel_failing from 10, with 2: began warning 1, escalated critical 11"],
+        ),
+        (
+            "quarantined",
+            "Quarantined",
+            "channel_failing/mail! @Quarantined",
+            &[
+                "channel_failing from 10, with 2: began warning 1, escalated critical 11",
+                "channel_failing from 20, with 1: began critical 21",
+            ],
+        ),
+        (
+            "in_doubt/sms >sms",
+            "Refused",
+            "refusals/mail/twilio",
+            &[
+                "in_doubt from 0, with 1:",
+                "channel_failing from 10, with 1: began critical 11",
+                "refusals from 20, with 1: began warning 21",
+            ],
+        ),
+    ] {
+        let failing = format!("{before} channel_failing/sms! @{stage}");
+        check(
+            &[
+                (0, before),
+                (10, &failing),
+                (20, &format!("{failing} {after}")),
+            ],
+            expected,
+        );
+    }
+}
+
+#[test]
+fn a_tolerated_warning_is_posted_only_once_it_exceeds_the_tolerance() {
+    let tolerated = (0, "quarantined tolerated");
+    check(&[tolerated, (20, "")], &["quarantined from 0, with 1:"]);
+    check(
+        &[tolerated, (10, "quarantined"), (15, tolerated.1), (20, "")],
+        &["quarantined from 0, with 1: began warning 10, ended warning 25"],
+    );
+}
+
+#[test]
+fn the_database_and_the_broker_absorb_what_follows_them() {
+    check(
+        &[
+            (5, "database overdue/sms! stats_stale"),
+            (6, "overdue/sms! stats_stale"),
+            (8, ""),
+        ],
+        &["database_unreachable from 0, with 2: ended critical 10"],
+    );
+    check(
+        &[
+            (1, "broker_unreachable!"),
+            (3, "broker_unreachable! events_late"),
+            (9, ""),
+        ],
+        &["broker_unreachable from 1, with 2: began critical 2, ended critical 14"],
+    );
+}
+
+#[test]
+fn a_warning_that_outlasts_a_database_outage_is_named_by_its_end() {
+    check(
+        &[(5, "database parked/sms"), (6, "parked/sms")],
+        &[
+            "database_unreachable from 0, with 1: ended critical 10",
+            "parked from 5, with 1:",
+        ],
+    );
+}
+
+const FRANCE: &str = "undelivered/sms/twilio! >FR";
+
+#[test]
+fn a_route_has_one_incident_that_stays_critical_and_can_widen() {
+    let all = format!("{FRANCE} undelivered/codes/twilio! >FR late_delivery//twilio");
+    check(
+        &[(1, &all), (9, "undelivered/sms/twilio >FR"), (30, "")],
+        &["undelivered from 1, with 3: began critical 2, ended critical 35"],
+    );
+    check(
+        &[(1, FRANCE), (5, "undelivered/sms/twilio! >*"), (9, FRANCE)],
+        &["undelivered from 1, with 1: began critical 2, began critical 5"],
+    );
+    check(
+        &[
+            (1, "undelivered/mail/twilio! >web.de >gmail.com"),
+            (9, "undelivered/mail/twilio! >web.de"),
+        ],
+        &[
+            "undelivered from 1, with 1: began critical 2, ended critical 14",
+            "undelivered from 1, with 1: began critical 2",
+        ],
+    );
+    check(
+        &[(11, &format!("{FRANCE} {DOWN}"))],
+        &["provider_unavailable from 10, with 2: began critical 12"],
+    );
+}
+
+#[test]
+fn neither_an_acknowledgement_nor_a_day_proves_that_a_route_has_recovered() {
+    for (end, event, is_proven) in [
+        ((9, ""), FindingEvent::Ended, true),
+        ((9, "acknowledged"), FindingEvent::Ended, false),
+        ((1440, ""), FindingEvent::Expired, false),
+    ] {
+        let incident = play(&[(1, FRANCE), end], 1500).0.remove(0);
+        assert_eq!(
+            (incident.changes[1].event, incident.recovered_at.is_some()),
+            (event, is_proven)
+        );
+    }
+}
+
+#[test]
+fn acknowledging_another_finding_does_not_hide_a_recovery() {
+    for (finding, is_proven) in [
+        ("undelivered/codes/twilio! >FR", true),
+        ("refusals/sms/twilio! >FR", true),
+        ("undelivered//twilio! >FR", false),
+    ] {
+        let incident = play(&[(1, finding), (9, "acknowledged")], 20).0.remove(0);
+        assert_eq!(incident.recovered_at.is_some(), is_proven, "{finding}");
+    }
+}
+
+#[test]
+fn a_crash_lasts_while_its_messages_are_parked() {
+    check(
+        &[
+            (1, "in_doubt/sms >a"),
+            (31, "parked/sms >a decisions=1@31"),
+            (40, "parked/sms >a decisions=1@31 >b decisions=1@40"),
+            (50, "parked/sms >b decisions=1@40"),
+        ],
+        &[
+            "in_doubt from 1, with 2: began warning 31, ended warning 55",
+            "in_doubt from 31, with 1: began warning 40",
+        ],
+    );
+}
+
+#[test]
+fn a_crash_without_a_finding_is_recorded_and_is_posted_only_if_it_is_notable() {
+    check(&[(1, ">a"), (3, "")], &["in_doubt from 1, with 0:"]);
+    check(
+        &[(1, ">a"), (3, ">a notable"), (5, "")],
+        &["in_doubt from 1, with 0: began warning 3, ended warning 10"],
+    );
+}
+
+const PARKED: &str = "parked/sms/twilio >sms";
+
+#[test]
+fn a_channels_doubt_is_one_incident_that_is_posted_when_it_needs_attention() {
+    for (later, changes) in [
+        (&[][..], ""),
+        (&[(60, "notable")], " began warning 60"),
+        (
+            &[(30, "decisions=1@15"), (60, "decisions=1@15 notable")],
+            " began warning 30",
+        ),
+        (
+            &[(30, "decisions=1@15"), (40, ""), (50, "decisions=1@10")],
+            " began warning 30, began warning 90",
+        ),
+        (
+            &[
+                (30, "decisions=1@15"),
+                (40, "unexamined"),
+                (50, "decisions=1@15"),
+            ],
+            " began warning 30",
+        ),
+        // The first decision does not wait for an hour to pass.
+        (
+            &[(60, "notable"), (65, "decisions=1@15")],
+            " began warning 60, began warning 65",
+        ),
+        (
+            &[(30, "decisions=1@15"), (40, "decisions=2@15")],
+            " began warning 30, began warning 90",
+        ),
+        (
+            &[(30, "decisions=5@15"), (99, "decisions=1@99")],
+            " began warning 30, began warning 99",
+        ),
+        (
+            &[(30, "decisions=5@15"), (40, "decisions=4@15")],
+            " began warning 30",
+        ),
+    ] {
+        let later = Vec::from_iter(
+            later
+                .iter()
+                .map(|it: &(i64, &str)| (it.0, format!("{PARKED} {}", it.1))),
+        );
+        let mut steps = vec![(5, "in_doubt/sms >sms"), (15, PARKED)];
+        steps.extend(
+            later
+                .iter()
+                .map(|(minute, words)| (*minute, words.as_str())),
+        );
+        steps.push((190, ""));
+        let end = if changes.is_empty() {
+            ""
+        } else {
+            ", ended warning 195"
+        };
+        check(
+            &steps,
+            &[&format!("in_doubt from 5, with 2:{changes}{end}")],
+        );
+    }
+}
+
+#[test]
+fn a_channels_doubt_pages_whenever_it_becomes_critical_but_not_with_a_reminder() {
+    let critical = "parked/sms/twilio! >sms";
+    let steps = [
+        (1, critical),
+        (10, PARKED),
+        (20, "parked/sms/twilio >sms decisions=1@1"),
+        (30, critical),
+    ];
+    check(
+        &steps,
+        &[
+            "in_doubt from 1, with 1: began critical 2, downgraded warning 15, began warning 20, escalated critical 30",
+        ],
+    );
+    let page = play(&steps, 30).0[0].next_alert(2, Level::Critical, START);
+    assert_eq!(page.map(|(index, _)| index), Some(3));
+}
+
+#[test]
+fn an_outage_takes_over_its_doubt_and_only_later_decisions_are_posted_again() {
+    check(
+        &[
+            (10, "failing in_doubt/sms >sms"),
+            (14, &format!("{DOWN} in_doubt/sms >sms")),
+            (20, &format!("accepted {PARKED} decisions=3@20")),
+            (70, &format!("{PARKED} decisions=3@20 notable")),
+            (90, &format!("{PARKED} decisions=4@90")),
+        ],
+        &[
+            "provider_unavailable from 10, with 3: began critical 15, ended critical 25",
+            "in_doubt from 20, with 1: began warning 90",
+        ],
+    );
+}
+
+#[test]
+fn a_pending_sign_opens_no_incident() {
+    check(&[(1, "in_doubt/sms >sms?")], &[]);
+}
+
+#[test]
+fn a_database_outage_adds_up_its_refused_requests_and_names_the_gap_that_it_left() {
+    let steps = [
+        (1, "refused"),
+        (5, "database refused"),
+        (6, "refused"),
+        (7, "ledger_gap/sms"),
+    ];
+    let outage = play(&steps, 20).0.remove(0);
+    assert_eq!(outage.refused_requests, 30);
+    assert_eq!(outage.remaining[0].code, "ledger_gap");
+}
+
+#[test]
+fn a_repaired_intake_ends_and_its_quarantine_is_not_posted_again() {
+    check(
+        &[(1, "quarantined/sms! >sms"), (10, "quarantined")],
+        &[
+            "quarantined from 1, with 2: began critical 2, ended critical 15",
+            "quarantined from 10, with 1:",
+        ],
+    );
+}
+
+#[test]
+fn any_other_finding_is_an_incident_that_follows_it() {
+    check(
+        &[
+            (1, "budget/sms"),
+            (5, "budget/sms!"),
+            (10, "budget/sms"),
+            (20, ""),
+        ],
+        &[
+            "budget from 1, with 1: began warning 2, escalated critical 5, downgraded warning 15, ended warning 25",
+        ],
+    );
+    check(
+        &[(1, "quarantined"), (5, "quarantined/sms!"), (20, "")],
+        &["quarantined from 1, with 2: began warning 2, escalated critical 6, ended critical 25"],
+    );
+}
+
+#[test]
+fn the_next_alert_has_reached_the_least_level_and_is_recent() {
+    let incident = play(&[(1, "budget/sms"), (5, "budget/sms!"), (10, "")], 20)
+        .0
+        .remove(0);
+    for (start, least, after, expected) in [
+        (0, Level::Warning, 0, Some(0)),
+        (0, Level::Critical, 0, Some(1)),
+        (0, Level::Warning, 5, Some(2)),
+        (2, Level::Critical, 0, Some(2)),
+        (3, Level::Warning, 0, None),
+    ] {
+        let next = incident.next_alert(start, least, START + TimeDelta::minutes(after));
+        assert_eq!(
+            next.map(|(index, _)| index),
+            expected,
+            "{start} {least:?} {after}"
+        );
+    }
+}
+
+#[test]
+fn a_cause_has_the_vendors_code_and_none_of_its_text() {
+    let not_sent = |cause, text: &str| Outcome::not_sent(cause, text.to_owned());
+    let unknown = |cause, text: &str| Outcome::Unknown {
+        cause,
+        check_after: None,
+        text: text.to_owned(),
+    };
+    let account = |text| not_sent(NotSent::Account, text);
+    for (outcome, expected) in [
+        (
+            unknown(Doubt::ServerError, "HTTP 502: 17 <html>"),
+            "answered 502",
+        ),
+        (unknown(Doubt::Timeout, "after 10 s"), "timed out"),
+        (
+            unknown(Doubt::Unclassified, "HTTP 200: 17 ok"),
+            "sent responses that no rule matches (200)",
+        ),
+        (
+            not_sent(NotSent::NotProcessed, "HTTP 200: 5 Internal"),
+            "been failing (5)",
+        ),
+        (
+            not_sent(NotSent::Unreachable, "port 443"),
+            "been unreachable",
+        ),
+        (
+            not_sent(NotSent::RefusalRun, "HTTP 400: 21606 @all"),
+            "refused every message (21606)",
+        ),
+        (
+            account("HTTP 401: 20003 Authenticate"),
+            "rejected the credentials (20003)",
+        ),
+        (
+            account("SMTP 535: 5.7.8 No"),
+            "rejected the credentials (5.7.8)",
+        ),
+        (
+            account("no token could be fetched: 17"),
+            "rejected the credentials",
+        ),
+        (
+            account("HTTP 401: Maximum credits exceeded"),
+            "been out of credit or quota (401)",
+        ),
+        (
+            account("HTTP 200: 9 Quota Exceeded"),
+            "been out of credit or quota (9)",
+        ),
+        (
+            account("HTTP 400: 30002 Account suspended"),
+            "been out of credit or suspended (30002)",
+        ),
+        (
+            account("HTTP 404: 491711110009"),
+            "refused the account (404)",
+        ),
+        (not_sent(NotSent::Throttled, "HTTP 429"), ""),
+        (not_sent(NotSent::Unattributed, "HTTP 400"), ""),
+        (unknown(Doubt::WorkerLost, ""), ""),
+    ] {
+        let cause = Cause::of_outcome(&outcome).map(|cause| cause.describe());
+        assert_eq!(cause.unwrap_or_default(), expected, "{outcome:?}");
+    }
+    assert_eq!(
+        Cause::of_template("a`<!here>.txt:3").describe(),
+        "failed at `a???here?.txt:3`"
+    );
+    assert_eq!(
+        serde_json::from_str::<CauseKind>("\"of_a_later_release\"").ok(),
+        Some(CauseKind::Unknown)
+    );
+}
+
+#[test]
+fn only_exhausted_attempts_and_failures_of_the_route_are_resendable() {
+    use FailureCause::{Recipient, Refused, Route, Unclear};
+    let undelivered = Some(Delivery::Undelivered);
+    for (phase, delivery, causes, is_exhausted, is_resend_waiting, expected) in [
+        (
+            Phase::Failed,
+            None,
+            &[][..],
+            true,
+            false,
+            Some(Effect::Failed),
+        ),
+        (
+            Phase::Failed,
+            None,
+            &[],
+            false,
+            false,
+            Some(Effect::Refused),
+        ),
+        (
+            Phase::Sent,
+            undelivered,
+            &[Route, Unclear],
+            false,
+            false,
+            Some(Effect::Undelivered),
+        ),
+        (
+            Phase::Sent,
+            undelivered,
+            &[Route, Refused],
+            false,
+            false,
+            Some(Effect::Refused),
+        ),
+        (
+            Phase::Sent,
+            undelivered,
+            &[Recipient],
+            false,
+            false,
+            Some(Effect::Refused),
+        ),
+        (
+            Phase::Sent,
+            undelivered,
+            &[],
+            false,
+            false,
+            Some(Effect::Refused),
+        ),
+        (
+            Phase::Sent,
+            None,
+            &[Route],
+            false,
+            true,
+            Some(Effect::Waiting),
+        ),
+        (
+            Phase::Sent,
+            Some(Delivery::Delivered),
+            &[Route],
+            false,
+            false,
+            None,
+        ),
+    ] {
+        let message = AffectedMessage {
+            id: Uuid::nil(),
+            channel: String::new(),
+            phase,
+            delivery,
+            causes: causes.to_vec(),
+            is_exhausted,
+            is_late: false,
+            is_resend_waiting,
+            has_possible_duplicates: false,
+        };
+        assert_eq!(message.effect(), expected, "{message:?}");
+    }
+}

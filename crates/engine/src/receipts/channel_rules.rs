@@ -1,0 +1,84 @@
+//! Failures whose meaning depends on the message's channel, which an adapter does not know.
+
+use std::borrow::Cow;
+
+use uuid::Uuid;
+
+use super::record::ReceiptRecorder;
+use nuncio_config::Channel;
+use nuncio_domain::evidence::receipt::{Delivery, FailureCause, ReceiptScope};
+use nuncio_domain::send::choice::{Candidates, ProviderCandidate};
+use nuncio_ledger::LedgerError;
+use nuncio_ledger::receipt::{IncomingReceipt, MessageRouting};
+
+impl ReceiptRecorder {
+    /// Completes the receipts of these rows. It reads only the code, which logs and stored receipts have too.
+    pub async fn apply_channel_rules<'b>(
+        &self,
+        batch: &'b [IncomingReceipt],
+        ids: &[Option<Uuid>],
+    ) -> Result<Cow<'b, [IncomingReceipt]>, LedgerError> {
+        let channels = self.ledger.channels();
+        let has_rule = |of| channels.iter().any(|it| Rule::find(it, of).is_some());
+        let affected: Vec<Uuid> = batch
+            .iter()
+            .zip(ids)
+            .filter_map(|(of, id)| id.filter(|_| has_rule(of)))
+            .collect();
+        if affected.is_empty() {
+            return Ok(batch.into());
+        }
+        let mut batch = batch.to_vec();
+        for row in self.ledger.message_routing(&affected).await? {
+            let Some(channel) = channels.iter().find(|it| *it.name == *row.channel) else {
+                continue;
+            };
+            let own = batch.iter_mut().zip(ids);
+            for (incoming, _) in own.filter(|(_, id)| **id == Some(row.id)) {
+                match Rule::find(channel, incoming) {
+                    Some(Rule::Expired) => incoming.receipt.beyond = ReceiptScope::Expired,
+                    Some(Rule::AccountLimit(index)) if is_stand_in(channel, index, &row) => {
+                        incoming.receipt.cause = Some(FailureCause::Route);
+                        incoming.receipt.beyond = ReceiptScope::Route;
+                    }
+                    Some(Rule::AccountLimit(_)) | None => {}
+                }
+            }
+        }
+        Ok(batch.into())
+    }
+}
+
+enum Rule {
+    /// A limit of the account of the channel's provider with this index.
+    AccountLimit(usize),
+    /// The configured `validity` ran out.
+    Expired,
+}
+
+impl Rule {
+    fn find(channel: &Channel, incoming: &IncomingReceipt) -> Option<Self> {
+        let receipt = &incoming.receipt;
+        let is_failure = receipt.delivery == Delivery::Undelivered;
+        let code = receipt.error_code.as_deref().filter(|_| is_failure)?;
+        let mut providers = channel.providers.iter().enumerate();
+        let (index, provider) = providers.find(|(_, it)| it.name == incoming.provider)?;
+        if receipt.cause == Some(FailureCause::Refused)
+            && (provider.facts.is_account_limit)(code, "")
+        {
+            return Some(Self::AccountLimit(index));
+        }
+        let has_validity = provider.validity_on(&channel.overrides).is_some();
+        (has_validity && provider.facts.expiry_codes.contains(&code)).then_some(Self::Expired)
+    }
+}
+
+/// Only SMS providers report an account's limits in receipts, and each of them can carry any text.
+fn is_stand_in(channel: &Channel, index: usize, row: &MessageRouting) -> bool {
+    let candidates = channel.providers.iter().map(|provider| ProviderCandidate {
+        serves: provider.serves_region_of(&row.recipient),
+        has_refused: row.refused_by.iter().any(|name| **name == *provider.name),
+        ..ProviderCandidate::HEALTHY
+    });
+    Candidates(&Vec::from_iter(candidates)).is_stand_in(index)
+}

@@ -1,0 +1,148 @@
+//! The history of incidents. [`nuncio_domain::health::incident`] has the rules.
+
+use chrono::{DateTime, Utc};
+use serde_json::json;
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use crate::operator::bulk_action::{BulkAction, BulkKind};
+use crate::{Ledger, LedgerError};
+use nuncio_domain::health::incident::Incident;
+
+impl Ledger {
+    pub async fn open_incidents(&self) -> Result<Vec<Incident>, LedgerError> {
+        self.run(async |connection| read_open(connection).await)
+            .await
+    }
+
+    pub async fn incident(&self, id: Uuid) -> Result<Option<Incident>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select record::text as "record!" from incident where id = $1"#,
+            id
+        );
+        Ok(parse(self.fetch_all(query).await?).pop())
+    }
+
+    /// The first incident that has had this finding.
+    pub async fn incident_of(&self, finding: Uuid) -> Result<Option<Incident>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select record::text as "record!" from incident
+             where (ended_at is null or ended_at > now() - interval '2 days') and record->'findings' @> $1::text::jsonb
+             order by began_at limit 1"#,
+            json!([{ "id": finding }]).to_string(),
+        );
+        Ok(parse(self.fetch_all(query).await?).pop())
+    }
+
+    /// Up to `limit` of the incidents that were open at some time in this period, the latest to end first.
+    pub async fn incident_history(
+        &self,
+        since: DateTime<Utc>,
+        until: DateTime<Utc>,
+        limit: u32,
+    ) -> Result<Vec<Incident>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select record::text as "record!" from incident where (ended_at is null or ended_at >= $1) and began_at <= $2
+             order by ended_at desc, began_at desc limit $3"#,
+            since,
+            until,
+            i64::from(limit),
+        );
+        Ok(parse(self.fetch_all(query).await?))
+    }
+
+    /// Up to `limit` of the incidents that count messages, and are open or ended within a day. Omits those that were
+    /// acknowledged, unless their fault has returned since.
+    pub async fn unacknowledged_incidents(&self, limit: u32) -> Result<Vec<Incident>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select record::text as "record!" from incident
+             where (ended_at is null or ended_at > now() - interval '1 day') and record->'channels' <> '{}'
+                and (acknowledged_at >= coalesce((record->>'absent_since')::timestamptz, ended_at)) is not true
+             order by record->>'highest_level' = 'critical' desc, ended_at desc limit $1"#,
+            i64::from(limit),
+        );
+        Ok(parse(self.fetch_all(query).await?))
+    }
+
+    /// Records that an incident's failed messages need no resend, together with the audit entry.
+    pub async fn acknowledge_incident(
+        &self,
+        id: Uuid,
+        by: &str,
+        reason: &str,
+    ) -> Result<(), LedgerError> {
+        let action =
+            BulkAction::new(BulkKind::Ack, by, reason).on_items(&[&format!("incident {id}")]);
+        let query = sqlx::query_scalar!(
+            "with acknowledged as (update incident set acknowledged_at = now() where id = $1)
+             select record_bulk_action($2, 1, null, null)",
+            id,
+            action.param(),
+        );
+        self.fetch_one(query).await?;
+        Ok(())
+    }
+}
+
+/// Oldest first.
+pub(super) async fn read_open(connection: &mut PgConnection) -> Result<Vec<Incident>, sqlx::Error> {
+    let query = sqlx::query_scalar!(
+        r#"select record::text as "record!" from incident where ended_at is null order by began_at"#
+    );
+    Ok(parse(query.fetch_all(connection).await?))
+}
+
+/// Leaves the state of their alerts as it is. The caller holds the lock for findings.
+pub(super) async fn write(
+    connection: &mut PgConnection,
+    incidents: &[Incident],
+) -> Result<(), sqlx::Error> {
+    let query = sqlx::query!(
+        "with new as materialized (
+            select (j->>'id')::uuid as id, (j->>'began_at')::timestamptz as began_at,
+                (j->>'ended_at')::timestamptz as ended_at, j as record, (j->'changes'-> -1->>'at')::timestamptz as changed_at
+            from jsonb_array_elements($1::text::jsonb) j
+         ), updated as (
+            update incident i set (began_at, ended_at, record, changed_at)
+                = (new.began_at, new.ended_at, new.record, new.changed_at)
+            from new where i.id = new.id returning i.id
+         )
+         insert into incident (id, began_at, ended_at, record, changed_at) select * from new where id not in (table updated)",
+        json!(incidents).to_string(),
+    );
+    query.execute(connection).await?;
+    Ok(())
+}
+
+fn parse(records: Vec<String>) -> Vec<Incident> {
+    records
+        .iter()
+        .filter_map(|record| serde_json::from_str(record).ok())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nuncio_domain::health::Level;
+    use nuncio_domain::health::history::FindingKey;
+    use nuncio_domain::health::incident::fault::Fault;
+
+    #[test]
+    fn an_unposted_crash_of_0_8_0_is_read_as_a_crash() {
+        let incident = Incident {
+            fault: Some(Fault::Crash {
+                process: "a".into(),
+            }),
+            ..Incident::new(
+                Uuid::nil(),
+                FindingKey::default(),
+                Level::Warning,
+                DateTime::UNIX_EPOCH,
+            )
+        };
+        let mut record = json!(incident);
+        record["fault"]["kind"] = "unposted_crash".into();
+        assert_eq!(parse(vec![record.to_string()]), [incident]);
+    }
+}

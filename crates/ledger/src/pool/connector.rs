@@ -1,0 +1,240 @@
+//! Opens the pool's connections, and remembers why that failed.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt as _;
+use secrecy::SecretString;
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{Connection as _, PgConnection};
+use tokio::time::timeout;
+
+use crate::LedgerSettings;
+use crate::error::has_sqlstate;
+use crate::restore::switchover::mark_session;
+use crate::schema::lacking_privileges;
+use crate::schema::search_path::effective_schema;
+use crate::schema::session::{self, CommitLevel};
+use nuncio_config::{Login, UrlFile};
+
+/// Limits an attempt, including the session's setup. An attempt that hangs delays recovery by up to this long.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The pause after a refused attempt doubles between these limits. Each attempt costs Postgres a process.
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+/// Turns a URL into the options of a connection.
+type OptionsBuilder = Box<dyn Fn(&SecretString) -> sqlx::Result<PgConnectOptions> + Send + Sync>;
+
+/// Adapts those options to one use.
+pub(crate) type AdjustOptions = fn(PgConnectOptions) -> PgConnectOptions;
+
+/// Where a pool connects, and how it sets up a session.
+pub struct Connector {
+    /// Those of the URL at startup.
+    pub(super) options: PgConnectOptions,
+    build_options: OptionsBuilder,
+    url_file: Option<Arc<UrlFile>>,
+    /// Statements do not name their schema, so another user's search path could lead to another ledger.
+    uses_search_path: bool,
+    commit_level: Option<CommitLevel>,
+    marks_sessions: bool,
+}
+
+impl Connector {
+    /// For sessions that need no setup. Fails if the URL is invalid.
+    pub fn new(
+        url: &SecretString,
+        url_file: Option<Arc<UrlFile>>,
+        build_options: impl Fn(&SecretString) -> sqlx::Result<PgConnectOptions> + Send + Sync + 'static,
+    ) -> sqlx::Result<Self> {
+        Ok(Self {
+            options: build_options(url)?,
+            build_options: Box::new(build_options),
+            url_file,
+            uses_search_path: false,
+            commit_level: None,
+            marks_sessions: false,
+        })
+    }
+
+    /// Fails if the URL is invalid.
+    pub fn for_ledger(settings: &LedgerSettings) -> sqlx::Result<Self> {
+        let commit_level = CommitLevel::required(settings.synchronous_replication);
+        let pgbouncer = settings.pgbouncer;
+        let plain = Self::new(&settings.url, settings.url_file.clone(), move |url| {
+            session::options(url, pgbouncer)
+        })?;
+        Ok(Self {
+            uses_search_path: true,
+            // Behind PgBouncer, this would reach one server session, and hide the level of the others.
+            commit_level: (!pgbouncer).then_some(commit_level),
+            marks_sessions: settings.marks_sessions,
+            ..plain
+        })
+    }
+
+    /// Opens and sets up a session. Also returns its user, if the URL is in a file.
+    pub(super) async fn connect(&self) -> sqlx::Result<(PgConnection, Option<String>)> {
+        let connect = async {
+            let (mut connection, user) = self.log_in(|options| options).await?;
+            if let Some(level) = self.commit_level {
+                level.enforce(&mut connection).await?;
+            }
+            if self.marks_sessions {
+                mark_session(&mut connection).await?;
+            }
+            Ok((connection, user))
+        };
+        timeout(CONNECT_TIMEOUT, connect).await.unwrap_or_else(|_| {
+            Err(io::Error::new(ErrorKind::TimedOut, "the server did not respond").into())
+        })
+    }
+
+    /// Like [`Self::connect`], without the setup and the timeout.
+    pub(super) async fn log_in(
+        &self,
+        adjust: AdjustOptions,
+    ) -> sqlx::Result<(PgConnection, Option<String>)> {
+        let Some(file) = &self.url_file else {
+            let options = adjust(self.options.clone());
+            return Ok((PgConnection::connect_with(&options).await?, None));
+        };
+        let attempt = |login: Arc<Login>| self.log_in_as(login, file, adjust).boxed();
+        file.connect(attempt, is_refusal).await
+    }
+
+    async fn log_in_as(
+        &self,
+        login: Arc<Login>,
+        file: &UrlFile,
+        adjust: AdjustOptions,
+    ) -> sqlx::Result<(PgConnection, Option<String>)> {
+        let options = adjust((self.build_options)(&login.url)?);
+        let mut connection = PgConnection::connect_with(&options).await?;
+        let is_first_user =
+            matches!(file.first_schema.get(), Some((user, _)) if *user == login.user);
+        if self.uses_search_path && !is_first_user {
+            let schema = effective_schema(&mut connection).await?;
+            let (first_user, expected) = file
+                .first_schema
+                .get_or_init(|| (login.user.clone(), schema.clone()));
+            if schema != *expected {
+                let _ = connection.close().await;
+                let [found, expected] =
+                    [&schema, expected].map(|it| it.as_deref().unwrap_or("none"));
+                let message = format!(
+                    "the new user resolves the schema {found}, but the ledger is in {expected}: give the user `usage` on \
+                     that schema, and put it first on the user's search path"
+                );
+                return Err(sqlx::Error::Configuration(message.into()));
+            }
+            if *first_user != login.user
+                && let Some(privilege) = lacking_privileges(&mut connection).await?.first()
+            {
+                let _ = connection.close().await;
+                let message = format!(
+                    "the new user lacks privileges, such as {privilege}: give it the old user's grants"
+                );
+                return Err(sqlx::Error::Configuration(message.into()));
+            }
+        }
+        Ok((connection, Some(login.user.clone())))
+    }
+
+    /// Whether the URL's file names another user than this one from [`Self::connect`].
+    pub(super) fn has_replaced(&self, user: Option<&str>) -> bool {
+        let file_and_user = self.url_file.as_ref().zip(user);
+        file_and_user.is_some_and(|(file, user)| file.has_replaced(user))
+    }
+}
+
+/// Whether another login could succeed. PgBouncer's refusals have no code of their own.
+fn is_refusal(error: &sqlx::Error) -> bool {
+    matches!(
+        error,
+        sqlx::Error::Database(_) | sqlx::Error::Configuration(_)
+    )
+}
+
+/// Omits the options, which contain the password.
+impl std::fmt::Debug for Connector {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Connector").finish_non_exhaustive()
+    }
+}
+
+/// What failed attempts have left for the callers that wait.
+#[derive(Debug, Default)]
+pub(super) struct ConnectFailures {
+    /// The reason for the latest failure, and when it occurred.
+    reason: Option<(String, Instant)>,
+    /// An error that is not worth waiting out, such as a wrong password, and when its attempt began.
+    error: Option<(sqlx::Error, Instant)>,
+    pause: Duration,
+}
+
+impl ConnectFailures {
+    pub fn record_success(&mut self) {
+        (self.error, self.pause) = (None, Duration::ZERO);
+    }
+
+    /// Records the error of an attempt that started at `began`, and returns the pause before the next.
+    pub fn record(&mut self, error: sqlx::Error, began: Instant) -> Duration {
+        let (reason, is_temporary) = if let sqlx::Error::Io(error) = &error {
+            let kinds = [ErrorKind::ConnectionRefused, ErrorKind::TimedOut];
+            (error.to_string(), kinds.contains(&error.kind()))
+        } else if let Some(refusal) = error.as_database_error() {
+            // too_many_connections, cannot_connect_now
+            (
+                refusal.message().to_owned(),
+                has_sqlstate(&error, &["53300", "57P03"]),
+            )
+        } else {
+            (error.to_string(), false)
+        };
+        self.reason = Some((reason, Instant::now()));
+        if !is_temporary {
+            self.error = Some((error, began));
+            return Duration::ZERO;
+        }
+        self.pause = (self.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE);
+        self.pause
+    }
+
+    /// Fails a caller that has waited since `began` with the error of an attempt made in that time.
+    pub fn take_error_since(&mut self, began: Instant) -> sqlx::Result<()> {
+        match self.error.take() {
+            Some((error, at)) if at >= began => Err(error),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The error for a caller that has waited in vain since `began`.
+    pub fn timeout_since(&self, began: Instant) -> sqlx::Error {
+        let suffix = match &self.reason {
+            Some((reason, at)) if *at >= began => format!(": {reason}"),
+            Some(_) | None => String::new(),
+        };
+        io::Error::new(ErrorKind::TimedOut, AcquireTimeout { suffix }).into()
+    }
+}
+
+/// No connection became available in time.
+#[derive(Debug, thiserror::Error)]
+#[error("timed out waiting for a database connection{suffix}")]
+pub struct AcquireTimeout {
+    /// A colon and the reason why no further connection could be opened, or empty.
+    pub suffix: String,
+}
+
+impl AcquireTimeout {
+    pub fn find_in(error: &sqlx::Error) -> Option<&Self> {
+        let sqlx::Error::Io(error) = error else {
+            return None;
+        };
+        error.get_ref()?.downcast_ref()
+    }
+}

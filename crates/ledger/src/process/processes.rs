@@ -1,0 +1,276 @@
+//! The process registry: where nuncio's processes run, and whether they stopped or crashed.
+//!
+//! A process's claim tokens begin with its id, so an abandoned claim identifies its worker at no cost per message.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use uuid::{Builder, Uuid, Version};
+
+use crate::named_query::named_query;
+use crate::schema::schema_version;
+use crate::{Ledger, LedgerError, seconds};
+use nuncio_domain::health::history::CONFIRM_AFTER;
+use nuncio_domain::time_zone;
+
+/// How long a process's row is kept after its last heartbeat.
+pub const PROCESS_RETENTION: Duration = Duration::from_secs(3600);
+
+/// A process without a heartbeat for this long, three heartbeat intervals, has ended.
+pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The UUID version of claim tokens. The trigger `guard_attachments` keeps workers with any other from claiming rows
+/// that have attachments.
+const SENDS_ATTACHMENTS: Version = Version::Custom;
+
+/// Identifies a process, including across restarts on the same host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProcessId([u8; 6]);
+
+impl ProcessId {
+    pub fn new() -> Self {
+        let [a, b, c, d, e, f, ..] = *Uuid::new_v4().as_bytes();
+        Self([a, b, c, d, e, f])
+    }
+
+    fn token(self) -> Uuid {
+        let mut bytes = *Uuid::new_v4().as_bytes();
+        bytes[..self.0.len()].copy_from_slice(&self.0);
+        let token = Builder::from_bytes(bytes).with_version(SENDS_ATTACHMENTS);
+        token.into_uuid()
+    }
+
+    /// The token prefix as SQL sees it: `token_process(token)`.
+    pub(crate) fn text(self) -> String {
+        let text = self.token().to_string();
+        text.chars().take(13).collect()
+    }
+}
+
+/// What a process reports about itself.
+#[derive(Clone, Debug)]
+pub struct ProcessInfo {
+    /// The host name of its machine or container.
+    pub host: String,
+    pub pid: u32,
+    pub version: &'static str,
+    /// Its roles, separated by commas.
+    pub roles: String,
+    /// The leases that it asks for.
+    pub tasks: Vec<String>,
+}
+
+/// A process that has run within the last hour.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProcessRecord {
+    /// See [`ProcessInfo`].
+    pub host: String,
+    /// See [`ProcessInfo`].
+    pub pid: i64,
+    /// See [`ProcessInfo`].
+    pub version: String,
+    /// See [`ProcessInfo`].
+    pub roles: String,
+    pub started_at: DateTime<Utc>,
+    /// When it was last seen.
+    pub seen_at: DateTime<Utc>,
+    /// It shut down gracefully.
+    pub stopped: bool,
+    /// Its heartbeats ended without a graceful shutdown.
+    pub died: bool,
+    /// Claims whose lease ended before it recorded a result. The resolver settles them.
+    pub lost_claims: i64,
+    /// The last migration that it knows, if it reports that.
+    pub schema_version: Option<i64>,
+    /// When its API, without tokens, last served a request that came through a proxy.
+    pub forwarded_at: Option<DateTime<Utc>>,
+    /// The database's clock.
+    pub now: DateTime<Utc>,
+}
+
+impl ProcessRecord {
+    /// It is running, judging by its heartbeats.
+    #[must_use]
+    pub const fn is_running(&self) -> bool {
+        !self.stopped && !self.died
+    }
+
+    pub fn is_running_worker(&self) -> bool {
+        self.is_running() && self.roles.split(',').any(|role| role == "worker")
+    }
+}
+
+impl Ledger {
+    /// A new claim token, which identifies this process.
+    #[must_use]
+    pub fn token(&self) -> Uuid {
+        self.process.token()
+    }
+
+    /// Records a heartbeat of this process, which started `age` ago. Call it every few seconds.
+    ///
+    /// Returns the tasks whose lease it holds: those that no older running process asks for. The row is the lease, so it
+    /// needs no session, and ends with a shutdown or the heartbeats.
+    pub async fn record_process_heartbeat(
+        &self,
+        presence: &ProcessInfo,
+        age: Duration,
+    ) -> Result<Vec<String>, LedgerError> {
+        let query = named_query!(
+            "record a heartbeat",
+            {
+                "own_id": "text" = self.process.text(),
+                "host": "text" = presence.host,
+                "pid": "bigint" = i64::from(presence.pid),
+                "version": "text" = presence.version,
+                "roles": "text" = presence.roles,
+                "age": "float8" = seconds(age),
+                "schema_version": "bigint" = schema_version(),
+                "tzdata_version": "text" = time_zone::database().version,
+                "wanted_tasks": "text[]" = &presence.tasks,
+                "timeout": "float8" = seconds(HEARTBEAT_TIMEOUT),
+                "retention": "float8" = seconds(PROCESS_RETENTION),
+            },
+            r#",
+            -- Delete the processes that were last seen long ago.
+            deleted as (
+                delete from process where ctid = any(array(
+                    select p.ctid from arg, process p where seen_at < now() - make_interval(secs => arg.retention)
+                    for update of p skip locked))
+            ),
+            -- Update this process's row, or insert it. The insert also covers a restored ledger that has lost the row.
+            seen as (
+                update process set seen_at = now() from arg where id = arg.own_id returning started_at
+            ), added as (
+                insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version, tasks)
+                select arg.own_id, arg.host, arg.pid, arg.version, arg.roles, now() - make_interval(secs => arg.age),
+                    arg.schema_version, arg.tzdata_version, arg.wanted_tasks
+                from arg where not exists (select from seen)
+                returning started_at
+            )
+            -- This process holds the tasks that it wants, except those of older running processes.
+            select unnest(arg.wanted_tasks) as "task!" from arg
+            except
+            select unnest(tasks) from arg, process
+            -- After the clock was set back, a dead process was last seen in the future.
+            where stopped_at is null and abs(extract(epoch from now() - seen_at)) < arg.timeout
+                and (started_at, id) < ((select min(started_at) from (table seen union all table added) own), arg.own_id)"#
+        );
+        let rows = self.fetch_all(query).await?;
+        Ok(rows.into_iter().map(|row| row.task).collect())
+    }
+
+    /// When the heartbeats of all processes older than `age` ended, if the last of them recorded no shutdown, and the
+    /// silence has lasted long enough for an alert. A restore loses heartbeats, so a ledger with a new gap has no such time.
+    pub async fn heartbeats_lost_at(
+        &self,
+        age: Duration,
+    ) -> Result<Option<DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select max(seen_at) from (
+                select seen_at, stopped_at from process where started_at < now() - make_interval(secs => $1)
+                order by seen_at desc limit 1) last
+             where stopped_at is null and seen_at <= now() - make_interval(secs => $2)
+                -- An older crash is hardly part of this outage.
+                and seen_at > now() - make_interval(secs => $1 + $3)
+                and not exists (select from gap where until > seen_at)",
+            seconds(age),
+            CONFIRM_AFTER.as_seconds_f64(),
+            seconds(PROCESS_RETENTION),
+        );
+        self.fetch_one(query).await
+    }
+
+    /// Sets this process's [`ProcessRecord::forwarded_at`].
+    pub async fn record_forwarded_request(&self) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "update process set forwarded_at = now() where id = $1",
+            self.process.text()
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Records a graceful shutdown.
+    ///
+    /// # Errors
+    /// When the database is unreachable. The process then appears to have crashed.
+    pub async fn record_shutdown(&self) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "update process set seen_at = now(), stopped_at = now() where id = $1",
+            self.process.text(),
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Describes the running processes whose schema is older than this program's. The first release does not register,
+    /// and is recognized by claims of the last minutes that belong to no process.
+    pub async fn older_processes(&self) -> Result<Vec<String>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            // `nuncio check` also runs before migrations: hence `to_jsonb`, and `left` instead of token_process().
+            r#"select host || ' (pid ' || pid || ')' as "process!" from process p
+               where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
+                   and coalesce((to_jsonb(p) ->> 'schema_version')::bigint, 0) < $2
+               union all
+               select 'an unregistered worker' where exists (
+                   select from (select owner, attempt, doubt_since from entry
+                       where accepted_at > now() - interval '5 minutes' order by accepted_at desc limit 1000) recent
+                   where attempt = 1 and doubt_since is null and left(owner::text, 13) not in (select id from process))
+               order by 1"#,
+            seconds(HEARTBEAT_TIMEOUT),
+            schema_version(),
+        );
+        self.fetch_all(query).await
+    }
+
+    /// Describes the running processes whose time zone data is not `version`.
+    pub async fn processes_with_other_tzdata(
+        &self,
+        version: &str,
+    ) -> Result<Vec<String>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            // `to_jsonb`, as above.
+            r#"select coalesce(tzdata, 'that of an older nuncio') || ' on ' || host || ' (pid ' || pid || ')' as "process!"
+               from process p, lateral (select to_jsonb(p) ->> 'tzdata_version' as tzdata) t
+               where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
+                   and tzdata is distinct from $2
+               order by 1"#,
+            seconds(HEARTBEAT_TIMEOUT),
+            version,
+        );
+        self.fetch_all(query).await
+    }
+
+    /// The processes of the last hour, by host, the newest first.
+    pub async fn processes(&self) -> Result<Vec<ProcessRecord>, LedgerError> {
+        let query = sqlx::query_as!(
+            ProcessRecord,
+            r#"select host, pid, version, roles, started_at, seen_at,
+                    stopped_at is not null as "stopped!",
+                    stopped_at is null and seen_at < now() - make_interval(secs => $1) as "died!",
+                    lost_claims, schema_version, forwarded_at, now() as "now!"
+               from process where seen_at >= now() - make_interval(secs => $2)
+               order by host, started_at desc, pid"#,
+            seconds(HEARTBEAT_TIMEOUT),
+            seconds(PROCESS_RETENTION),
+        );
+        self.fetch_all(query).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_token_of_a_process_begins_with_its_id_and_no_two_are_the_same() {
+        let (process, other) = (ProcessId::new(), ProcessId::new());
+        let (one, two) = (process.token(), process.token());
+        assert!(one.to_string().starts_with(&process.text()));
+        assert!(two.to_string().starts_with(&process.text()));
+        assert_ne!(one, two);
+        assert_eq!(one.get_version_num(), 8);
+        assert_ne!(process.text(), other.text());
+    }
+}

@@ -1,0 +1,285 @@
+//! Fills the working tables of a run. Every statement is idempotent, so that a resumed run can repeat it.
+//!
+//! A notification has one position in a run, which its records share. The position is derived from the recipient, so
+//! one that has been erased keeps the position at which it was already staged: see
+//! `migrations/long/reconcile_row_notification.sql`.
+
+use std::ops::Range;
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::runs::RunClaim;
+use crate::{Ledger, LedgerError};
+use nuncio_domain::evidence::receipt::Delivery;
+use nuncio_domain::stored_text::LINE_IDENTITY;
+
+/// Entries scanned per statement.
+const SCAN_PAGE: i64 = 10_000;
+
+/// The notifications to compare with a provider's log.
+#[derive(Clone, Copy, Debug)]
+pub struct RowSelection<'a> {
+    pub provider: &'a str,
+    /// Channels whose notifications may be in its log although they name another provider.
+    pub channels: &'a [String],
+    /// The period of their requests.
+    pub period: &'a Range<DateTime<Utc>>,
+}
+
+/// The result of scanning a page of entries.
+#[derive(Clone, Copy, Debug)]
+pub struct ScannedPage {
+    /// Where the next page starts. `None` after the last.
+    pub next: Option<DateTime<Utc>>,
+    /// The earliest acceptance of a notification that was requested in the period or later, or still can be.
+    pub earliest: Option<DateTime<Utc>>,
+}
+
+/// A record to stage. No string may contain a NUL.
+#[derive(Clone, Debug, Serialize)]
+pub struct NewRecord {
+    /// The provider's id, or a substitute. If several messages can have one id, a second line tells them apart.
+    pub identity: String,
+    /// Whether `identity` starts with the provider's id.
+    pub has_id: bool,
+    /// It is from a relay's log, where an id does not identify a notification. Its recipient and text are kept, and the id
+    /// only places a record that has no recipient.
+    pub is_relayed: bool,
+    /// See [`nuncio_domain::evidence::log_record::LogRecord::rejected`].
+    pub is_rejected: bool,
+    /// The send key.
+    pub reference: Option<Uuid>,
+    /// The notification that the send key names.
+    pub named: Option<Uuid>,
+    /// In lower case.
+    pub recipient: Option<String>,
+    /// The text or subject.
+    pub content: Option<String>,
+    pub sender: Option<String>,
+    pub at: DateTime<Utc>,
+    /// See [`Delivery::as_str`].
+    pub delivery: Option<&'static str>,
+    pub error_code: Option<String>,
+    /// See [`nuncio_domain::evidence::receipt::FailureCause`].
+    pub cause: Option<&'static str>,
+    /// The recipient has opted out.
+    pub opted_out: bool,
+    /// SMS segments.
+    pub segments: Option<u16>,
+    /// The price, in millionths.
+    pub cost_micros: Option<i64>,
+    pub currency: Option<String>,
+}
+
+impl Ledger {
+    /// Stages the selected notifications among the next page of those accepted after `after`.
+    ///
+    /// Request times have no index, and a scheduled notification may have been accepted long before its request.
+    pub async fn stage_rows(
+        &self,
+        claim: RunClaim,
+        selection: RowSelection<'_>,
+        after: DateTime<Utc>,
+    ) -> Result<ScannedPage, LedgerError> {
+        let query = sqlx::query_as!(
+            ScannedPage,
+            r#"
+            with bound as (
+                select (select accepted_at from entry where accepted_at > $7 and accepted_at <= $6
+                    order by accepted_at offset $8 limit 1) as at
+            ), page as (
+                select id, recipient, channel, provider, provider_id, accepted_at,
+                    -- One that is due may be sent while the log is listed.
+                    last_request_at >= $5 or due_at <= $6 as is_requested
+                from notification
+                where accepted_at > $7 and accepted_at <= coalesce((select at from bound), $6)
+                    and (last_request_at >= $5 or due_at is not null or waits_since is not null)
+            ), staged as (
+                insert into reconcile_row (run, notification_id, position, provider_id)
+                select $1, id, reconcile_position(recipient, id::text), case when provider = $3 then provider_id end
+                from page
+                where is_requested and (provider = $3 or channel = any($4))
+                    and (recipient <> no_recipient() or (
+                        select position from reconcile_row
+                        where uuid_send(notification_id) = uuid_send(page.id) and (run = $1) is true
+                            and ctid is not null limit 1) is null)
+                    and exists (select from reconcile_run where id = $1 and owner = $2)
+                on conflict do nothing
+            )
+            select (select at from bound) as "next?", (select min(accepted_at) from page) as "earliest?"
+            "#,
+            claim.id,
+            claim.owner,
+            selection.provider,
+            selection.channels,
+            selection.period.start,
+            selection.period.end,
+            after,
+            SCAN_PAGE,
+        );
+        self.fetch_one(query).await
+    }
+
+    /// Stages the notifications with a delivery resend in the period. Their own request may be a day older.
+    pub async fn stage_delivery_resends(
+        &self,
+        claim: RunClaim,
+        selection: RowSelection<'_>,
+    ) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "insert into reconcile_row (run, notification_id, position)
+             select $1, e.id, reconcile_position(e.recipient, e.id::text)
+             from provider_request r join entry e on e.id = r.notification_id
+             where r.recorded_at between $4::timestamptz - interval '2 days' and $5
+                and r.resend_reason is not null and r.provider = $3 and r.ended_at >= $4
+                and e.last_request_at < $4 and e.recipient <> no_recipient()
+                and exists (select from reconcile_run where id = $1 and owner = $2)
+             on conflict do nothing",
+            claim.id,               // $1
+            claim.owner,            // $2
+            selection.provider,     // $3
+            selection.period.start, // $4
+            selection.period.end,   // $5
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Stages records with distinct identities, and the notifications that they name. A record is merged with an
+    /// earlier one of the same identity.
+    pub async fn stage_records(
+        &self,
+        claim: RunClaim,
+        provider: &str,
+        records: &[NewRecord],
+    ) -> Result<(), LedgerError> {
+        // Serializing strings and numbers cannot fail.
+        let records = serde_json::to_string(records).unwrap_or_default();
+        let query = sqlx::query!(
+            r#"
+            with linked as (
+                select u.*, o.id as owner,
+                    coalesce(
+                        (select position from reconcile_row
+                         where o.is_erased and uuid_send(notification_id) = uuid_send(o.id) and (run = $1) is true
+                            and ctid is not null limit 1),
+                        o.position, reconcile_position(u.recipient, u.identity)) as position
+                from json_to_recordset($4::text::json) as u(
+                    identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,
+                    content text, sender text, at timestamptz, delivery text, error_code text, opted_out bool,
+                    segments int, cost_micros bigint, currency text, is_relayed bool, cause text)
+                cross join lateral (select u.has_id and (not u.is_relayed or u.recipient is null) as by_id) search
+                left join lateral (
+                    select id, reconcile_position(recipient, id::text) as position,
+                        recipient = no_recipient() as is_erased
+                    from entry where id = u.named
+                    union all
+                    -- "is true" keeps the planner from using the primary key, which would read the whole run.
+                    select notification_id, position, false from reconcile_row
+                    where by_id and provider_id = split_part(u.identity, chr(10), 1) and (run = $1) is true
+                    union all
+                    select e.id, reconcile_position(e.recipient, e.id::text), e.recipient = no_recipient()
+                    from message_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where by_id
+                    limit 1
+                ) o on true
+                where exists (select from reconcile_run where id = $1 and owner = $2)
+            ), named as (
+                insert into reconcile_row (run, notification_id, position)
+                select $1, owner, position from linked where owner is not null
+                on conflict do nothing
+            ), caused as (
+                insert into reconcile_cause (run, identity, cause)
+                select $1, identity, cause from linked where cause is not null and delivery = 'undelivered'
+                on conflict do nothing
+            )
+            insert into reconcile_record as r (run, identity, position, has_id, is_rejected, reference, owner,
+                recipient, content, sender, at, delivery, delivery_at, error_code, opted_out_at, segments,
+                cost_micros, currency)
+            select $1, identity, position, has_id, is_rejected, reference, owner,
+                case when owner is null or is_relayed then recipient end,
+                case when owner is null and recipient is not null or is_relayed then content end,
+                sender, at, delivery, at, error_code, case when opted_out then at end, segments, cost_micros, currency
+            from linked
+            on conflict (identity, run) do update set
+                position = case when r.owner is null and (excluded.owner is not null or r.recipient is null)
+                    then excluded.position else r.position end,
+                is_rejected = r.is_rejected and excluded.is_rejected,
+                reference = coalesce(r.reference, excluded.reference),
+                owner = coalesce(r.owner, excluded.owner),
+                recipient = case when coalesce(r.owner, excluded.owner) is null
+                    then coalesce(r.recipient, excluded.recipient) end,
+                content = case when coalesce(r.owner, excluded.owner) is null
+                    then coalesce(r.content, excluded.content) end,
+                sender = coalesce(r.sender, excluded.sender),
+                at = least(r.at, excluded.at),
+                -- The highest status, and its latest event. The type has another order.
+                (delivery, delivery_at, error_code) = (
+                    select * from (values
+                        (r.delivery, r.delivery_at, r.error_code),
+                        (excluded.delivery, excluded.delivery_at, excluded.error_code)) as v(delivery, at, code)
+                    order by array_position($5, v.delivery::delivery) desc nulls last, v.at desc limit 1),
+                opted_out_at = greatest(r.opted_out_at, excluded.opted_out_at),
+                segments = coalesce(excluded.segments, r.segments),
+                cost_micros = coalesce(excluded.cost_micros, r.cost_micros),
+                currency = coalesce(excluded.currency, r.currency)
+            "#,
+            claim.id,
+            claim.owner,
+            provider,
+            records,
+            &Delivery::ALL as &[Delivery],
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Counts a recipient's records in the working state of all runs, and optionally erases their recipient and text.
+    pub async fn staged_records_of(
+        &self,
+        recipient: &str,
+        erase: bool,
+    ) -> Result<i64, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"
+            with found as (
+                select identity, run from reconcile_record
+                where run = any(array(select id from reconcile_run))
+                    and position between reconcile_position($1, '') & ~4294967295
+                        and reconcile_position($1, '') | 4294967295
+                    and recipient = lower($1 collate "C")
+            ), erased as (
+                update reconcile_record r set recipient = null, content = null,
+                    -- Without an id or a reference, it is a hash of recipient and text.
+                    identity = case when r.has_id or r.reference is not null or starts_with(r.identity, $3)
+                        then r.identity else gen_random_uuid()::text end
+                from found where $2 and r.identity = found.identity and r.run = found.run
+            )
+            select count(*) as "count!" from found
+            "#,
+            recipient,
+            erase,
+            LINE_IDENTITY,
+        );
+        self.fetch_one(query).await
+    }
+
+    /// The earliest acceptance of an open notification that was requested since this time.
+    pub async fn earliest_open_request(
+        &self,
+        since: DateTime<Utc>,
+    ) -> Result<Option<DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select min(accepted_at) from open_notification where attempt > 0 and last_request_at >= $1",
+            since,
+        );
+        self.fetch_one(query).await
+    }
+
+    /// The time before which notifications may have been pruned.
+    pub async fn pruned_before(&self) -> Result<Option<DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query_scalar!("select max(before) from forgotten");
+        self.fetch_one(query).await
+    }
+}

@@ -1,0 +1,253 @@
+//! Marks rows that may have been sent during a gap as in doubt, for the resolver to settle.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use sqlx::Connection;
+use uuid::Uuid;
+
+use super::detection::VerifiedLedger;
+use super::report::RecordedGap;
+use crate::claim::batch::end_overdue;
+use crate::transition::due::DuePage;
+use crate::{Ledger, LedgerError, to_deadline, with_timeout};
+use nuncio_domain::evidence::gap::{FENCE, Gap, Heartbeat};
+use nuncio_domain::phase::{Phase, transition};
+
+/// Rows locked and updated per statement.
+const PAGE: usize = 1000;
+
+/// Notification counts by channel.
+pub type ByChannel = BTreeMap<String, usize>;
+
+impl Ledger {
+    /// Marks the rows of all unfinished gaps as in doubt, and returns how many this process marked. Processes may run
+    /// it concurrently, and finish the work of one that dies.
+    pub async fn mark_gaps(&self) -> Result<ByChannel, LedgerError> {
+        let mut all = ByChannel::new();
+        for recorded in self.open_gaps().await? {
+            let gap = recorded.gap;
+            let doubted = self.mark_gap(gap).await?;
+            let rows: usize = doubted.values().sum();
+            self.run(async |connection| {
+                sqlx::query!(
+                    "update gap set done = true, doubted = doubted + $3
+                     where noticed_at = $1 and until = $2",
+                    recorded.noticed_at,
+                    gap.until,
+                    i64::try_from(rows).unwrap_or(i64::MAX),
+                )
+                .execute(connection)
+                .await
+            })
+            .await?;
+            let channels = doubted.iter().map(|(name, rows)| format!("{name} {rows}"));
+            let channels: Vec<String> = channels.collect();
+            tracing::warn!(
+                since = %gap.since,
+                until = %gap.until,
+                in_doubt = rows,
+                channels = channels.join(", "),
+                "the ledger has a gap: {}. Notifications that may have been sent during it are now in doubt and being resolved. \
+                 Opt-outs and cancellations from that period are lost: run `nuncio restored --dry-run` for the next steps",
+                recorded.sign.describe(),
+            );
+            for (channel, rows) in doubted {
+                *all.entry(channel).or_default() += rows;
+            }
+        }
+        Ok(all)
+    }
+
+    /// The gaps whose rows are not all marked yet.
+    pub async fn open_gaps(&self) -> Result<Vec<RecordedGap>, LedgerError> {
+        let query = sqlx::query_scalar!("select noticed_at from gap where not done");
+        let open = self.fetch_all(query).await?;
+        if open.is_empty() {
+            return Ok(Vec::new());
+        }
+        let all = self.gaps().await?.into_iter();
+        Ok(all.filter(|gap| open.contains(&gap.noticed_at)).collect())
+    }
+
+    async fn mark_gap(&self, gap: Gap) -> Result<ByChannel, LedgerError> {
+        while self.end_first_claims().await? {}
+        let mut doubted = ByChannel::new();
+        for page in self.gap_candidates(gap).await?.chunks(PAGE) {
+            for channel in self.mark_page(page, gap).await? {
+                *doubted.entry(channel).or_default() += 1;
+            }
+        }
+        Ok(doubted)
+    }
+
+    /// Gives first claims a `due_at`, so that they can be fenced like any other. Returns whether another process is
+    /// still doing the same.
+    async fn end_first_claims(&self) -> Result<bool, LedgerError> {
+        self.run(async |connection| {
+            sqlx::query!(
+                "update claim_batch set lease_ends = closed_batch_lease()
+                 where token in (select token from claim_batch order by token for update)"
+            )
+            .execute(&mut *connection)
+            .await?;
+            end_overdue(connection).await?;
+            sqlx::query_scalar!(
+                r#"select exists (select from claim_batch where lease_ends = closed_batch_lease()) as "left!""#
+            )
+                .fetch_one(connection)
+                .await
+        })
+        .await
+    }
+
+    /// Read through a cursor, because millions would exceed the statement timeout.
+    async fn gap_candidates(&self, gap: Gap) -> Result<Vec<Uuid>, LedgerError> {
+        let mut connection = self.acquire().await?;
+        let mut transaction = with_timeout(connection.begin()).await?;
+        let declare = sqlx::query(
+            "declare candidates no scroll cursor for select id from gap_candidates($1)",
+        );
+        with_timeout(declare.bind(gap.until).execute(&mut *transaction)).await?;
+        let mut ids: Vec<Uuid> = Vec::new();
+        loop {
+            let fetch = sqlx::query_scalar("fetch 50000 from candidates");
+            let page: Vec<Uuid> = with_timeout(fetch.fetch_all(&mut *transaction)).await?;
+            if page.is_empty() {
+                with_timeout(transaction.commit()).await?;
+                return Ok(ids);
+            }
+            ids.extend(page);
+        }
+    }
+
+    /// Records that these rows may have been sent in the gap, and returns the channel of each that was not marked yet.
+    ///
+    /// Claimed rows and due retries go to the resolver. The others stay queued, so that they can be rescheduled and keep
+    /// their order, until their [time](Ledger::divert_gap_rows) or their [turn](Ledger::advance_streams) comes.
+    async fn mark_page(&self, ids: &[Uuid], gap: Gap) -> Result<Vec<String>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"
+            with page as (
+                select id, last_request_at,
+                    phase = 'queued' and doubt_since is null as was_idle,
+                    (phase = 'queued' and due_at <= $2
+                        -- An unread `reschedule` may still move it.
+                        and not (attempt = 0 and send_at is not null and coalesce(expires_at > now(), true))
+                    ) is true as was_due,
+                    (phase = 'queued' and coalesce(due_at, send_at) > $2) is true as scheduled
+                from entry
+                where id = any($1) and settled_at is null and not is_batch_claim(phase, due_at)
+                    and (doubt_generation = gap_generation() and last_request_at >= $4) is not true
+                    -- Once another process has finished, claims are new ones.
+                    and exists (select from gap where not done)
+                order by id for update
+            ), doubted as (
+                update entry n set
+                    phase = case when was_due then $6 else n.phase end,
+                    attempt = n.attempt + case when was_due or n.attempt > 0 then $5 else 0 end,
+                    sends = n.sends + was_due::int,
+                    owner = case when was_due or n.attempt > 0 then gen_random_uuid() end,
+                    request_hash = coalesce(n.request_hash, unknown_request_hash()),
+                    empty_reads = 0,
+                    first_request_at = least(n.first_request_at, $3),
+                    last_request_at = greatest(n.last_request_at, $4),
+                    doubt_since = coalesce(n.doubt_since, now()),
+                    doubt_cause = coalesce(n.doubt_cause, 'ledger_restored'),
+                    doubt_generation = gap_generation()
+                from page where n.id = page.id
+                returning n.id, n.attempt, n.channel, n.last_request_at,
+                    page.last_request_at as before, was_idle, scheduled
+            ), releasable as (
+                insert into gap_row (notification_id, since, scheduled, last_request_at)
+                select id, $3, scheduled, last_request_at from doubted where was_idle
+                on conflict (notification_id) do update set
+                    since = $3, scheduled = excluded.scheduled, last_request_at = excluded.last_request_at
+            ), still_releasable as (
+                update gap_row r set
+                    since = least(r.since, $3),
+                    scheduled = r.scheduled and d.scheduled,
+                    last_request_at = d.last_request_at
+                from doubted d where r.notification_id = d.id and not d.was_idle and r.last_request_at = d.before
+            ), logged as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select id, attempt, 'ledger', 'decision', 'the ledger has a gap in which it may have been '
+                    || case when scheduled then 'rescheduled and ' else '' end || 'sent: in doubt'
+                from doubted
+            )
+            select channel from doubted
+            "#,
+            ids,
+            gap.until,
+            gap.since,
+            gap.sends_end,
+            FENCE,
+            transition!(Queued => Sending) as Phase,
+        );
+        self.fetch_all(query).await
+    }
+
+    /// Hands claimed rows that a gap left queued to the resolver, because no resend has been decided for them.
+    pub(crate) async fn divert_gap_rows(&self, mut page: DuePage) -> Result<DuePage, LedgerError> {
+        // A resend follows an earlier send, which these rows do not have.
+        let claims = page.claimed.iter().map(|row| &row.claim);
+        let (ids, attempts): (Vec<Uuid>, Vec<i64>) = claims
+            .filter(|claim| claim.in_doubt && claim.sends == 1)
+            .map(|claim| (claim.id, i64::from(claim.attempt)))
+            .unzip();
+        if ids.is_empty() {
+            return Ok(page);
+        }
+        let query = sqlx::query_scalar!(
+            "with diverted as (
+                update entry e set due_at = now(), last_request_at = coalesce(
+                    (select last_request_at from gap_row where notification_id = e.id), now())
+                from unnest($1::uuid[], $2::bigint[]) as u(id, attempt)
+                where e.id = u.id and e.attempt = u.attempt and e.phase = 'sending'
+                    and e.doubt_generation = gap_generation()
+             )
+             -- Also those that were settled in between.
+             select id from entry where id = any($1) and (doubt_generation <> gap_generation()) is not true",
+            &ids,
+            &attempts,
+        );
+        let diverted = self.fetch_all(query).await?;
+        page.claimed.retain(|row| !diverted.contains(&row.claim.id));
+        Ok(page)
+    }
+
+    /// Reads the ledger's identity and gaps. `None` if a new gap is still unfinished.
+    pub(crate) async fn read_gaps(&self) -> Result<Option<VerifiedLedger>, LedgerError> {
+        self.run(async |connection| {
+            let started = Instant::now();
+            let state = sqlx::query!(
+                // A consumer may hold a message for half an hour before the broker delivers it again.
+                r#"select identity, at,
+                    concat((select string_agg(concat_ws(' ', since, until, sends_end, done, released), ','
+                            order by noticed_at, until) from gap),
+                        (select array_agg(hash order by hash) from suppression_fit)) as digest,
+                    not exists (select from gap where not done) as "is_done!",
+                    (select extract(epoch from max(until) + interval '1 hour' - now()) from gap)::float8 as again_for
+                   from heartbeat"#
+            )
+            .fetch_one(&mut *connection)
+            .await?;
+            let gaps = sqlx::query_as!(Gap, r#"select since, until, sends_end, released is null as "covers_scheduled!"
+                   from gap where released is distinct from 'all'"#)
+                .fetch_all(connection)
+                .await?;
+            let known = VerifiedLedger {
+                heartbeat: Heartbeat {
+                    identity: state.identity,
+                    at: state.at,
+                },
+                gaps,
+                redelivery_until: to_deadline(started, state.again_for),
+                digest: state.digest,
+                is_guarded: false.into(),
+            };
+            Ok(state.is_done.then_some(known))
+        })
+        .await
+    }
+}

@@ -1,0 +1,162 @@
+//! Gap reports and manually declared gaps, for `nuncio restored`.
+
+use std::collections::HashSet;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use sqlx::{Connection, PgConnection};
+use uuid::Uuid;
+
+use super::gaps::ByChannel;
+use super::heartbeat::{heartbeats, record_gap, reset_heartbeat};
+use crate::traffic::channel_stats::MAX_COUNTED;
+use crate::{Ledger, LedgerError, age, to_usize};
+use nuncio_domain::evidence::gap::{Gap, GapSignal, RestoreCheck, detect};
+
+/// What the stored heartbeats show, without a previous heartbeat to compare with.
+#[derive(Clone, Debug)]
+pub struct HeartbeatReport {
+    /// Whether there is a gap, and since when.
+    pub finding: RestoreCheck,
+    /// The database's current time.
+    pub now: DateTime<Utc>,
+    here: String,
+    /// The longest lease in any heartbeat, in seconds.
+    lease: f64,
+}
+
+/// A gap that an operator declares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeclaredGap {
+    /// When the backup was made.
+    pub since: DateTime<Utc>,
+    /// When the last worker stopped, or the gap was noticed.
+    pub until: DateTime<Utc>,
+    /// The evidence for it.
+    pub sign: GapSignal,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordedGap {
+    pub gap: Gap,
+    /// The evidence for it.
+    pub sign: GapSignal,
+    pub noticed_at: DateTime<Utc>,
+    /// How many existing rows were marked as in doubt.
+    pub doubted: i64,
+    /// An operator has confirmed that it lost nothing.
+    pub nothing_lost: bool,
+}
+
+impl Ledger {
+    /// The recorded gaps, most recently noticed first.
+    pub async fn gaps(&self) -> Result<Vec<RecordedGap>, LedgerError> {
+        let query = sqlx::query!(
+            "select since, until, sends_end, sign, noticed_at, doubted, released from gap
+             order by noticed_at desc, until desc"
+        );
+        let rows = self.fetch_all(query).await?;
+        let recorded = rows.into_iter().map(|row| RecordedGap {
+            gap: Gap {
+                since: row.since,
+                until: row.until,
+                sends_end: row.sends_end,
+                covers_scheduled: row.released.is_none(),
+            },
+            sign: GapSignal::from_name(&row.sign).unwrap_or(GapSignal::Manual),
+            noticed_at: row.noticed_at,
+            doubted: row.doubted,
+            nothing_lost: row.released.as_deref() == Some("all"),
+        });
+        Ok(recorded.collect())
+    }
+
+    /// Counts, by channel, the rows that may have been sent in a gap ending at `until`.
+    pub async fn count_gap_candidates(
+        &self,
+        until: DateTime<Utc>,
+    ) -> Result<ByChannel, LedgerError> {
+        let query = sqlx::query!(
+            r#"select channel as "channel!", count(*) as "rows!" from gap_candidates($1) group by channel"#,
+            until,
+        );
+        let rows = self.fetch_all(query).await?;
+        let counts = rows
+            .into_iter()
+            .map(|row| (row.channel, to_usize(row.rows)));
+        Ok(counts.collect())
+    }
+
+    /// Counts, by channel, the queued rows that a gap will hand to the resolver when they are due. There can be millions,
+    /// so it reads only each channel's next [`MAX_COUNTED`], and as many of those that gaps have marked.
+    pub async fn count_held_by_gaps(&self, channels: &[String]) -> Result<ByChannel, LedgerError> {
+        let query = sqlx::query!(
+            r#"select e.channel as "channel!", count(*) as "rows!"
+             from (
+                (select notification_id as id from gap_row order by 1 limit $2)
+                union
+                select id from unnest($1::text[]) name cross join lateral (
+                    select id, doubt_generation from entry where channel = name and due_at > now() order by due_at limit $2) next
+                where doubt_generation = gap_generation()) sample
+             cross join lateral (
+                select channel, phase, doubt_generation, possible_duplicates from entry where id = sample.id offset 0) e
+             where e.channel = any($1) and e.phase = 'queued' and e.doubt_generation = gap_generation()
+                and e.possible_duplicates = 0
+                and exists (select from gap_row) and exists (select from gap where released is distinct from 'all')
+             group by 1"#,
+            channels,
+            MAX_COUNTED,
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(rows.map(|row| (row.channel, to_usize(row.rows))).collect())
+    }
+
+    /// Which of these notifications may have been sent in a gap, whatever their cause of doubt.
+    pub async fn in_gap(&self, ids: &[Uuid]) -> Result<HashSet<Uuid>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select id from entry where id = any($1) and doubt_generation = gap_generation()",
+            ids
+        );
+        Ok(self.fetch_all(query).await?.into_iter().collect())
+    }
+
+    /// Inspects the heartbeats without writing one.
+    pub async fn inspect_heartbeats(&self) -> Result<HeartbeatReport, LedgerError> {
+        self.run(async |connection| read_report(connection).await)
+            .await
+    }
+
+    /// Records a gap, marks the rows that may have been sent in it as in doubt, and returns their counts. After an
+    /// error, the next process to start finishes the marking.
+    pub async fn declare_gap(&self, missing: DeclaredGap) -> Result<ByChannel, LedgerError> {
+        let DeclaredGap { since, until, sign } = missing;
+        self.run(async |connection| {
+            let mut transaction = connection.begin().await?;
+            sqlx::query("lock table heartbeat in share row exclusive mode")
+                .execute(&mut *transaction)
+                .await?;
+            let report = read_report(&mut transaction).await?;
+            let lease = TimeDelta::from_std(age(report.lease)).unwrap_or(TimeDelta::MAX);
+            record_gap(&mut transaction, since, until, until + lease, sign).await?;
+            reset_heartbeat(&mut transaction, &report.here, report.now, report.lease).await?;
+            transaction.commit().await
+        })
+        .await?;
+        self.mark_gaps().await
+    }
+}
+
+async fn read_report(connection: &mut PgConnection) -> Result<HeartbeatReport, sqlx::Error> {
+    let state = sqlx::query!(
+        r#"select coalesce(ledger_identity(), ledger_has_changed()) as "identity!", clock_timestamp() as "now!",
+            (select extract(epoch from max(lease)) from heartbeat)::float8 as lease"#
+    )
+    .fetch_one(&mut *connection)
+    .await?;
+    let found = heartbeats(connection).await?;
+    Ok(HeartbeatReport {
+        finding: detect(&found, &state.identity, None),
+        now: state.now,
+        here: state.identity,
+        lease: state.lease.unwrap_or_default(),
+    })
+}

@@ -1,0 +1,205 @@
+//! Counts of the messages that were refused over HTTP and SMTP, and of dropped recipients. Neither has a row.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Instant;
+
+use chrono::{DateTime, Utc};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::advisory_locks::{self, begin_locked};
+use crate::{Ledger, LedgerError};
+use nuncio_domain::message::copies::DroppedRecipient;
+
+/// The reason for recipients that got a 452 in the last transaction of an SMTP connection.
+pub const ABANDONED_RECIPIENTS: &str = "abandoned_recipients";
+
+/// The reason for the invalid entries of a rule's `each`.
+pub const DROPPED_RECIPIENTS: &str = "dropped_recipients";
+
+/// The event of their lines in the history of the message's first copy.
+pub const DROPPED_EVENT: &str = "dropped";
+
+/// Refused messages by channel and reason.
+pub type RefusalCounts = BTreeMap<(Arc<str>, &'static str), RefusalTally>;
+
+/// The different messages or people that one write names for a channel and reason. This bounds the size of a row.
+const MAX_FINGERPRINTS: usize = 32;
+
+/// Refusals that have not been written yet.
+#[derive(Clone, Debug, Default)]
+pub struct RefusalTally {
+    pub count: i64,
+    /// The fingerprints of the latest different messages, and when they were refused.
+    pub messages: Vec<(u16, Instant)>,
+    /// The messages that newer ones have displaced. Their retries count again.
+    pub overflow: i64,
+    /// The fingerprints of the first different recipients, and when they were first refused.
+    pub people: BTreeMap<u16, Instant>,
+    /// The file and line of the template or rule that failed last.
+    pub location: Option<String>,
+}
+
+impl RefusalTally {
+    /// Adds later refusals.
+    pub fn merge(&mut self, later: Self) {
+        for (fingerprint, at) in later.messages {
+            self.messages.retain(|(known, _)| *known != fingerprint);
+            self.messages.push((fingerprint, at));
+        }
+        for (person, at) in later.people {
+            if self.people.len() < MAX_FINGERPRINTS {
+                self.people.entry(person).or_insert(at);
+            }
+        }
+        let excess = self.messages.len().saturating_sub(MAX_FINGERPRINTS);
+        self.messages.drain(..excess);
+        self.count += later.count;
+        self.overflow += later.overflow + excess as i64;
+        self.location = later.location.or(self.location.take());
+    }
+}
+
+/// The permanent refusals of one channel, in the last 25 hours.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChannelRefusals {
+    pub channel: String,
+    /// Each reason with its count, the most frequent first.
+    pub reasons: Vec<(String, u64)>,
+    /// The notifications that the channel accepted in the same time.
+    pub accepted: u64,
+    /// The start of the earliest minute that has any.
+    pub since: DateTime<Utc>,
+}
+
+impl ChannelRefusals {
+    /// The count for all reasons.
+    #[must_use]
+    pub fn refused(&self) -> u64 {
+        self.reasons.iter().map(|(_, count)| count).sum()
+    }
+}
+
+impl Ledger {
+    /// Adds to the counts of the current minute, and deletes those that are no longer read. It never waits for another
+    /// writer: if the row is locked, it adds a second one. An acknowledgement also starts a new row.
+    pub async fn record_intake_refusals(&self, counts: &RefusalCounts) -> Result<(), LedgerError> {
+        let batch = counts.iter().map(|((channel, reason), tally)| {
+            // Ages, because the times are compared with the database's clock.
+            let ages = tally.messages.iter().map(|(fingerprint, at)| (fingerprint, at.elapsed().as_secs_f64()));
+            let people = tally.people.iter().map(|(fingerprint, at)| (fingerprint, at.elapsed().as_secs_f64()));
+            json!({
+                "channel": &**channel, "reason": reason, "count": tally.count, "ages": BTreeMap::from_iter(ages),
+                "overflow": tally.overflow, "location": tally.location, "people_ages": BTreeMap::from_iter(people),
+            })
+        });
+        let query = sqlx::query!(
+            "with pruned as (
+                delete from intake_refusal where ctid = any(array(
+                    select ctid from intake_refusal where hour <= now() - interval '25 hours' for update skip locked))
+             ), batch as materialized (
+                select b.*, start, (
+                    select jsonb_object_agg(key, now() - make_interval(secs => value::float8)) from jsonb_each_text(ages)
+                ) as messages, (
+                    select jsonb_object_agg(key, now() - make_interval(secs => value::float8)) from jsonb_each_text(people_ages)
+                ) as people, (
+                    select ctid from intake_refusal r
+                    where (r.channel, r.reason, r.hour) = (b.channel, b.reason, start)
+                    limit 1 for update skip locked) as existing
+                from jsonb_to_recordset($1::text::jsonb)
+                    b(channel text, reason text, count bigint, ages jsonb, overflow bigint, location text, people_ages jsonb), lateral (
+                    select greatest(date_trunc('minute', now()), max(at)) as start from acknowledgement
+                    where code = 'intake_refused' and channel = b.channel) period
+             ), updated as (
+                update intake_refusal r set count = r.count + b.count, overflow = coalesce(r.overflow, 0) + b.overflow,
+                    messages = coalesce(b.messages || r.messages, b.messages, r.messages), location = coalesce(b.location, r.location),
+                    people = coalesce(b.people || r.people, b.people, r.people)
+                from batch b where r.ctid = b.existing
+                returning r.channel, r.reason
+             )
+             insert into intake_refusal (channel, reason, hour, count, messages, overflow, location, people)
+             select channel, reason, start, count, messages, overflow, location, people from batch
+             where (channel, reason) not in (select * from updated)",
+            serde_json::Value::from_iter(batch).to_string(),
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Adds dropped recipients to the histories of these notifications, and counts them. A repeat adds nothing.
+    pub async fn record_dropped_recipients(
+        &self,
+        channel: &Arc<str>,
+        dropped: &HashMap<Uuid, Vec<DroppedRecipient>>,
+    ) -> Result<(), LedgerError> {
+        let lines = dropped
+            .iter()
+            .flat_map(|(id, all)| all.iter().map(move |it| (*id, it.detail.as_str())));
+        let (ids, details): (Vec<Uuid>, Vec<&str>) = lines.unzip();
+        let query = sqlx::query_scalar!(
+            r#"with added as (
+                insert into history (notification_id, attempt, actor, event, detail)
+                select u.id, 0, 'intake', $3, u.detail from unnest($1::uuid[], $2::text[]) u(id, detail)
+                where (select true from entry where id = u.id)
+                    and (select true from history where notification_id = u.id and event = $3 limit 1) is null
+                returning 1
+             )
+             select count(*) as "count!" from added"#,
+            &ids,
+            &details as &[&str],
+            DROPPED_EVENT,
+        );
+        let added = self.run(async |connection| {
+            let (mut transaction, _) =
+                begin_locked(connection, advisory_locks::DROPPED_RECIPIENTS).await?;
+            let count = query.fetch_one(&mut *transaction).await?;
+            transaction.commit().await?;
+            Ok(count)
+        });
+        let count = added.await?;
+        if count == 0 {
+            return Ok(());
+        }
+        let tally = RefusalTally {
+            count,
+            ..RefusalTally::default()
+        };
+        self.record_intake_refusals(&[((channel.clone(), DROPPED_RECIPIENTS), tally)].into())
+            .await
+    }
+
+    /// The refusals of those of these channels that have any, optionally only those after an acknowledgement.
+    pub async fn intake_refusals(
+        &self,
+        channels: &[String],
+        acknowledged_at: Option<DateTime<Utc>>,
+    ) -> Result<Vec<ChannelRefusals>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select channel as "channel!", min(since) as "since!",
+                array_agg(reason order by count desc, reason) as "reasons!",
+                array_agg(count order by count desc, reason) as "counts!",
+                (select coalesce(sum(s.count), 0)::bigint from stats_rollup s
+                 where seconds = case when $2::timestamptz is null then 3600 else 60 end and detail = 0
+                    and at > greatest(now() - interval '25 hours', $2 - interval '1 minute')
+                    and s.channel = r.channel and status = 'accepted') as "accepted!"
+             from (
+                select channel, reason, sum(count)::bigint as count, min(hour) as since from intake_refusal
+                where channel = any($1) and hour > now() - interval '25 hours' and ($2::timestamptz is null or hour >= $2)
+                group by channel, reason
+             ) r group by channel order by channel"#,
+            channels,
+            acknowledged_at,
+        );
+        let rows = self.fetch_all(query).await?.into_iter().map(|row| {
+            let counts = row.counts.into_iter().map(i64::unsigned_abs);
+            ChannelRefusals {
+                channel: row.channel,
+                reasons: row.reasons.into_iter().zip(counts).collect(),
+                accepted: row.accepted.unsigned_abs(),
+                since: row.since,
+            }
+        });
+        Ok(rows.collect())
+    }
+}

@@ -1,0 +1,100 @@
+//! Acknowledges findings that an operator has handled, and ended incidents that need no resend.
+
+use uuid::Uuid;
+
+use super::incident::resend;
+use super::status::{StatusSection, StatusSnapshot};
+use super::{OpsError, names};
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::health::acknowledgement::Acknowledgement;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::Filter;
+
+/// Which findings to acknowledge, by whom and why.
+pub struct AckRequest<'a> {
+    pub code: &'a str,
+    pub channel: Option<&'a str>,
+    pub provider: Option<&'a str>,
+    pub by: &'a str,
+    pub reason: &'a str,
+}
+
+impl AckRequest<'_> {
+    /// Acknowledges the current findings that match. The result is empty if there are none.
+    pub async fn apply(
+        &self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+    ) -> Result<Vec<Acknowledgement>, OpsError> {
+        let code = self.parse_code()?;
+        names::require_exist(ledger, names, self.channel, self.provider).await?;
+        let sections = [
+            StatusSection::Outages,
+            StatusSection::Channels,
+            StatusSection::Health,
+        ];
+        let status = StatusSnapshot::read(ledger, names, &Filter::default(), &sections).await?;
+        let mut acknowledged = Vec::new();
+        for finding in status.findings(names) {
+            if finding.code != code
+                || !self.matches(finding.channel.as_deref(), finding.provider.as_deref())
+            {
+                continue;
+            }
+            let ack = Acknowledgement {
+                code,
+                channel: finding.channel,
+                provider: finding.provider,
+                headline: finding.headline,
+                at: status.health.now.unwrap_or_default(),
+                by: self.by.to_owned(),
+                reason: self.reason.to_owned(),
+            };
+            ledger.acknowledge(&ack).await?;
+            acknowledged.push(ack);
+        }
+        Ok(acknowledged)
+    }
+
+    fn matches(&self, channel: Option<&str>, provider: Option<&str>) -> bool {
+        match (self.channel, self.provider) {
+            (Some(_), None) => self.channel == channel,
+            (None, Some(_)) => self.provider == provider,
+            both => both == (channel, provider),
+        }
+    }
+
+    fn parse_code(&self) -> Result<FindingCode, OpsError> {
+        let problem = match FindingCode::from_name(self.code) {
+            Some(code) if code.definition().is_acknowledgeable => return Ok(code),
+            Some(code) => {
+                format!("{code} describes a present state, and ends when its cause is fixed")
+            }
+            None => format!("no finding has the code {:?}", self.code),
+        };
+        let codes = FindingCode::ALL
+            .into_iter()
+            .filter(|code| code.definition().is_acknowledgeable);
+        let codes = Vec::from_iter(codes.map(FindingCode::as_str)).join(", ");
+        Err(OpsError::Usage(format!(
+            "{problem}; these can be acknowledged: {codes}"
+        )))
+    }
+}
+
+/// Stops showing the resend of an incident that is over. Returns whether it was shown.
+pub async fn acknowledge_incident(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    id: Uuid,
+    by: &str,
+    reason: &str,
+) -> Result<bool, OpsError> {
+    let pending = resend::pending(ledger, names).await?;
+    let is_shown = pending.iter().any(|it| it.id == id && it.is_over());
+    if is_shown {
+        ledger.acknowledge_incident(id, by, reason).await?;
+    }
+    Ok(is_shown)
+}

@@ -1,0 +1,90 @@
+//! Posts to the webhook of `[alerts]`: by incident in the form of a service, or else by finding.
+
+mod payload;
+mod post;
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+pub use self::post::Post;
+use nuncio_config::{AlertsConfig, connect_options};
+use nuncio_domain::health::history::FindingChange;
+use nuncio_domain::health::incident::Incident;
+use nuncio_provider::Request;
+use nuncio_provider::client::Client;
+
+/// The limit for one request. Chat servers respond within a second or two.
+pub const POST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The request without `alerts.format`. The finding is nested, because Mattermost reads a top-level `channel` as the
+/// place to post in, and rejects a `type` that it does not know.
+pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Value {
+    let sentence = incident
+        .and_then(Incident::describe_cause)
+        .map(|cause| format!(" Cause: {cause}."));
+    // Receivers of this format may match the released text.
+    let command = change.next_command().replace("status", "list --stuck");
+    json!({
+        "text": format!("{}{} Next: `{command}`", change.summary(), sentence.unwrap_or_default()),
+        "event": change.event.as_str(),
+        "at": change.at,
+        "finding": change.finding,
+        "incident": incident.map(|it| json!({ "id": it.id, "provider": it.failing_provider(), "cause": it.cause })),
+    })
+}
+
+/// Identifies a deployment by the address and name of its database. Credentials and options change, and are left out.
+pub fn deployment_key(database_url: &str) -> String {
+    let address = connect_options(database_url).map(|it| {
+        let host = it
+            .get_socket()
+            .map_or(it.get_host().into(), |path| path.to_string_lossy());
+        format!(
+            "{host}:{}/{}",
+            it.get_port(),
+            it.get_database().unwrap_or(it.get_username())
+        )
+    });
+    hex::encode(&Sha256::digest(address.unwrap_or_default())[..8])
+}
+
+pub async fn post_test(alerts: &AlertsConfig) -> Result<(), String> {
+    let client = Client::new().map_err(|error| error.to_string())?;
+    let test = Post::test();
+    let body = test
+        .body(alerts)
+        .unwrap_or_else(|| json!({ "text": test.text, "event": "test" }));
+    send(&client, alerts, &body).await
+}
+
+/// The error has neither the URL nor the response, which may quote it.
+pub async fn send(client: &Client, alerts: &AlertsConfig, body: &Value) -> Result<(), String> {
+    let request = Request::post(alerts.url.get(), "application/json", body.to_string());
+    match client.status(request, POST_TIMEOUT).await {
+        Ok(200..300) => Ok(()),
+        Ok(status) => Err(format!(
+            "{}.url responded with status {status}",
+            alerts.path
+        )),
+        Err(failure) => Err(format!("{}.url did not respond: {failure}", alerts.path)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deployments_key_depends_on_its_database_and_on_no_credential() {
+        let key = deployment_key("postgres://ann:one@db:5432/shop");
+        for (url, is_same) in [
+            ("postgresql://bob:two@db:5432/shop?sslmode=require", true),
+            ("postgres://ann:one@db:5432/staging", false),
+            ("postgres://ann:one@other:5432/shop", false),
+        ] {
+            assert_eq!(deployment_key(url) == key, is_same, "{url}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The failures in a provider's export or listing: what they allow, and how a decision records them.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use super::RestAction;
+use super::proof_plan::FileEvidence;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::evidence::log_record::{LogRecord, RecordMeaning};
+use nuncio_domain::evidence::receipt::FailureCause;
+use nuncio_domain::message::identity::of_generation;
+use nuncio_domain::recipient::mailbox::sender_key;
+use nuncio_engine::receipts::record::ReceiptRecorder;
+use nuncio_import::proof::{LedgerContext, ProofFile};
+use nuncio_ledger::operator::decisions::{Action, DecisionItem};
+use nuncio_ledger::query::row::Row;
+use nuncio_ledger::receipt::IncomingReceipt;
+use nuncio_ledger::suppression::{ReceiptSuppression, SuppressionReason};
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_resolver::reconcile::as_receipt;
+use nuncio_telemetry::metrics::Metrics;
+
+impl FileEvidence<'_> {
+    /// What to record for a row whose line has failed, if the vendor's codes are known.
+    pub(super) fn failure(&self, row: &Row, line: u64) -> Option<LogRecord> {
+        let line = self.file.line(line)?;
+        let mut failure = *line.failure.clone()?;
+        failure.reference = line.key.or(Some(of_generation(row.id, row.generation)));
+        failure.at = line.at.or(row.first_request_at).unwrap_or(row.accepted_at);
+        let is_own = |from: &str| self.own_senders.contains(&sender_key(from));
+        if failure.opted_out && line.key.is_none() && !line.from.as_deref().is_none_or(is_own) {
+            (failure.opted_out, failure.cause) = (false, Some(FailureCause::Refused));
+        }
+        // The rules for expiry need the channel's providers, which a command without secrets lacks.
+        let code = failure.error_code.as_deref().unwrap_or_default();
+        if self
+            .hints
+            .vendor
+            .is_some_and(|it| it.expiry_codes.contains(&code))
+        {
+            failure.cause = None;
+        }
+        Some(failure)
+    }
+
+    /// What a failure itself decides. `None` if the operator's action for the rest applies.
+    pub(super) fn action_for(&self, failure: &LogRecord, rest: RestAction) -> Option<Action> {
+        let code = failure.error_code.as_deref().unwrap_or_default();
+        let is_limit = self
+            .hints
+            .vendor
+            .is_some_and(|it| (it.is_account_limit)(code, ""));
+        let is_blocked =
+            failure.opted_out || failure.cause == Some(FailureCause::Refused) && !is_limit;
+        if failure.meaning() == RecordMeaning::Sent {
+            (is_blocked || rest == RestAction::Leave).then_some(Action::Sent)
+        } else {
+            is_blocked.then_some(Action::Close)
+        }
+    }
+}
+
+/// The [keys](sender_key) of the provider's configured senders, and of those on lines with a known id.
+pub(super) fn own_senders(
+    names: &ConfiguredNames,
+    file: &ProofFile,
+    context: &LedgerContext,
+) -> HashSet<String> {
+    let configured = names.channels.values().filter_map(|channel| {
+        let provider = names.providers.get(&context.provider)?;
+        provider.default_sender(&channel.overrides, channel.from.as_deref())
+    });
+    file.lines
+        .iter()
+        .filter(|line| {
+            line.ids
+                .iter()
+                .any(|id| context.by_provider_id.contains_key(id))
+        })
+        .filter_map(|line| line.from.as_deref())
+        .chain(configured)
+        .map(sender_key)
+        .collect()
+}
+
+/// Suppresses the recipients who have opted out, whatever becomes of their items. Idempotent.
+pub(super) async fn record_opt_outs(
+    ledger: &Ledger,
+    provider: &str,
+    items: &[DecisionItem],
+) -> Result<(), LedgerError> {
+    let opt_outs = Vec::from_iter(items.iter().filter_map(|item| {
+        Some(ReceiptSuppression {
+            notification: item.id,
+            reason: SuppressionReason::OptedOut,
+            provider,
+            at: Some(item.failure.as_ref().filter(|it| it.opted_out)?.at),
+        })
+    }));
+    if !opt_outs.is_empty() {
+        ledger.suppress_recipients(&opt_outs).await?;
+    }
+    Ok(())
+}
+
+/// Records the failed deliveries of the items at the positions that are `done`. Idempotent.
+pub(super) async fn record_deliveries(
+    ledger: &Ledger,
+    provider: &str,
+    items: &[DecisionItem],
+    done: &HashSet<u32>,
+) -> Result<(), LedgerError> {
+    let receipts: Vec<IncomingReceipt> = items
+        .iter()
+        .filter(|item| item.action == Action::Sent && done.contains(&item.position))
+        .filter_map(|item| item.failure.as_ref())
+        .map(|failure| IncomingReceipt {
+            provider: provider.into(),
+            receipt: as_receipt(&failure.clone().into(), failure.reference),
+        })
+        .collect();
+    if !receipts.is_empty() {
+        let (ledger, metrics) = (ledger.clone(), Arc::new(Metrics::new()));
+        ReceiptRecorder { ledger, metrics }
+            .record(&receipts)
+            .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,345 @@
+//! Lists a provider's log for the period of some notifications in doubt, in place of its export.
+
+use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use futures_util::future::join_all;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::BulkPlan;
+use crate::OpsError;
+use nuncio_config::{Channel, Config};
+use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
+use nuncio_domain::evidence::controls::AbsenceTrust;
+use nuncio_domain::evidence::matching::{MAX_CLOCK_SKEW, Period};
+use nuncio_domain::phase::Phase;
+use nuncio_engine::worker::limiter::Limiters;
+use nuncio_import::proof::{LedgerContext, ListedLog, ProofFile, request_period};
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::row::Row;
+use nuncio_output::format;
+use nuncio_provider::client::Client;
+use nuncio_provider::listing::{LogPage, PageQuery};
+use nuncio_provider::{LookupQuery, Provider};
+use nuncio_resolver::reconcile::{
+    FINAL_LOOKUPS, FetchedListing, LISTING_MARGIN, LogPager, Reconciler, SenderQueues,
+    listable_from,
+};
+use nuncio_telemetry::metrics::Metrics;
+
+/// The records are held in memory, at about 1 kB each.
+const MAX_RECORDS: usize = 200_000;
+
+/// Ends a listing whose cursor never does.
+const MAX_PAGES: usize = 10_000;
+
+/// How much further the listing reaches each time that nothing follows the requests: 10 min, 2 h, a day, and so on.
+const MARGIN_GROWTH: i32 = 12;
+
+/// Notifications read per statement.
+const ROW_BATCH: usize = 2000;
+
+const INCOMPLETE: &str =
+    "the provider withheld records, or some could not be read. Use its export, or --rest leave";
+
+const DISTRUSTED: &str = "the provider has `trust_absence = \"never\"`. If its log is complete by now, confirm that with \
+    --proof-complete; otherwise use --rest leave";
+
+/// Access to the logs of the configured providers. Cheap to clone.
+#[derive(Clone)]
+pub struct ProviderLogs {
+    providers: Arc<[Provider]>,
+    channels: Arc<[Arc<Channel>]>,
+    client: Client,
+    limiters: Limiters,
+    /// Records what a listing lacks. `None` in a dry run.
+    reconciler: Option<Reconciler>,
+}
+
+/// A provider whose log can decide about notifications in doubt.
+#[derive(Serialize)]
+pub struct DecidingLog {
+    provider: String,
+    /// When it will have settled for all of them, if it has not yet.
+    settles_at: Option<DateTime<Utc>>,
+}
+
+impl ProviderLogs {
+    /// `config` must have the providers' secrets.
+    pub fn new(config: &Config, ledger: &Ledger, client: Client) -> Self {
+        let metrics = Arc::new(Metrics::new());
+        let limiters = Limiters::new(config, ledger, &metrics);
+        let (ledger, channels) = (ledger.clone(), &config.channels);
+        let reconciler =
+            Reconciler::new(ledger, client.clone(), limiters.clone(), metrics, channels);
+        Self {
+            providers: config.providers.clone().into(),
+            channels: channels.clone().into(),
+            client,
+            limiters,
+            reconciler: Some(reconciler),
+        }
+    }
+
+    pub fn with_dry_run(mut self, dry_run: bool) -> Self {
+        self.reconciler.take_if(|_| dry_run);
+        self
+    }
+
+    /// The logs that can decide about some of these rows.
+    pub fn deciding<'r>(&self, rows: impl IntoIterator<Item = &'r Row>) -> Vec<DecidingLog> {
+        let mut times = BTreeMap::<&str, Option<DateTime<Utc>>>::new();
+        for row in rows {
+            let provider = self.providers.iter().find(|it| *it.name == *row.provider);
+            if matches!(row.phase, Phase::Sending | Phase::Parked)
+                && row.in_doubt_since().is_some()
+                && let Some(listing) = provider.and_then(|it| it.adapter.listing())
+            {
+                let at = request_period(row).1 + listing.properties().settle;
+                let latest = times.entry(&row.provider).or_default();
+                *latest = (*latest).max((at > row.now).then_some(at));
+            }
+        }
+        times
+            .into_iter()
+            .map(|(name, settles_at)| DecidingLog {
+                provider: name.to_owned(),
+                settles_at,
+            })
+            .collect()
+    }
+
+    /// Lists the log around `requests`, as far as the first later message of ours. Like an export, it covers no more than that
+    /// unless the operator says that it `is_complete`. Records which requests in doubt it lacks, and adds them to `plan`.
+    pub(super) async fn read(
+        &self,
+        ledger: &Ledger,
+        name: &str,
+        requests: Period,
+        is_complete: bool,
+        plan: &mut BulkPlan,
+    ) -> Result<(ListedProvider<'_>, ProofFile), OpsError> {
+        let now = plan.now;
+        let provider = self.providers.iter().find(|it| *it.name == *name);
+        let properties = provider.and_then(|it| Some(it.adapter.listing()?.properties()));
+        let (Some(provider), Some(properties), Some(limiter)) =
+            (provider, properties, self.limiters.log(name))
+        else {
+            let name = format::name(name);
+            return Err(OpsError::Usage(format!(
+                "the log of {name} cannot be listed: use its export"
+            )));
+        };
+        let pager = LogPager {
+            client: &self.client,
+            provider,
+            limiter,
+        };
+        let start = (requests.0 - LISTING_MARGIN).max(listable_from(provider, now));
+        let mut margin = LISTING_MARGIN;
+        let (log, listed_until, end) = loop {
+            let end = (requests.1.max(start) + margin).min(now);
+            let log = list(pager, start..end + MAX_CLOCK_SKEW).await?;
+            let last = log.records.iter().map(|record| record.at).max();
+            if is_complete {
+                break (log, end, end);
+            } else if end == now || has_own_after(ledger, name, &log, requests.1).await? {
+                break (log, end, last.unwrap_or(start));
+            }
+            margin = margin * MARGIN_GROWTH;
+        };
+        if let Some(reconciler) = &self.reconciler {
+            let listing = FetchedListing {
+                log: log.clone(),
+                period: start..listed_until + MAX_CLOCK_SKEW,
+                started_at: now,
+            };
+            let absent = reconciler.record_absent(provider, listing).await;
+            let absent = absent.map_err(|error| OpsError::Unreachable(error.to_string()))?;
+            plan.absent_at
+                .extend(absent.into_iter().map(|id| (id, now)));
+        }
+        let problem = if log.truncated || log.unreadable > 0 {
+            Some(INCOMPLETE)
+        } else {
+            (provider.trust_absence == AbsenceTrust::Never && !is_complete).then_some(DISTRUSTED)
+        };
+        // Coverage allows a request to precede the start by one skew, and its record may precede it by another.
+        let start = start + MAX_CLOCK_SKEW * 2;
+        let listing = ListedLog {
+            period: (start, end.max(start)),
+            settle: TimeDelta::from_std(properties.settle).unwrap_or_default(),
+            problem,
+        };
+        let listed = ListedProvider {
+            pager,
+            channels: &self.channels,
+            period: start..listed_until,
+        };
+        Ok((listed, ProofFile::of_listing(log.records, listing, now)))
+    }
+}
+
+/// A provider whose log was listed, for the questions that the listing leaves open.
+pub(super) struct ListedProvider<'a> {
+    pub pager: LogPager<'a>,
+    channels: &'a [Arc<Channel>],
+    /// The listing has the requests of this period, unless they are queued.
+    period: Range<DateTime<Utc>>,
+}
+
+impl ListedProvider<'_> {
+    /// Drops the controls that are in the provider's queue, and returns the notifications that may be there too.
+    pub(super) async fn inspect_queues(
+        &self,
+        ledger: &Ledger,
+        context: &mut LedgerContext,
+    ) -> Result<HashSet<Uuid>, OpsError> {
+        let listing = self.pager.provider.adapter.listing();
+        if listing.and_then(|it| it.send_queue()).is_none() {
+            return Ok(HashSet::new());
+        }
+        let listed: HashSet<Uuid> = context.by_provider_id.values().copied().collect();
+        let requested: Vec<Uuid> = context
+            .sent
+            .iter()
+            .filter(|it| self.period.contains(&it.between.0))
+            .map(|it| it.id)
+            .collect();
+        let mut queues = SenderQueues::default();
+        for ids in requested.chunks(ROW_BATCH) {
+            for row in ledger.compared_rows(ids).await? {
+                if row.is_answered && row.provider == context.provider {
+                    queues.add_control(&row, listed.contains(&row.id), true);
+                }
+            }
+        }
+        queues.fetch(self.pager).await;
+        let queued: HashSet<Uuid> = queues
+            .unlisted()
+            .filter_map(|(control, is_explained)| is_explained.then_some(control.id))
+            .collect();
+        for sent in &mut context.sent {
+            sent.is_control &= !queued.contains(&sent.id);
+        }
+        let held = context
+            .compared
+            .values()
+            .filter(|row| queues.may_hold(&row.sender, row.request_period().1));
+        Ok(held.map(|row| row.id).collect())
+    }
+
+    /// The rows that a final lookup keeps from being resent. A lookup by send key would find only what `file` has.
+    pub(super) async fn look_up(
+        &self,
+        ledger: &Ledger,
+        rows: &[&Row],
+        file: &ProofFile,
+    ) -> Result<Vec<(Uuid, AbsenceHold)>, OpsError> {
+        let mut holds = Vec::new();
+        if !self
+            .pager
+            .provider
+            .adapter
+            .capability()
+            .look_up
+            .is_by_recipient()
+        {
+            return Ok(holds);
+        }
+        let listed: HashSet<&str> = file
+            .lines
+            .iter()
+            .flat_map(|line| &line.ids)
+            .map(|id| &**id)
+            .collect();
+        for batch in rows.chunks(FINAL_LOOKUPS) {
+            let lookups: Vec<_> = batch
+                .iter()
+                .map(|row| self.look_up_row(ledger, row, &listed))
+                .collect();
+            for (row, hold) in batch.iter().zip(join_all(lookups).await) {
+                holds.extend(hold?.map(|hold| (row.id, hold)));
+            }
+        }
+        Ok(holds)
+    }
+
+    async fn look_up_row(
+        &self,
+        ledger: &Ledger,
+        row: &Row,
+        listed: &HashSet<&str>,
+    ) -> Result<Option<AbsenceHold>, OpsError> {
+        let Some(channel) = self.channels.iter().find(|it| *it.name == *row.channel) else {
+            return Ok(Some(HoldReason::LookupFailed.into()));
+        };
+        let Some(notification) = ledger.sendable_notification(row.id).await? else {
+            return Ok(Some(HoldReason::Unsendable.into()));
+        };
+        let query = LookupQuery {
+            message: channel.message(&notification, row.generation),
+            from: request_period(row).0,
+            until: row.now,
+        };
+        Ok(self
+            .pager
+            .final_lookup(ledger, &notification, &query, listed)
+            .await?)
+    }
+}
+
+/// Whether the log shows a notification after this time. Another application's message is no control.
+async fn has_own_after(
+    ledger: &Ledger,
+    provider: &str,
+    log: &LogPage,
+    time: DateTime<Utc>,
+) -> Result<bool, OpsError> {
+    let later = Vec::from_iter(log.records.iter().filter(|it| it.at > time));
+    for batch in later.chunks(ROW_BATCH) {
+        let ids: Vec<_> = batch
+            .iter()
+            .filter_map(|it| Some((it.provider_id.as_deref()?, it.to.as_deref())))
+            .collect();
+        let has_send_key = batch.iter().any(|it| it.reference.is_some());
+        if has_send_key || !ledger.record_owners(provider, &ids).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// All pages of a period, as one.
+async fn list(pager: LogPager<'_>, period: Range<DateTime<Utc>>) -> Result<LogPage, OpsError> {
+    let (name, mut all) = (format::name(&pager.provider.name), LogPage::default());
+    for _ in 0..MAX_PAGES {
+        let query = PageQuery {
+            period: &period,
+            cursor: all.next.as_deref(),
+        };
+        let page = pager.page(&query).await.map_err(|error| {
+            let error = format::text(&error, "");
+            OpsError::Unreachable(format!("the log of {name} could not be listed: {error}"))
+        })?;
+        all.records.extend(
+            page.records
+                .into_iter()
+                .filter(|it| period.contains(&it.at)),
+        );
+        all.unreadable += page.unreadable;
+        all.truncated |= page.truncated;
+        all.next = page.next;
+        if all.records.len() > MAX_RECORDS {
+            break;
+        } else if all.next.is_none() {
+            return Ok(all);
+        }
+    }
+    Err(OpsError::Usage(format!(
+        "the log of {name} is too long for this period: narrow the selection with --since and --until"
+    )))
+}

@@ -1,0 +1,140 @@
+//! One decision about all notifications that match a filter.
+//!
+//! [`plan()`] computes the changes, [`store`] saves exactly that plan under an id, and [`apply()`] executes it by id once
+//! the operator has confirmed it, within a day. So what is applied is what was shown, and any process can resume it.
+
+mod apply;
+mod evidence;
+mod failures;
+mod incident;
+mod listing;
+mod plan;
+mod proof_file;
+mod proof_plan;
+mod resends;
+mod summary;
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
+
+pub use self::apply::{apply, store};
+pub use self::listing::ProviderLogs;
+pub use self::plan::{MAX_NOTIFICATIONS, includes_resendable, plan};
+pub use self::proof_file::{ProofContent, ProofRequest, ProofSource, tolerance};
+pub use self::proof_plan::{ProofReport, RestAction};
+pub use self::summary::PlanGroup;
+use super::OpsError;
+use super::cancel::QuarantinedMatches;
+use super::decision::{Decision, Declined, Remedy};
+use nuncio_ledger::operator::decisions::Action;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_ledger::query::row::Row;
+
+pub struct BulkRequest {
+    /// [`plan()`] narrows this to the phases in which the action is possible.
+    pub filter: Filter,
+    pub action: BulkAction,
+    /// Also resend notifications that were resent before.
+    pub again: bool,
+    /// For a route's incident: also resend what other providers failed to deliver to its destination.
+    pub other_providers: bool,
+    /// Resend the suppressed notifications with this cause: see [`super::resend::parse_cause`].
+    pub suppressed_by: Option<String>,
+    pub by: String,
+    pub reason: String,
+}
+
+pub enum BulkAction {
+    /// The same decision for every notification.
+    All(Decision),
+    /// A provider's export or listing decides which were sent.
+    ByFile(Box<ProofRequest>),
+}
+
+pub struct BulkPlan {
+    pub changes: Vec<PlannedChange>,
+    /// For a cancel: notifications in flight, which must get no further request. `--expect` does not count them.
+    pub in_flight: Vec<PlannedChange>,
+    /// For a cancel: sent notifications that have no delivery resend yet, and must get none. `--expect` does not count them.
+    pub future_resends: Vec<PlannedChange>,
+    /// Takes the place of `future_resends`, which are then found after the changes are applied.
+    pub resend_search: Option<resends::ResendSearch>,
+    /// For a cancel, which the caller fills. `--expect` does not count them either.
+    pub quarantined: QuarantinedMatches,
+    /// Matching notifications that are skipped, counted by reason.
+    pub refused: BTreeMap<Declined, usize>,
+    /// The resends could not be checked against the suppression list.
+    pub is_list_unread: bool,
+    /// Some resends are on a channel that is paused.
+    pub has_paused_resends: bool,
+    /// For the resend of an incident whose route still fails.
+    pub route_warning: Option<String>,
+    pub file: Option<ProofReport>,
+    /// When a complete listing lacked each of these notifications.
+    pub absent_at: BTreeMap<Uuid, DateTime<Utc>>,
+    /// A description of the evidence that each provider offers, by provider.
+    pub evidence: BTreeMap<String, String>,
+    /// A description of the filter and the action.
+    pub about: String,
+    pub by: String,
+    pub reason: String,
+    /// The database's clock.
+    pub now: DateTime<Utc>,
+}
+
+pub struct PlannedChange {
+    pub row: Row,
+    pub action: Action,
+    pub proof: Option<String>,
+    pub provider_id: Option<String>,
+}
+
+impl BulkPlan {
+    /// What a stored decision consists of.
+    pub fn items(&self) -> impl Iterator<Item = &PlannedChange> {
+        self.changes
+            .iter()
+            .chain(&self.in_flight)
+            .chain(&self.future_resends)
+    }
+
+    /// Whether confirming it changes anything.
+    pub fn has_effect(&self) -> bool {
+        self.items().next().is_some() || !self.quarantined.ids.is_empty()
+    }
+
+    /// Whether any failed or suppressed notification is resent.
+    pub fn resends_failed(&self) -> bool {
+        (self.changes.iter())
+            .any(|change| change.action == Action::Resend && change.row.phase.certainly_not_sent())
+    }
+
+    pub fn count(&self, action: Action) -> usize {
+        let changes = self.changes.iter();
+        changes.filter(|change| change.action == action).count()
+    }
+
+    /// [`Self::refused`] with rendered reasons.
+    pub fn refusals(&self, label: fn(Remedy) -> &'static str) -> BTreeMap<String, usize> {
+        let refused = self.refused.iter();
+        refused
+            .map(|(why, count)| (why.render(label), *count))
+            .collect()
+    }
+
+    /// Fails if the plan relies on absence from a file that may be incomplete.
+    pub fn require_complete_file(&self) -> Result<(), OpsError> {
+        match self
+            .file
+            .as_ref()
+            .and_then(|file| Some((file.noun(), file.rest_refused.as_ref()?)))
+        {
+            Some((noun, why)) => Err(OpsError::Usage(format!(
+                "nothing was changed, because the {noun} is not sufficient evidence for the rest: {why}"
+            ))),
+            None => Ok(()),
+        }
+    }
+}

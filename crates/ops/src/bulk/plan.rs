@@ -1,0 +1,352 @@
+//! Plans a bulk decision. Read-only.
+
+use std::collections::{BTreeMap, HashSet};
+
+use chrono::DateTime;
+use uuid::Uuid;
+
+use super::apply::PAGE_SIZE;
+use super::proof_file::plan_by_file;
+use super::{BulkAction, BulkPlan, BulkRequest, PlannedChange, RestAction};
+use crate::cancel::QuarantinedMatches;
+use crate::decision::{Decision, Declined, Remedy, decide_checked, is_too_late_to_cancel};
+use crate::resend::ResendCheck;
+use crate::restored::require_recorded;
+use crate::{OpsError, filter};
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::evidence::receipt::Delivery;
+use nuncio_domain::health::incident::effect::Effect;
+use nuncio_domain::phase::Phase;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::decisions::Action;
+use nuncio_ledger::operator::pauses::PauseTarget;
+use nuncio_ledger::query::filter::{Filter, Subset};
+use nuncio_ledger::query::row::Row;
+use nuncio_provider::guarantees::describe_evidence;
+
+/// The size limit of one decision.
+pub const MAX_NOTIFICATIONS: u32 = 100_000;
+
+/// Fails if more than [`MAX_NOTIFICATIONS`] notifications match, or the file cannot be parsed.
+pub async fn plan(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    request: &BulkRequest,
+) -> Result<BulkPlan, OpsError> {
+    require_recorded(ledger).await?;
+    let mut plan = BulkPlan {
+        changes: Vec::new(),
+        in_flight: Vec::new(),
+        future_resends: Vec::new(),
+        resend_search: None,
+        quarantined: QuarantinedMatches::default(),
+        refused: BTreeMap::new(),
+        is_list_unread: false,
+        has_paused_resends: false,
+        route_warning: None,
+        file: None,
+        absent_at: BTreeMap::new(),
+        evidence: BTreeMap::new(),
+        about: describe(request),
+        by: request.by.clone(),
+        reason: request.reason.clone(),
+        now: DateTime::UNIX_EPOCH,
+    };
+    // Its parked messages are resent only if the operator asks for them.
+    let incident = request
+        .filter
+        .incident
+        .filter(|(_, effect)| *effect != Some(Effect::Parked));
+    match (&request.action, incident) {
+        (BulkAction::All(Decision::Resend), Some(incident)) => {
+            Box::pin(plan.add_incident(ledger, names, request, incident)).await?;
+        }
+        _ if request.other_providers => {
+            let why = "other providers can be included only when you resend an incident's failures";
+            return Err(OpsError::Usage(why.into()));
+        }
+        (BulkAction::All(Decision::LiftBounces), _) => plan.add_bounces(ledger, request).await?,
+        (BulkAction::All(decision), _) => {
+            let filter = &request.filter;
+            let cancels_resends = *decision == Decision::Cancel && includes_resendable(filter);
+            let mut selected = Vec::new();
+            if !cancels_resends || filter.phases != [Phase::Sent] {
+                selected = all_rows(ledger, filter, phases(decision.action(), request)).await?;
+            }
+            if *decision == Decision::Resend {
+                add_withheld_failures(ledger, filter, &mut selected).await?;
+            }
+            for row in selected {
+                if *decision == Decision::Cancel && is_too_late_to_cancel(&row) {
+                    plan.in_flight.push(PlannedChange {
+                        row: row.clone(),
+                        action: Action::Cancel,
+                        proof: None,
+                        provider_id: None,
+                    });
+                }
+                if !is_being_sent(&row) {
+                    plan.add(names, request, row, decision.clone());
+                }
+            }
+            if cancels_resends {
+                plan.add_resends(ledger, filter).await?;
+            }
+        }
+        (BulkAction::ByFile(file), _) => {
+            let rows = rows(ledger, &request.filter, &[Phase::Sending, Phase::Parked]).await?;
+            plan_by_file(ledger, names, request, file, rows, &mut plan).await?;
+        }
+    }
+    plan.skip_blocked(ledger, names, request).await?;
+    if plan.count(Action::Resend) > 0 {
+        let pauses = ledger.availability_snapshot().await?.pauses;
+        plan.has_paused_resends = plan.changes.iter().any(|change| {
+            change.action == Action::Resend
+                && pauses
+                    .iter()
+                    .any(|it| it.part == PauseTarget::Channel && it.name == change.row.channel)
+        });
+    }
+    for change in &plan.changes {
+        let provider = &change.row.provider;
+        if change.row.in_doubt_since().is_some() && !plan.evidence.contains_key(provider) {
+            let text = names
+                .capability_of(provider)
+                .as_ref()
+                .map(describe_evidence);
+            let text =
+                text.unwrap_or_else(|| "not configured here, so it cannot be queried".to_owned());
+            plan.evidence.insert(provider.clone(), text);
+        }
+    }
+    Ok(plan)
+}
+
+impl BulkPlan {
+    /// Adds a notification to the changes, or counts it as refused.
+    pub(super) fn add(
+        &mut self,
+        names: &ConfiguredNames,
+        request: &BulkRequest,
+        row: Row,
+        decision: Decision,
+    ) {
+        self.now = row.now;
+        let action = decision.action();
+        // Skipping earlier resends makes an interrupted command safe to repeat. An undelivered notification gets a new
+        // send key when it is resent, and so does one that failed over to another provider.
+        let has_new_key = row.phase == Phase::Sent && row.generation > 1;
+        let was_resent = has_new_key || row.duplicates_maybe_sent() > 0;
+        let checked = match action == Action::Resend && was_resent && !request.again {
+            true => Err(Declined::new(
+                "They may have been sent more than once already.",
+                &[Remedy::Again],
+            )),
+            false => decide_checked(names, &row, &decision, &request.by, &request.reason),
+        };
+        let (proof, provider_id) = match decision {
+            Decision::Sent { proof, provider_id } => (Some(proof), provider_id),
+            Decision::Resend | Decision::Close | Decision::Cancel | Decision::LiftBounces => {
+                (None, None)
+            }
+        };
+        match checked {
+            Ok(_) => self.changes.push(PlannedChange {
+                row,
+                action,
+                proof,
+                provider_id,
+            }),
+            Err(why) => *self.refused.entry(why).or_default() += 1,
+        }
+    }
+
+    /// Counts as refused the resends that the gate would stop, and those whose suppression has another cause.
+    async fn skip_blocked(
+        &mut self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+        request: &BulkRequest,
+    ) -> Result<(), OpsError> {
+        let resends = self.changes.iter().filter(|it| it.action == Action::Resend);
+        let resends: Vec<&Row> = resends.map(|it| &it.row).collect();
+        // Without a cause nothing suppressed is selected, and the plan lists the causes.
+        let cause = request.suppressed_by.as_deref().unwrap_or_default();
+        let check = ResendCheck::run(ledger, names, &resends, Some(cause)).await?;
+        (self.changes).retain(|it| !check.declined.contains_key(&it.row.id));
+        for why in check.declined.into_values() {
+            *self.refused.entry(why).or_default() += 1;
+        }
+        self.is_list_unread = check.is_list_unread;
+        Ok(())
+    }
+
+    /// Adds one notification for each bounce that the matching notifications have put on the suppression list.
+    async fn add_bounces(
+        &mut self,
+        ledger: &Ledger,
+        request: &BulkRequest,
+    ) -> Result<(), OpsError> {
+        let mut filter = request.filter.clone();
+        if filter.phases.is_empty() && filter.deliveries.is_empty() {
+            filter.deliveries.push(Delivery::Bounced);
+        }
+        let rows = rows(ledger, &filter, phases(Action::LiftBounces, request)).await?;
+        let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
+        let (mut causes, mut planned) = (HashSet::new(), HashSet::new());
+        for page in ids.chunks(PAGE_SIZE as usize) {
+            causes.extend(ledger.caused_bounces(page).await?);
+        }
+        for row in rows {
+            self.now = row.now;
+            if !causes.contains(&row.id) {
+                let why = Declined::new("No bounce of theirs is on the suppression list.", &[]);
+                *self.refused.entry(why).or_default() += 1;
+            } else if planned.insert((row.recipient.to_ascii_lowercase(), row.provider.clone())) {
+                self.changes.push(PlannedChange {
+                    row,
+                    action: Action::LiftBounces,
+                    proof: None,
+                    provider_id: None,
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a filter's phases include sent notifications, without narrowing them to something else than their resends.
+pub fn includes_resendable(filter: &Filter) -> bool {
+    match filter.subset {
+        Some(subset) => [Subset::Resendable, Subset::ResendWaiting].contains(&subset),
+        None => filter.phases.is_empty() || filter.phases.contains(&Phase::Sent),
+    }
+}
+
+/// Adds the notifications that would match a filter for failed deliveries if no resend were waiting for them.
+async fn add_withheld_failures(
+    ledger: &Ledger,
+    filter: &Filter,
+    selected: &mut Vec<Row>,
+) -> Result<(), OpsError> {
+    let is_for_failures = filter.deliveries.contains(&Delivery::Undelivered)
+        || filter.deliveries.is_empty() && filter.error.is_some();
+    if !is_for_failures || !(filter.phases.is_empty() || filter.phases.contains(&Phase::Sent)) {
+        return Ok(());
+    }
+    let mut ids: HashSet<Uuid> =
+        HashSet::from_iter(ledger.pending_resends(filter.error.as_deref()).await?);
+    if let Some(named) = &filter.ids {
+        ids = &ids & &named.iter().copied().collect();
+    }
+    for row in &*selected {
+        ids.remove(&row.id);
+    }
+    let waiting = Filter {
+        ids: Some(Vec::from_iter(ids)),
+        deliveries: Vec::new(),
+        error: None,
+        ..filter.clone()
+    };
+    let waiting = rows(ledger, &waiting, &[Phase::Sent]).await?;
+    selected.extend(waiting.into_iter().filter(Row::has_failed_delivery));
+    Ok(())
+}
+
+/// "channel sms, cause timeout: send again".
+fn describe(request: &BulkRequest) -> String {
+    let action = match &request.action {
+        BulkAction::All(Decision::Sent { .. }) => "mark as sent",
+        BulkAction::All(Decision::Resend) => match &request.suppressed_by {
+            None => "send again",
+            Some(cause) => &format!("resend those suppressed by {cause}"),
+        },
+        BulkAction::All(Decision::LiftBounces) => "lift their bounces from the suppression list",
+        BulkAction::All(Decision::Close) => "close",
+        BulkAction::All(Decision::Cancel) => "cancel",
+        BulkAction::ByFile(file) => {
+            let rest = match file.rest {
+                RestAction::Resend => "send the rest again",
+                RestAction::Close => "close the rest",
+                RestAction::Leave => "leave the rest",
+            };
+            &format!("mark those in {} as sent, {rest}", file.name)
+        }
+    };
+    format!("{}: {action}", filter::describe(&request.filter))
+}
+
+/// The phases in which an action is possible.
+fn phases(action: Action, request: &BulkRequest) -> &'static [Phase] {
+    let filter = &request.filter;
+    match action {
+        Action::LiftBounces => &[Phase::Sent, Phase::Failed, Phase::Suppressed],
+        Action::Resend
+            if request.suppressed_by.is_some() || filter.phases == [Phase::Suppressed] =>
+        {
+            &[Phase::Suppressed]
+        }
+        Action::Resend
+            if !filter.deliveries.is_empty() || filter.subset == Some(Subset::ResendWaiting) =>
+        {
+            &[Phase::Sent]
+        }
+        // Only on request, and never together with rows in doubt.
+        Action::Resend
+            if filter.phases.contains(&Phase::Failed)
+                && !filter.phases.contains(&Phase::Parked) =>
+        {
+            &[Phase::Failed]
+        }
+        Action::Resend if filter.error.is_some() => &[Phase::Sent],
+        Action::Resend => &[Phase::Parked],
+        Action::Cancel => &[Phase::Queued, Phase::Sending, Phase::Parked],
+        Action::Sent | Action::Close => &[Phase::Sending, Phase::Parked],
+    }
+}
+
+/// A first request in flight is neither in doubt nor waiting.
+fn is_being_sent(row: &Row) -> bool {
+    row.phase == Phase::Sending && row.in_doubt_since().is_none()
+}
+
+/// The matching rows, except those that a worker is sending.
+pub(super) async fn rows(
+    ledger: &Ledger,
+    filter: &Filter,
+    possible: &[Phase],
+) -> Result<Vec<Row>, OpsError> {
+    let mut rows = all_rows(ledger, filter, possible).await?;
+    rows.retain(|row| !is_being_sent(row));
+    Ok(rows)
+}
+
+async fn all_rows(
+    ledger: &Ledger,
+    filter: &Filter,
+    possible: &[Phase],
+) -> Result<Vec<Row>, OpsError> {
+    let requested = &filter.phases;
+    let phases = possible
+        .iter()
+        .filter(|phase| requested.is_empty() || requested.contains(phase));
+    let filter = Filter {
+        phases: phases.copied().collect(),
+        ..filter.clone()
+    };
+    if filter.phases.is_empty() {
+        let possible: Vec<&str> = possible.iter().map(|phase| phase.as_str()).collect();
+        return Err(OpsError::Usage(format!(
+            "this decision applies only to notifications that are {}: omit --phase",
+            possible.join(" or ")
+        )));
+    }
+    let rows = ledger.rows(&filter, MAX_NOTIFICATIONS + 1).await?;
+    if rows.len() > MAX_NOTIFICATIONS as usize {
+        return Err(OpsError::Usage(format!(
+            "more than {MAX_NOTIFICATIONS} notifications match: narrow the selection with --since and --until"
+        )));
+    }
+    Ok(rows)
+}

@@ -1,0 +1,272 @@
+//! Reads a provider's export or listing, and what the ledger knows about its messages. [`super::proof_plan`] decides.
+
+use std::collections::{HashMap, HashSet};
+use std::io::BufRead;
+
+use chrono::TimeDelta;
+
+use super::evidence::{earlier_providers, gather, moved, settled};
+use super::failures::own_senders;
+use super::proof_plan::{FileEvidence, FilePlan, ProofReport, RestAction};
+use super::{BulkPlan, BulkRequest, ProviderLogs};
+use crate::OpsError;
+use crate::decision::Declined;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::evidence::matching::Senders;
+use nuncio_import::proof::{NOT_A_RELAY, ProofFile, ProofOptions, request_period};
+use nuncio_import::region::Regions;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::{Filter, Moment};
+use nuncio_ledger::query::row::Row;
+use nuncio_output::format;
+use nuncio_resolver::reconcile::hidden_emails;
+use nuncio_runtime::lock::Mutex;
+
+/// The assumed lag of a provider's log, if it is not known. Most are faster.
+const DEFAULT_LOG_LAG: TimeDelta = TimeDelta::minutes(5);
+
+/// Parses the allowed difference between a file's times and those of the requests.
+pub fn tolerance(text: &str) -> Result<TimeDelta, &'static str> {
+    let span = nuncio_domain::duration::parse(text).ok();
+    span.and_then(|span| TimeDelta::from_std(span).ok())
+        .filter(|span| *span <= TimeDelta::days(1))
+        .ok_or("expected a duration of at most a day, such as 3m")
+}
+
+/// A provider's export, with the operator's options.
+pub struct ProofRequest {
+    /// The name that each proof cites.
+    pub name: String,
+    pub source: ProofSource,
+    pub hints: ProofOptions,
+    /// When the file was created. The database's clock turns this into the hints' `made_at`.
+    pub made: Option<Moment>,
+    pub rest: RestAction,
+}
+
+pub enum ProofSource {
+    /// Several only for a relay's log. Reading consumes them, which frees an upload's memory.
+    Files(Mutex<Vec<ProofContent>>),
+    Listing(Box<ProviderLogs>),
+}
+
+pub type ProofContent = Box<dyn BufRead + Send>;
+
+impl ProofRequest {
+    /// A request to use the provider's listing. `is_complete`: the operator confirms that it has every message.
+    pub fn listing(logs: ProviderLogs, is_complete: bool, rest: RestAction) -> Self {
+        Self {
+            name: if is_complete {
+                "the provider's log (trusted to be complete)"
+            } else {
+                "the provider's log"
+            }
+            .to_owned(),
+            source: ProofSource::Listing(Box::new(logs)),
+            hints: ProofOptions {
+                is_complete,
+                ..ProofOptions::default()
+            },
+            made: None,
+            rest,
+        }
+    }
+
+    /// A large file takes seconds, which must not stall a worker that also sends.
+    async fn read(
+        &self,
+        files: &Mutex<Vec<ProofContent>>,
+        hints: &ProofOptions,
+        rows: &[Row],
+    ) -> Result<ProofFile, OpsError> {
+        let files = std::mem::take(&mut *files.lock());
+        let (hints, rows) = (hints.clone(), rows.to_vec());
+        let read =
+            move || ProofFile::read(files.into_iter().map(|it| it as _).collect(), &hints, &rows);
+        let file = tokio::task::spawn_blocking(read)
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()));
+        file.map_err(|error| OpsError::Usage(format!("{}: {error}", self.name)))
+    }
+
+    /// The hints, with the creation time, and the channel's region as the default.
+    async fn hints(
+        &self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+        channel: Option<&String>,
+    ) -> Result<ProofOptions, OpsError> {
+        let now = ledger.now().await?;
+        let mut hints = self.hints.clone();
+        hints.region = Regions::select(hints.region, channel.map(String::as_str), names).agreed();
+        hints.made_at = self.made.map(|made| made.at(now));
+        match hints.made_at > Some(now) {
+            true => Err(OpsError::Usage(
+                "--proof-made is in the future: give the time in UTC".to_owned(),
+            )),
+            false => Ok(hints),
+        }
+    }
+}
+
+/// Reads the evidence, and adds what [`FilePlan`] makes of it to `plan`.
+pub(super) async fn plan_by_file(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    request: &BulkRequest,
+    export: &ProofRequest,
+    mut rows: Vec<Row>,
+    plan: &mut BulkPlan,
+) -> Result<(), OpsError> {
+    let provider = select_provider(ledger, names, &request.filter, &rows).await?;
+    let in_doubt = rows.len();
+    rows.extend(moved(ledger, &request.filter).await?);
+    let mut hints = export
+        .hints(ledger, names, request.filter.channel.as_ref())
+        .await?;
+    let settings = names.providers.get(&provider);
+    hints.vendor = settings.map(|it| it.facts);
+    let requests = rows
+        .iter()
+        .map(request_period)
+        .reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)));
+    let (listed, mut file) = match (&export.source, requests) {
+        (ProofSource::Files(files), _) => (None, export.read(files, &hints, &rows).await?),
+        (ProofSource::Listing(_), None) => return Ok(()),
+        (ProofSource::Listing(logs), Some((first, last))) => {
+            // A row has only the times of its current send key.
+            let resent = rows.iter().filter(|row| row.possible_duplicates > 0);
+            let first = resent
+                .map(|row| row.accepted_at.max(row.send_at.unwrap_or_default()))
+                .fold(first, Ord::min);
+            plan.now = ledger.now().await?;
+            let (listed, file) = logs
+                .read(ledger, &provider, (first, last), hints.is_complete, plan)
+                .await?;
+            (Some(listed), file)
+        }
+    };
+    if file.relay.is_some() && settings.is_some_and(|it| it.kind != "smtp") {
+        return Err(OpsError::Usage(format!("{}: {NOT_A_RELAY}", export.name)));
+    }
+    let period = file.period().or(requests);
+    let mut others = gather(ledger, &provider, &file, period, &rows).await?;
+    let own_senders = own_senders(names, &file, &others);
+    let other_senders = settings.map_or(&[][..], |it| &it.other_senders[..]);
+    others.senders = Senders::new(own_senders.clone(), other_senders);
+    file.resolve_recipients(&others.sent);
+    file.add_open_lines(&others);
+    let may_be_queued = match &listed {
+        Some(listed) => Box::pin(listed.inspect_queues(ledger, &mut others)).await?,
+        None => HashSet::new(),
+    };
+
+    // The file can also prove that a requeued or closed notification was sent.
+    rows.extend(settled(ledger, request, &others).await?);
+    let evidence = FileEvidence {
+        name: &export.name,
+        file: &file,
+        hints: &hints,
+        context: &others,
+        own_senders,
+        period,
+        log_lag: log_lag(names, &provider),
+        may_be_queued,
+    };
+    let mut planned = FilePlan::new(&evidence, rows, in_doubt, export.rest);
+    if export.rest != RestAction::Leave {
+        let ids = planned.absent_ids();
+        let in_gap = ledger.in_gap(&ids).await?;
+        let hidden = match &listed {
+            Some(listed) => hidden_emails(ledger, listed.pager.provider, &ids).await?,
+            None => HashSet::new(),
+        };
+        planned.decide_rest(&in_gap, &hidden);
+    }
+    planned.report.is_trusted = listed.is_some() && hints.is_complete;
+    if planned.report.is_unproven() && !hints.is_complete && export.rest != RestAction::Leave {
+        let waits = ledger.doubt_waits(&planned.newer).await?;
+        planned.report.can_trust = waits.iter().all(|it| !it.has_later_acceptance);
+    }
+    let mut holds = HashMap::new();
+    if let Some(listed) = &listed {
+        holds.extend(Box::pin(listed.look_up(ledger, &planned.absent_resends(), &file)).await?);
+    }
+    for (row, decision) in planned.decisions {
+        let decision = holds
+            .get(&row.id)
+            .map_or(decision.map_err(str::to_owned), |hold| {
+                let record = hold
+                    .record
+                    .as_deref()
+                    .map(|id| format!(" ({})", format::name(id)));
+                Err(format!(
+                    "The listing lacks them, but {}{}. Try again later.",
+                    hold.reason.describe(),
+                    record.unwrap_or_default()
+                ))
+            });
+        match decision {
+            Ok(decision) => plan.add(names, request, row, decision),
+            Err(why) => *plan.refused.entry(Declined::new(why, &[])).or_default() += 1,
+        }
+    }
+    // Opt-outs come first, so that they also stop the resends of other messages to the same people.
+    let failures = &planned.report.failures;
+    let has_opt_out = |row: &Row| failures.get(&row.id).is_some_and(|it| it.opted_out);
+    plan.changes.sort_by_key(|it| !has_opt_out(&it.row));
+    let recorded = plan.changes.partition_point(|it| has_opt_out(&it.row));
+    let listed = file
+        .lines
+        .iter()
+        .filter(|line| line.failure.as_ref().is_some_and(|it| it.opted_out));
+    plan.file = Some(ProofReport {
+        other_opt_outs: listed.count().saturating_sub(recorded),
+        provider,
+        ..planned.report
+    });
+    Ok(())
+}
+
+/// The provider that the file is from: the only one at which `rows` are in doubt.
+async fn select_provider(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    filter: &Filter,
+    rows: &[Row],
+) -> Result<String, OpsError> {
+    let mut providers: HashSet<&str> = rows.iter().map(|row| &*row.provider).collect();
+    let earlier = earlier_providers(ledger, rows).await?;
+    if filter.provider.is_none() {
+        providers.extend(earlier.iter().map(|(_, name)| &**name));
+    }
+    if providers.len() > 1 {
+        let mut providers: Vec<String> = providers.into_iter().map(format::name).collect();
+        providers.sort_unstable();
+        return Err(OpsError::Usage(format!(
+            "notifications are in doubt at several providers ({}): select the one that the file is from with --provider",
+            providers.join(", ")
+        )));
+    }
+
+    let provider = providers
+        .into_iter()
+        .next()
+        .or(filter.provider.as_deref())
+        .or_else(|| {
+            names
+                .providers_of(filter.channel.as_ref()?)
+                .first()
+                .map(String::as_str)
+        });
+    Ok(provider.unwrap_or_default().to_owned())
+}
+
+fn log_lag(names: &ConfiguredNames, provider: &str) -> TimeDelta {
+    let times = names
+        .capability_of(provider)
+        .and_then(|promise| promise.look_up.times());
+    times
+        .and_then(|(settle, _)| TimeDelta::from_std(settle).ok())
+        .unwrap_or(DEFAULT_LOG_LAG)
+}

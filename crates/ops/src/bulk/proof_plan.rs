@@ -1,0 +1,568 @@
+//! Decides from a provider's export or listing, without I/O. Notifications in the file were sent. Those that it reports as
+//! failed, or would list if they had been sent, are "the rest".
+
+use std::collections::{BTreeMap, HashSet};
+
+use chrono::{DateTime, TimeDelta, Utc};
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::decision::Decision;
+use nuncio_domain::evidence::log_record::LogRecord;
+use nuncio_domain::phase::Phase;
+use nuncio_import::proof::{
+    Controls, Coverage, Covers, ExportStatus, ExportVerdict, ExportVerdicts, LedgerContext, Period,
+    ProofFile, ProofOptions, request_period, verdicts,
+};
+use nuncio_ledger::operator::decisions::Action;
+use nuncio_ledger::query::row::Row;
+
+/// With this many controls, a file may be in any order: a missing part would show.
+const MIN_CONTROLS_IF_UNSORTED: usize = 20;
+
+const UNCONFIRMED: &str = "the provider confirmed no notification in its period, so nuncio cannot check that it is complete. \
+    Publish a message to yourself, and try again once the provider lists that. \
+    If you know that it lists every message of that period, whatever the status, confirm that with --proof-complete; otherwise use --rest leave";
+
+const UNCONFIRMED_LOG: &str = "a relay's log can lose lines without a trace. If these files are the whole log of every \
+    host behind the provider, confirm that with --proof-complete; otherwise use --rest leave";
+
+const UNVERIFIED_ZONE: &str = "its times have no zone, and no confirmed notification shows that they are in this \
+    machine's: give --proof-zone, such as UTC or Europe/Berlin";
+
+const IN_GAP: &str = "They may have been sent during a gap in the ledger, through any provider and under any send key. \
+    Apply each provider's export with --rest leave, then use --resend without a file.";
+
+const HIDDEN: &str = "A header of theirs keeps them out of the provider's listing. Use its export.";
+
+const QUEUED: &str = "They may still be in their sender's queue at the provider. Try again when a later message has left it.";
+
+/// A file, with what the operator and the ledger say about it.
+pub(super) struct FileEvidence<'e> {
+    /// The name that each proof cites.
+    pub name: &'e str,
+    pub file: &'e ProofFile,
+    pub hints: &'e ProofOptions,
+    pub context: &'e LedgerContext,
+    /// See [`super::failures::own_senders`].
+    pub own_senders: HashSet<String>,
+    /// The notifications that may be in the provider's queue, which its listing omits.
+    pub may_be_queued: HashSet<Uuid>,
+    /// The period of the file's lines, or else that of the requests.
+    pub period: Option<Period>,
+    /// How long the provider's log may lag.
+    pub log_lag: TimeDelta,
+}
+
+/// What follows from a file for each notification.
+pub(super) struct FilePlan {
+    /// An error says why one of the rest is left alone.
+    pub decisions: Vec<(Row, Result<Decision, &'static str>)>,
+    pub report: ProofReport,
+    /// Those that were requested too late to be in the file.
+    pub newer: Vec<Uuid>,
+    /// These wait for [`Self::decide_rest`].
+    rest: Vec<Row>,
+    /// Those of the rest that count as unsent because of what the file lacks.
+    absent: HashSet<Uuid>,
+}
+
+impl FilePlan {
+    /// Decides which rows were sent, and finds the rest among the first `in_doubt`. The file says nothing about the last
+    /// request of the others, which have moved to another provider or were settled.
+    pub(super) fn new(
+        evidence: &FileEvidence<'_>,
+        rows: Vec<Row>,
+        in_doubt: usize,
+        rest: RestAction,
+    ) -> Self {
+        let FileEvidence {
+            file,
+            hints,
+            context,
+            ..
+        } = evidence;
+        let found = verdicts(file, &rows, context);
+        let coverage = evidence.coverage(&found);
+        let range = coverage.as_ref().ok().and_then(Option::as_ref);
+        let only_failures = evidence.lists_only_failures();
+        let mut plan = Self {
+            decisions: Vec::new(),
+            report: ProofReport::of(file, &found, range, rest),
+            newer: Vec::new(),
+            rest: Vec::new(),
+            absent: HashSet::new(),
+        };
+        let mut taken = HashSet::new();
+        for (index, row) in rows.into_iter().enumerate() {
+            let mut verdict = found.by_row.get(&row.id).cloned();
+            if let Some(ExportVerdict::Failed { line }) = verdict
+                && let Some(failure) = evidence.failure(&row, line)
+            {
+                let action = evidence.action_for(&failure, rest);
+                plan.report.failures.insert(row.id, failure);
+                if action == Some(Action::Sent) && index < in_doubt {
+                    plan.report.undelivered += 1;
+                    verdict = file.line(line).map(|line| ExportVerdict::sent(file, line));
+                } else if action == Some(Action::Close)
+                    && row.phase != Phase::Unconfirmed
+                    && row.in_doubt_since().is_some()
+                {
+                    plan.report.blocked += 1;
+                    // Cancelling a queued resend closes it too.
+                    let decision = if row.phase == Phase::Queued {
+                        Decision::Cancel
+                    } else {
+                        Decision::Close
+                    };
+                    plan.decisions.push((row, Ok(decision)));
+                    continue;
+                }
+            }
+            match &verdict {
+                Some(ExportVerdict::Sent {
+                    line,
+                    provider_id,
+                    status,
+                }) => {
+                    // One id is proof for one notification.
+                    let provider_id = provider_id.clone().filter(|id| {
+                        let owner = context.by_provider_id.get(id);
+                        owner.is_none_or(|owner| *owner == row.id) && taken.insert(id.clone())
+                    });
+                    let proof = evidence.cite(*line, *status);
+                    plan.decisions
+                        .push((row, Ok(Decision::Sent { proof, provider_id })));
+                }
+                Some(ExportVerdict::Unclear { .. }) => {
+                    if matches!(row.phase, Phase::Sending | Phase::Parked) {
+                        plan.report.unclear.push(row.id);
+                    }
+                }
+                _ if index >= in_doubt => {}
+                Some(ExportVerdict::Failed { .. }) if file.is_failure_conclusive(&row) => {
+                    plan.report.failed += 1;
+                    plan.rest.push(row);
+                }
+                _ if evidence.may_be_queued.contains(&row.id) => {
+                    plan.decisions.push((row, Err(QUEUED)))
+                }
+                _ if only_failures => plan.report.unverified += 1,
+                failure @ (Some(ExportVerdict::Failed { .. }) | None) => {
+                    let settles_at = file
+                        .listing
+                        .as_ref()
+                        .map(|log| request_period(&row).1 + log.settle);
+                    plan.report.settles_at = plan
+                        .report
+                        .settles_at
+                        .max(settles_at.filter(|at| Some(*at) > file.made_at));
+                    plan.add_absent(row, failure.is_some(), range)
+                }
+            }
+        }
+        if rest != RestAction::Leave {
+            let unconfirmed =
+                plan.report
+                    .missing_confirmation(file, hints, !plan.absent.is_empty());
+            plan.report.rest_refused = coverage.err().or(unconfirmed.map(str::to_owned));
+        }
+        plan
+    }
+
+    /// Adds a row without an accepted message to the rest, unless its requests are outside the file's range.
+    fn add_absent(&mut self, row: Row, has_failure: bool, range: Option<&CoveredRange>) {
+        match range.map(|range| range.extent.covers(&row).max(range.controls.covers(&row))) {
+            Some(Covers::Newer) => {
+                self.report.newer += 1;
+                self.newer.push(row.id);
+            }
+            Some(Covers::Older) => self.report.older += 1,
+            Some(Covers::Beyond) => self.report.behind_last_line += 1,
+            Some(Covers::Yes) | None => {
+                self.report.failed += usize::from(has_failure);
+                self.report.absent += usize::from(!has_failure);
+                self.absent.insert(row.id);
+                self.rest.push(row);
+            }
+        }
+    }
+
+    /// The rows that [`Self::decide_rest`] needs to know more about.
+    pub(super) fn absent_ids(&self) -> Vec<Uuid> {
+        self.absent.iter().copied().collect()
+    }
+
+    /// The rows that are to be resent because the file lacks them.
+    pub(super) fn absent_resends(&self) -> Vec<&Row> {
+        self.decisions
+            .iter()
+            .filter(|(row, decision)| {
+                *decision == Ok(Decision::Resend) && self.absent.contains(&row.id)
+            })
+            .map(|(row, _)| row)
+            .collect()
+    }
+
+    /// Applies the operator's action to the rest, unless the file is insufficient. Absence proves nothing about a row
+    /// that may have been sent `in_gap`, or is `hidden` from the listing.
+    pub(super) fn decide_rest(&mut self, in_gap: &HashSet<Uuid>, hidden: &HashSet<Uuid>) {
+        let (Some(decision), None) = (self.report.rest.decision(), &self.report.rest_refused)
+        else {
+            return;
+        };
+        for row in self.rest.drain(..) {
+            let is_absent = self.absent.contains(&row.id);
+            let decided = if is_absent && decision == Decision::Resend && in_gap.contains(&row.id) {
+                Err(IN_GAP)
+            } else if is_absent && hidden.contains(&row.id) {
+                Err(HIDDEN)
+            } else {
+                Ok(decision.clone())
+            };
+            self.decisions.push((row, decided));
+        }
+    }
+}
+
+/// Where absence from a file is evidence.
+struct CoveredRange {
+    extent: Coverage,
+    controls: Controls,
+}
+
+impl FileEvidence<'_> {
+    /// `None` if the file has no period or lists only failures. An error says why absence from it proves nothing.
+    fn coverage(&self, found: &ExportVerdicts) -> Result<Option<CoveredRange>, String> {
+        let Self { file, context, .. } = self;
+        check_unmatched(file, found)?;
+        let listing = file.listing.as_ref();
+        if let Some(problem) = context
+            .message_id_problem
+            .or(listing.and_then(|it| it.problem))
+        {
+            return Err(problem.to_owned());
+        }
+        let period = file.covered_period().or(self.period);
+        let Some(period) = period.filter(|_| !self.lists_only_failures()) else {
+            return Ok(None);
+        };
+        let controls = Controls::check(file, period, &context.sent, found)?;
+        let is_dense = controls.listed >= MIN_CONTROLS_IF_UNSORTED;
+        let lag = listing.map_or(self.log_lag, |it| it.settle);
+        let extent = Coverage::of(file, self.hints, lag, is_dense)?.delayed_by(found.delay);
+        Ok(Some(CoveredRange { extent, controls }))
+    }
+
+    /// Whether the export may have been filtered by status.
+    fn lists_only_failures(&self) -> bool {
+        let mut lines = self.file.lines.iter();
+        !self.hints.is_complete
+            && self.file.is_export()
+            && lines.all(|line| line.status == ExportStatus::Failed)
+    }
+
+    /// The proof that a line gives, for the history.
+    fn cite(&self, line: u64, status: ExportStatus) -> String {
+        let status = match status {
+            ExportStatus::Arrived => "delivered",
+            ExportStatus::Accepted | ExportStatus::Failed => "accepted by the provider",
+        };
+        if self.file.listing.is_some() {
+            format!("the log of {}: {status}", self.context.provider)
+        } else {
+            format!("{}, line {line}: {status}", self.name)
+        }
+    }
+}
+
+/// What to do with notifications that are not in the file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RestAction {
+    Resend,
+    Close,
+    #[default]
+    Leave,
+}
+
+impl RestAction {
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        match text {
+            "resend" => Ok(Self::Resend),
+            "close" => Ok(Self::Close),
+            "leave" => Ok(Self::Leave),
+            _ => Err("expected resend, close or leave"),
+        }
+    }
+
+    const fn decision(self) -> Option<Decision> {
+        match self {
+            Self::Resend => Some(Decision::Resend),
+            Self::Close => Some(Decision::Close),
+            Self::Leave => None,
+        }
+    }
+}
+
+/// What the file proves, and what it leaves open.
+#[derive(Debug, Default, Serialize)]
+pub struct ProofReport {
+    /// Lines that describe a message.
+    pub lines: usize,
+    /// Notifications skipped because they were requested too late to be in the file.
+    pub newer: usize,
+    /// When a listing will have settled for all that it lacks, if it has not yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settles_at: Option<DateTime<Utc>>,
+    /// The listing has settled for the `newer` ones, and the provider has accepted nothing since that it could show.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub can_trust: bool,
+    /// The operator vouches for the listing.
+    #[serde(skip)]
+    pub is_trusted: bool,
+    /// Skipped because they precede its first line.
+    pub older: usize,
+    /// Skipped because they sort after its last line.
+    pub behind_last_line: usize,
+    /// Skipped because a line may describe them or another message to the same recipient.
+    pub unclear: Vec<Uuid>,
+    /// Skipped because a file that lists only failures may lack one of their requests.
+    pub unverified: usize,
+    /// Notifications that the file reports as not delivered.
+    pub failed: usize,
+    /// Closed whatever `rest` says, because of an opt-out or a filter.
+    pub blocked: usize,
+    /// Marked as sent, with a failed delivery.
+    pub undelivered: usize,
+    /// Failed lines with an opt-out that the decision does not record.
+    pub other_opt_outs: usize,
+    /// What the decision records besides the phase.
+    #[serde(skip)]
+    pub failures: BTreeMap<Uuid, LogRecord>,
+    /// Notifications that would be in the file if they had been sent.
+    pub absent: usize,
+    /// Notifications known to be sent, whose presence shows that the file is complete.
+    pub controls: usize,
+    /// Inbound lines and automatic replies, which are skipped.
+    pub inbound: usize,
+    /// Lines that match no notification.
+    pub unmatched_lines: Vec<u64>,
+    /// Other notifications in the file, by phase.
+    pub others: BTreeMap<&'static str, usize>,
+    /// Notifications that are in the file more than once.
+    pub sent_twice: Vec<Uuid>,
+    /// The provider that the file is from.
+    #[serde(skip)]
+    pub provider: String,
+    #[serde(skip)]
+    pub is_listing: bool,
+    /// Why `rest` cannot be applied.
+    pub rest_refused: Option<String>,
+    #[serde(skip)]
+    pub rest: RestAction,
+    /// How each column was interpreted.
+    #[serde(skip)]
+    pub read: Vec<String>,
+    /// The times of its first and last messages.
+    #[serde(skip)]
+    pub times: Option<(DateTime<Utc>, DateTime<Utc>)>,
+    /// The creation time is unknown, and the last line's time is used instead.
+    #[serde(skip)]
+    pub is_guessed: bool,
+    /// Later requests may be missing from the file.
+    #[serde(skip)]
+    pub until: Option<DateTime<Utc>>,
+    /// Why lines could not be matched by recipient and time.
+    #[serde(skip)]
+    pub without_times: Option<String>,
+}
+
+impl ProofReport {
+    /// What the evidence is called in messages.
+    pub(crate) const fn noun(&self) -> &'static str {
+        if self.is_listing { "log" } else { "file" }
+    }
+
+    /// Whether a settled listing leaves notifications open, because it has no later message.
+    pub fn is_unproven(&self) -> bool {
+        self.is_listing && self.newer > 0 && self.settles_at.is_none()
+    }
+
+    /// What the operator must confirm before an absence counts.
+    fn missing_confirmation(
+        &self,
+        file: &ProofFile,
+        hints: &ProofOptions,
+        uses_absence: bool,
+    ) -> Option<&'static str> {
+        let is_checked = self.controls > 0;
+        match &file.relay {
+            Some(_) if self.rest == RestAction::Resend && !hints.is_complete => {
+                Some(UNCONFIRMED_LOG)
+            }
+            _ if !uses_absence || is_checked => None,
+            _ if !hints.is_complete => Some(UNCONFIRMED),
+            Some(log) if log.is_zone_assumed => Some(UNVERIFIED_ZONE),
+            Some(_) | None => None,
+        }
+    }
+
+    fn of(
+        file: &ProofFile,
+        found: &ExportVerdicts,
+        range: Option<&CoveredRange>,
+        rest: RestAction,
+    ) -> Self {
+        let mut others: BTreeMap<&str, usize> = BTreeMap::new();
+        for phase in found.others.values() {
+            *others.entry(phase.as_str()).or_default() += 1;
+        }
+        Self {
+            lines: file.records(),
+            is_listing: file.listing.is_some(),
+            read: file.read.clone(),
+            times: file.covered_period().or(file.period()),
+            inbound: file.inbound,
+            unmatched_lines: found.unmatched.clone(),
+            without_times: file
+                .without_times
+                .clone()
+                .filter(|_| !found.unmatched.is_empty()),
+            sent_twice: found.twice.clone(),
+            is_guessed: range.is_some_and(|range| range.extent.is_guessed),
+            until: range.map(|range| range.extent.complete_until()),
+            controls: range.map_or(0, |range| range.controls.listed),
+            others,
+            rest,
+            ..Self::default()
+        }
+    }
+}
+
+/// An unmatched line with a recipient only affects that recipient. One without could be about any notification.
+fn check_unmatched(file: &ProofFile, found: &ExportVerdicts) -> Result<(), String> {
+    let unmatched = &found.unmatched;
+    // Its lines have a Message-ID or a recipient, and so are never about any notification. Its controls are checked.
+    if file.relay.is_some() {
+        return Ok(());
+    }
+    if let Some(why) = file
+        .without_times
+        .as_ref()
+        .filter(|_| !unmatched.is_empty())
+    {
+        return Err(format!(
+            "{}: {why}",
+            lines(unmatched, "can only be matched by recipient and time")
+        ));
+    }
+    let anonymous = file
+        .lines
+        .iter()
+        .filter(|line| line.to.is_none())
+        .map(|line| line.number);
+    let anonymous: Vec<u64> = anonymous
+        .filter(|number| unmatched.binary_search(number).is_ok())
+        .collect();
+    if !anonymous.is_empty() && file.listing.is_some() {
+        let count = anonymous.len();
+        return Err(format!(
+            "{count} records have no known id and no recipient, and could be about any notification. Use --rest leave"
+        ));
+    }
+    if !anonymous.is_empty() {
+        return Err(format!(
+            "{}, for lack of a known id or a readable recipient. Use --region or --proof-column to=COLUMN, or --rest leave. Do \
+             not delete lines: their messages would be sent again",
+            lines(&anonymous, "could be about any notification")
+        ));
+    }
+    if file.is_export() && unmatched.len() + found.skipped == file.lines.len() {
+        return Err("no line matches a notification. Check that it is the right export; if its times are off, use --proof-zone \
+                    or --proof-tolerance; if none of its senders is recognized, --proof-column from=none".to_owned());
+    }
+    Ok(())
+}
+
+/// "3 lines match no notification (lines 4, 7, 9)".
+fn lines(numbers: &[u64], what: &str) -> String {
+    let first: Vec<String> = numbers.iter().take(20).map(u64::to_string).collect();
+    let more = if numbers.len() > first.len() {
+        ", …"
+    } else {
+        ""
+    };
+    match &first[..] {
+        [one] => format!("line {one} {what}"),
+        _ => format!(
+            "{} lines {what} (lines {}{more})",
+            numbers.len(),
+            first.join(", ")
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nuncio_domain::message::identity::send_key;
+    use nuncio_import::proof::samples::rows;
+
+    /// The decisions about rows 0 and 5 to 8, from an export of every tenth row. Row 6 is in a gap, 7 is hidden, and 8
+    /// has moved to another provider.
+    fn decisions(status: &str, is_complete: bool, rest: RestAction) -> Vec<&'static str> {
+        let rows = rows(21);
+        let ids = Vec::from_iter(rows.iter().map(|row| row.id));
+        let mut text = "Reference,Sent,Status\n".to_owned();
+        for row in rows.iter().step_by(10) {
+            let (key, at) = (send_key("sms", &row.key, 1), row.accepted_at.to_rfc3339());
+            text += &format!("{key},{at},{status}\n");
+        }
+        let hints = ProofOptions {
+            made_at: Some(rows[0].now),
+            is_complete,
+            ..ProofOptions::default()
+        };
+        let file = ProofFile::read(vec![Box::new(text.as_bytes())], &hints, &rows)
+            .expect("a valid export");
+        let evidence = FileEvidence {
+            name: "export.csv",
+            file: &file,
+            hints: &hints,
+            context: &LedgerContext::default(),
+            own_senders: HashSet::new(),
+            may_be_queued: HashSet::new(),
+            period: file.period(),
+            log_lag: TimeDelta::minutes(5),
+        };
+        let mut plan = FilePlan::new(&evidence, rows, 8, rest);
+        plan.decide_rest(&HashSet::from([ids[6]]), &HashSet::from([ids[7]]));
+        Vec::from_iter([0, 5, 6, 7, 8].map(|index| {
+            match plan.decisions.iter().find(|(row, _)| row.id == ids[index]) {
+                Some((_, Ok(Decision::Sent { .. }))) => "sent",
+                Some((_, Ok(Decision::Resend))) => "resend",
+                Some((_, Ok(Decision::Close))) => "close",
+                Some((_, Err(IN_GAP))) => "gap",
+                Some((_, Err(HIDDEN))) => "hidden",
+                Some((_, other)) => panic!("{other:?}"),
+                None => "-",
+            }
+        }))
+    }
+
+    #[test]
+    fn absence_decides_only_what_a_complete_file_would_list() {
+        use RestAction::{Close, Leave, Resend};
+        for (status, is_complete, rest, expected) in [
+            ("delivered", true, Resend, "sent resend gap hidden -"),
+            ("delivered", true, Close, "sent close close hidden -"),
+            ("delivered", true, Leave, "sent - - - -"),
+            ("delivered", false, Resend, "sent - - - -"),
+            ("failed", false, Resend, "resend - - - -"),
+            ("failed", true, Resend, "resend resend gap hidden -"),
+        ] {
+            let found = decisions(status, is_complete, rest).join(" ");
+            assert_eq!(found, expected, "{status} {is_complete} {rest:?}");
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The delivery resends that a bulk cancel stops.
+//!
+//! An index finds those that wait. Finding those that may still follow reads every sent row of the period, so it comes
+//! after the other notifications are stopped. The search is stored with the decision, and so is resumed with it.
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::{BulkPlan, MAX_NOTIFICATIONS, PlannedChange};
+use crate::OpsError;
+use nuncio_domain::phase::Phase;
+use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::decisions::Action;
+use nuncio_ledger::query::filter::{Filter, Moment, Subset};
+use nuncio_ledger::query::row::Row;
+
+/// A search for resends that is still to be made.
+#[derive(Serialize, Deserialize)]
+pub struct ResendSearch {
+    filter: Filter,
+    /// A notification to the filter's recipient. A decision stores no address, because `forget` would miss it.
+    recipient_of: Option<Uuid>,
+}
+
+impl BulkPlan {
+    /// Adds the matching resends that wait, and those that may follow unless finding them would delay other changes.
+    pub(super) async fn add_resends(
+        &mut self,
+        ledger: &Ledger,
+        filter: &Filter,
+    ) -> Result<(), OpsError> {
+        if !ledger
+            .has_resending_channel(filter.channel.as_deref())
+            .await?
+        {
+            return Ok(());
+        }
+        let has_index = filter.ids.is_some()
+            || filter.incident.is_some()
+            || filter.subset == Some(Subset::ResendWaiting);
+        if !has_index {
+            let waiting = Filter {
+                ids: Some(ledger.pending_resends(None).await?),
+                ..filter.clone()
+            };
+            let mut rows = resendable(ledger, waiting).await?;
+            rows.retain(|row| row.resend.is_waiting);
+            self.add_sent(rows);
+            if let Some(first) = self.changes.first() {
+                self.resend_search = Some(ResendSearch::new(filter.clone(), &first.row));
+                return Ok(());
+            }
+        }
+        self.add_sent(resendable(ledger, filter.clone()).await?);
+        Ok(())
+    }
+
+    /// Makes the search now, for a dry run that reports its result.
+    pub async fn find_future_resends(&mut self, ledger: &Ledger) -> Result<(), OpsError> {
+        if let Some(search) = self.resend_search.take() {
+            let mut rows = search.run(ledger).await?;
+            rows.retain(|row| !row.resend.is_waiting);
+            self.add_sent(rows);
+        }
+        Ok(())
+    }
+
+    fn add_sent(&mut self, rows: Vec<Row>) {
+        for row in rows {
+            self.now = row.now;
+            let list = if row.resend.is_waiting {
+                &mut self.changes
+            } else {
+                &mut self.future_resends
+            };
+            list.push(PlannedChange {
+                row,
+                action: Action::Cancel,
+                proof: None,
+                provider_id: None,
+            });
+        }
+    }
+}
+
+impl ResendSearch {
+    /// Fixes the times as of the plan, so that a late search spares the corrected campaign that followed.
+    fn new(mut filter: Filter, planned: &Row) -> Self {
+        let now = planned.now;
+        for moment in [
+            &mut filter.since,
+            &mut filter.ended_since,
+            &mut filter.send_from,
+            &mut filter.send_before,
+        ] {
+            *moment = moment.map(|it| Moment::At(it.at(now)));
+        }
+        filter.until = Some(Moment::At(
+            filter.until.map_or(now, |it| it.at(now).min(now)),
+        ));
+        Self {
+            recipient_of: filter.to.take().map(|_| planned.id),
+            filter,
+        }
+    }
+
+    async fn run(mut self, ledger: &Ledger) -> Result<Vec<Row>, OpsError> {
+        if let Some(id) = self.recipient_of {
+            let Some(row) = ledger.rows_by_id(vec![id]).await?.pop() else {
+                return Ok(Vec::new());
+            };
+            self.filter.to = Some(row.recipient);
+        }
+        resendable(ledger, self.filter).await
+    }
+}
+
+/// Makes the stored search of a decision, and adds what it finds to the decision's items.
+pub(super) async fn extend_decision(
+    ledger: &Ledger,
+    id: i64,
+    search: &str,
+) -> Result<(), OpsError> {
+    let search: ResendSearch = serde_json::from_str(search).map_err(|_| {
+        OpsError::Usage(format!(
+            "another version stored decision {id}: repeat the cancel to stop its resends"
+        ))
+    })?;
+    let ids = Vec::from_iter(search.run(ledger).await?.iter().map(|row| row.id));
+    Ok(ledger.finish_resend_search(id, &ids).await?)
+}
+
+/// Of very many it takes the newest, since their number must not prevent a cancel.
+async fn resendable(ledger: &Ledger, filter: Filter) -> Result<Vec<Row>, OpsError> {
+    let filter = Filter {
+        phases: vec![Phase::Sent],
+        subset: filter.subset.or(Some(Subset::Resendable)),
+        ..filter
+    };
+    Ok(ledger.rows(&filter, MAX_NOTIFICATIONS).await?)
+}

@@ -1,0 +1,62 @@
+//! Which incidents have left messages that an operator can still resend.
+
+use uuid::Uuid;
+
+use crate::decision::{Decision, decide_checked};
+use crate::resend::ResendCheck;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::incident::Incident;
+use nuncio_ledger::{Ledger, LedgerError};
+
+/// Of a day's incidents, this many are examined, critical ones first. Each costs a statement.
+const MAX_INCIDENTS: u32 = 30;
+
+/// If none of this many failed messages can be resent, one of the others is assumed to be. The preview tells.
+const MAX_EXAMINED: usize = 500;
+
+/// Checking a message can cost several statements, and usually the first settles the question.
+const PAGE_SIZE: usize = 25;
+
+pub(crate) fn command(incident: Uuid) -> String {
+    format!("nuncio resolve --incident {incident} --resend --reason TEXT")
+}
+
+/// The incidents that are open or ended within a day, and whose resend is neither done nor acknowledged.
+pub(crate) async fn pending(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+) -> Result<Vec<Incident>, LedgerError> {
+    let mut found = Vec::new();
+    for incident in ledger.unacknowledged_incidents(MAX_INCIDENTS).await? {
+        match is_possible(ledger, names, &incident).await {
+            Ok(true) => found.push(incident),
+            Ok(false) => {}
+            // A slow ledger must not hide the findings.
+            Err(error) if error.is_timeout() => {
+                tracing::warn!(%error, "cannot tell which incidents have messages to resend");
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(found)
+}
+
+/// Whether the incident's resend would send anything. It skips what has since expired or been cancelled or overtaken.
+pub(super) async fn is_possible(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    incident: &Incident,
+) -> Result<bool, LedgerError> {
+    let failed = ledger.failed_messages(incident).await?;
+    for page in failed[..failed.len().min(MAX_EXAMINED)].chunks(PAGE_SIZE) {
+        let mut rows = ledger.rows_by_id(page.to_vec()).await?;
+        rows.retain(|row| decide_checked(names, row, &Decision::Resend, "", "").is_ok());
+        let candidates = Vec::from_iter(&rows);
+        let check = Box::pin(ResendCheck::run(ledger, names, &candidates, None)).await?;
+        if check.declined.len() < rows.len() {
+            return Ok(true);
+        }
+    }
+    Ok(failed.len() > MAX_EXAMINED)
+}

@@ -1,0 +1,196 @@
+//! Looks up the keys of a [key file](nuncio_import::keys) in the ledger.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use uuid::Uuid;
+
+use super::OpsError;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::message::identity::{notification_id, notification_of};
+use nuncio_import::keys::{KeyFile, KnownKeys, spellings};
+use nuncio_import::sheet::rows::is_rounded;
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_output::format;
+
+/// Cells per query.
+const BATCH_SIZE: usize = 10_000;
+
+/// Unmatched lines listed in the warning.
+const MAX_LISTED_LINES: usize = 5;
+
+/// What the keys of a file select.
+#[derive(Default)]
+pub struct KeyMatches {
+    pub ids: Vec<Uuid>,
+    /// All its keys, for messages that are not in the ledger.
+    pub keys: HashSet<String>,
+    /// The ids of the emails from SMTP that it names by key, and that can still get recipients.
+    pub envelopes: BTreeSet<Uuid>,
+    /// About lines that match nothing, and copies that are left out.
+    pub warning: Option<String>,
+}
+
+/// Finds the notifications whose keys or send keys are in a file.
+pub async fn find_ids(
+    name: &str,
+    file: KeyFile,
+    channel: Option<&str>,
+    with_copies: bool,
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+) -> Result<KeyMatches, OpsError> {
+    let channels = match channel {
+        Some(channel) => vec![channel.to_owned()],
+        None => {
+            let (mut channels, _) = ledger.known_names(None).await?;
+            channels.extend(names.channel_names());
+            channels.sort();
+            channels.dedup();
+            channels
+        }
+    };
+    let index = KeyLookup {
+        ledger,
+        channels,
+        with_copies,
+    };
+    let (known, _) = index.look_up(&file.sample()).await?;
+    let keys = file
+        .keys(&known)
+        .map_err(|error| OpsError::Usage(format!("{name}: {error}")))?;
+    let (known, envelopes) = index
+        .look_up(&keys.iter().map(|(_, key)| key.clone()).collect())
+        .await?;
+    let mut found = BTreeSet::new();
+    let mut unknown = Vec::new();
+    for (position, (line, key)) in keys.iter().enumerate() {
+        match known.get(key) {
+            Some(ids) => found.extend(ids),
+            None if position == 0 && keys.len() > 1 && may_be_heading(key) => {}
+            None => unknown.push((*line, &**key)),
+        }
+    }
+    let mut warnings = Vec::from_iter(describe_unknown(&unknown, found.len(), channel));
+    let ids: Vec<Uuid> = found.iter().copied().collect();
+    if !with_copies {
+        let copies = ledger.copies_of(&ids, usize::MAX).await?;
+        if let others @ 1.. = copies.iter().filter(|(_, id)| !found.contains(id)).count() {
+            warnings.push(format!(
+                "a message's key selects only its first copy here. Copies not selected: {others}; \
+                 `nuncio list --keys` shows their keys"
+            ));
+        }
+    }
+    let warning = (!warnings.is_empty()).then(|| warnings.join(". "));
+    Ok(KeyMatches {
+        ids,
+        keys: keys
+            .iter()
+            .flat_map(|(_, cell)| spellings(cell))
+            .map(str::to_owned)
+            .collect(),
+        envelopes,
+        warning,
+    })
+}
+
+/// Keys nearly always contain a digit.
+fn may_be_heading(cell: &str) -> bool {
+    !cell.chars().any(|c| c.is_ascii_digit())
+}
+
+/// Looks up keys on these channels.
+struct KeyLookup<'l> {
+    ledger: &'l Ledger,
+    channels: Vec<String>,
+    with_copies: bool,
+}
+
+impl KeyLookup<'_> {
+    /// Also returns [`KeyMatches::envelopes`].
+    async fn look_up(
+        &self,
+        texts: &HashSet<String>,
+    ) -> Result<(KnownKeys, BTreeSet<Uuid>), LedgerError> {
+        let texts: Vec<&String> = texts.iter().collect();
+        let (mut known, mut envelopes) = (KnownKeys::new(), BTreeSet::new());
+        for some in texts.chunks(BATCH_SIZE) {
+            let ids = some.iter().flat_map(|text| self.candidates(text)).flatten();
+            let mut ids: Vec<Uuid> = ids.collect();
+            let mut copies: HashMap<Uuid, Vec<Uuid>> = HashMap::new();
+            if self.with_copies {
+                for (message, copy) in self.ledger.copies_of(&ids, usize::MAX).await? {
+                    copies.entry(message).or_default().push(copy);
+                    ids.push(copy);
+                }
+            }
+            let channels = self.ledger.channels_of(&ids).await?;
+            let exists = |id: &Uuid| {
+                let channel = channels.get(id);
+                channel.is_some_and(|channel| self.channels.contains(channel))
+            };
+            for text in some {
+                let mut candidates = self.candidates(text);
+                let found = candidates.find_map(|mut ids| {
+                    // A send key names one copy.
+                    let send_key = Uuid::try_parse(text.trim()).ok().map(notification_of);
+                    if self.with_copies && ids.first().copied() != send_key {
+                        let is_envelope =
+                            |id: &&Uuid| copies.get(*id).is_some_and(|all| !all.contains(id));
+                        envelopes.extend(ids.iter().filter(is_envelope).copied());
+                        let all = ids.iter().filter_map(|id| copies.get(id)).flatten();
+                        ids = all.copied().collect();
+                    }
+                    ids.retain(exists);
+                    (!ids.is_empty()).then_some(ids)
+                });
+                if let Some(ids) = found {
+                    known.insert((*text).clone(), ids);
+                }
+            }
+        }
+        Ok((known, envelopes))
+    }
+
+    /// The ids that a cell may identify, most likely first. Whitespace may belong to the key or to the file.
+    fn candidates(&self, cell: &str) -> impl Iterator<Item = Vec<Uuid>> {
+        let variants = spellings(cell);
+        let send_key = Uuid::try_parse(variants[2]).ok().map(notification_of);
+        let by_key = variants.map(|key| {
+            let ids = self.channels.iter();
+            ids.map(|channel| notification_id(channel, key)).collect()
+        });
+        by_key.into_iter().chain(send_key.map(|id| vec![id]))
+    }
+}
+
+fn describe_unknown(
+    unknown: &[(u64, &str)],
+    found: usize,
+    channel: Option<&str>,
+) -> Option<String> {
+    let (first, _) = unknown.first()?;
+    let on = channel.map_or(String::new(), |name| format!(" on {}", format::name(name)));
+    let mut warning = match unknown.len() {
+        1 => format!("line {first} matches no notification{on}"),
+        count => {
+            let lines = unknown
+                .iter()
+                .take(MAX_LISTED_LINES)
+                .map(|(line, _)| line.to_string());
+            let more = if count > MAX_LISTED_LINES {
+                ", …"
+            } else {
+                ""
+            };
+            let lines: Vec<String> = lines.collect();
+            let lines = lines.join(", ");
+            format!("{count} lines match no notification{on}: {lines}{more}")
+        }
+    };
+    warning += &format!("; {found} notifications match the other lines");
+    if unknown.iter().any(|(_, cell)| is_rounded(cell.trim())) {
+        warning += ". A spreadsheet has rounded some (4.42E+11): export the column as text, or use the original";
+    }
+    Some(warning)
+}

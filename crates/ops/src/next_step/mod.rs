@@ -1,0 +1,340 @@
+//! The one next step of an incident, or of a notification in doubt. Posts, the console and the commands all show it.
+
+mod doubt;
+mod outlooks;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::incident::cost::RemainingWork;
+use super::incident::resend;
+use super::status::campaigns::PAUSE_COMMAND;
+use super::status::findings::HealthFinding;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::health::history::FindingKey;
+use nuncio_domain::health::incident::Incident;
+use nuncio_domain::phase::Phase;
+use nuncio_ledger::query::filter::{Filter, Subset};
+use nuncio_ledger::query::row::Row;
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_output::rich_text::RichText;
+
+/// An incident's step follows from this many of its oldest doubts, which are the first to need an operator.
+const MAX_DOUBTS: u32 = 500;
+
+/// The findings' commands that anyone may paste from a chat. `resume`, for example, could release a wrong campaign.
+const POSTED_COMMANDS: [&str; 8] = [
+    PAUSE_COMMAND,
+    "nuncio check",
+    "nuncio list",
+    "nuncio stats",
+    "nuncio workers",
+    "nuncio providers try",
+    "nuncio quarantine list",
+    "nuncio events list",
+];
+
+const AFTER_OUTAGE: &str = "runbook.md#task-messages-failed-during-an-outage";
+
+#[derive(Clone, Debug, Serialize)]
+pub struct NextStep {
+    pub kind: StepKind,
+    pub needs_operator: bool,
+    /// Whole sentences, without keys or recipients.
+    pub text: RichText,
+    pub command: Option<String>,
+    /// The command that resends what has failed so far, to be run after this step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resend: Option<String>,
+    pub runbook: &'static str,
+    /// The filter that selects its notifications.
+    filter: BTreeMap<&'static str, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StepKind {
+    Wait,
+    /// Decide from the provider's listing.
+    Log,
+    /// Any other task about notifications in doubt.
+    Review,
+    /// Resend what failed.
+    Resend,
+    /// Apply the remedy for the incident's cause, or for its leading finding.
+    Finding,
+}
+
+impl NextStep {
+    pub fn of_finding(finding: &HealthFinding) -> Self {
+        Self::remedy(&finding.key(), Some(&finding.command))
+    }
+
+    /// The catalogue's sentence, followed by the finding's command.
+    fn remedy(key: &FindingKey, command: Option<&String>) -> Self {
+        let code = FindingCode::from_name(&key.code);
+        let text = if command.is_some_and(|it| it.starts_with(PAUSE_COMMAND)) {
+            "Pause the campaign, because more of it is waiting, and then check its list of recipients.".to_owned()
+        } else {
+            key.remedy()
+        };
+        let runbook = code.map_or(AFTER_OUTAGE, |it| it.definition().runbook);
+        Self {
+            // No command lists what the intake has refused or dropped, because it was not stored.
+            command: command
+                .filter(|_| code != Some(FindingCode::IntakeRefused))
+                .cloned(),
+            needs_operator: code != Some(FindingCode::Paused),
+            ..Self::new(StepKind::Finding, &text, runbook)
+        }
+    }
+
+    fn new(kind: StepKind, text: &str, runbook: &'static str) -> Self {
+        Self {
+            kind,
+            needs_operator: kind != StepKind::Wait,
+            text: text.into(),
+            command: None,
+            resend: None,
+            runbook,
+            filter: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn has_messages(&self) -> bool {
+        !self.filter.is_empty()
+    }
+
+    /// The lines that a command prints.
+    pub fn render(&self) -> String {
+        let mut text = format!("Next: {}\n", self.text);
+        if let Some(command) = &self.command {
+            text += &format!("  {command}\n");
+        }
+        if let Some(command) = &self.resend {
+            text += &format!("Then resend what failed:\n  {command}\n");
+        }
+        text + &format!("See {}\n", self.runbook)
+    }
+}
+
+/// A finding's command, unless it is unfit for a chat, may name a recipient's domain or number, or is not the step.
+pub(crate) fn posted_command(finding: &HealthFinding) -> Option<String> {
+    let command = &finding.command;
+    let is_fit = POSTED_COMMANDS
+        .iter()
+        .any(|start| command.starts_with(start))
+        && (finding.domain.is_none() || command.starts_with(PAUSE_COMMAND))
+        && finding.prefix.is_none()
+        && command
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || " -_:".contains(c))
+        && !matches!(finding.code, FindingCode::InDoubt | FindingCode::Parked);
+    is_fit.then(|| command.clone())
+}
+
+/// An incident's step: the repair until it has recovered, then the resend, then what is still in doubt. `None` if it
+/// has ended and nothing is left to do. A caller that has evaluated the findings passes the `leading` one.
+pub async fn of_incident(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    incident: &Incident,
+    leading: Option<&HealthFinding>,
+    remaining: Option<&RemainingWork>,
+) -> Result<Option<NextStep>, LedgerError> {
+    let unsettled = remaining.map_or(&[][..], |it| &it.unsettled[..]);
+    let doubt = Box::pin(of_doubt(ledger, names, incident, leading, unsettled)).await?;
+    let needs_decision = doubt.as_ref().is_some_and(|it| it.needs_operator);
+    let resend = remaining
+        .is_some_and(|it| it.can_resend)
+        .then(|| resend::command(incident.id));
+    // The record is up to one evaluation behind the findings.
+    let is_ongoing =
+        incident.is_ongoing() || leading.is_some_and(|it| !incident.is_symptom(it.code.as_str()));
+    if !is_ongoing && incident.is_over() && resend.is_some() {
+        let text = if needs_decision {
+            "Resend what failed. Messages in doubt need a decision too, which `nuncio status` shows."
+        } else {
+            "Resend what failed."
+        };
+        return Ok(Some(NextStep {
+            command: resend,
+            filter: [("incident", incident.id.to_string())].into(),
+            ..NextStep::new(StepKind::Resend, text, AFTER_OUTAGE)
+        }));
+    }
+    let step = match doubt {
+        Some(step) if !is_ongoing || needs_decision || is_about_doubt(&incident.key) => Some(step),
+        _ if is_ongoing => Some(Box::pin(repair(ledger, incident, leading)).await?),
+        _ => leading
+            .map(NextStep::of_finding)
+            .or_else(|| incident.ended_at.is_none().then(await_recovery)),
+    };
+    Ok(step.map(|step| NextStep { resend, ..step }))
+}
+
+/// The remedy for an ongoing incident.
+async fn repair(
+    ledger: &Ledger,
+    incident: &Incident,
+    leading: Option<&HealthFinding>,
+) -> Result<NextStep, LedgerError> {
+    // Whichever finding shows a failing provider or route, the remedy is the same.
+    let has_provider = incident.fault().is_some_and(|it| it.provider().is_some());
+    let key = leading
+        .filter(|_| !has_provider)
+        .map_or_else(|| incident.key.clone(), HealthFinding::key);
+    let command = leading.map_or(incident.command.as_ref(), |it| Some(&it.command));
+    let mut step = NextStep::remedy(&key, command);
+    if let Some(remedy) = incident.remedy() {
+        step.text = remedy.into();
+    }
+    if let Some(provider) = incident.failing_provider()
+        && holds_resends(ledger, provider).await?
+    {
+        step.text = step.text.then(" Its API fails nuncio's test, so further resends are held until it responds again, for up to an hour each.");
+    }
+    Ok(step)
+}
+
+/// The step for the `unsettled` messages of an ended incident, or for those of an open one that is about doubt.
+async fn of_doubt(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    incident: &Incident,
+    leading: Option<&HealthFinding>,
+    unsettled: &[Uuid],
+) -> Result<Option<NextStep>, LedgerError> {
+    if incident.ended_at.is_some() {
+        if unsettled.is_empty() {
+            return Ok(None);
+        }
+        let filter = Filter {
+            ids: Some(unsettled.to_vec()),
+            ..Filter::default()
+        };
+        return of_matching(ledger, names, filter, Some(incident.id)).await;
+    }
+    let key = leading.map_or_else(|| incident.key.clone(), HealthFinding::key);
+    if !is_about_doubt(&key) {
+        return Ok(None);
+    }
+    // Finding the messages of an outage takes too long for a page that refreshes.
+    let has_own_messages = incident.key.code == FindingCode::InDoubt.as_str()
+        && !incident.id.is_nil()
+        && !incident.channels.is_empty();
+    let id = has_own_messages.then_some(incident.id);
+    let filter = Filter {
+        incident: id.map(|id| (id, None)),
+        channel: key.channel.filter(|_| id.is_none()),
+        provider: key.provider.filter(|_| id.is_none()),
+        ..Filter::default()
+    };
+    let step = of_matching(ledger, names, filter, id).await?;
+    let text = "Nothing: none of its messages needs a decision now.";
+    Ok(
+        step.or_else(|| {
+            has_own_messages.then(|| NextStep::new(StepKind::Wait, text, AFTER_OUTAGE))
+        }),
+    )
+}
+
+fn is_about_doubt(key: &FindingKey) -> bool {
+    matches!(
+        FindingCode::from_name(&key.code),
+        Some(FindingCode::InDoubt | FindingCode::Parked)
+    )
+}
+
+/// The step for periodic work that is overdue because no process runs.
+pub(crate) fn start_process() -> NextStep {
+    let runbook = FindingCode::NoWorker.definition().runbook;
+    NextStep {
+        command: Some("nuncio run".to_owned()),
+        ..NextStep::new(
+            StepKind::Finding,
+            "Start a worker. No process is running.",
+            runbook,
+        )
+    }
+}
+
+/// The step of an open incident that no finding shows any more.
+fn await_recovery() -> NextStep {
+    let text = "Nothing: no finding shows this problem now. The incident stays open until its recovery is confirmed.";
+    NextStep::new(StepKind::Wait, text, AFTER_OUTAGE)
+}
+
+/// `None` unless the notification is parked, or in doubt and with the resolver.
+pub async fn of_message(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    row: &Row,
+) -> Result<Option<NextStep>, LedgerError> {
+    let found = Box::pin(outlooks::read(ledger, names, vec![row.clone()]))
+        .await?
+        .pop();
+    Ok(found.map(|it| doubt::step(&it, None)))
+}
+
+/// Those of these notifications whose doubt nuncio will not end by itself.
+pub(crate) async fn needing_operator(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    ids: &[Uuid],
+) -> Result<Vec<Uuid>, LedgerError> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rows = ledger.rows_by_id(ids.to_vec()).await?;
+    let found = Box::pin(outlooks::read(ledger, names, rows)).await?;
+    Ok(found
+        .into_iter()
+        .filter(|it| it.outlook.needs_operator())
+        .map(|it| it.row.id)
+        .collect())
+}
+
+async fn holds_resends(ledger: &Ledger, provider: &str) -> Result<bool, LedgerError> {
+    if !ledger.api_record(provider).await?.is_down {
+        return Ok(false);
+    }
+    let filter = Filter {
+        provider: Some(provider.to_owned()),
+        phases: vec![Phase::Sending],
+        ..Filter::default()
+    };
+    let ids = ledger.open_ids(&filter, MAX_DOUBTS).await?;
+    Ok(ledger
+        .doubt_waits(&ids)
+        .await?
+        .iter()
+        .any(|it| it.is_resend_held))
+}
+
+async fn of_matching(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    filter: Filter,
+    incident: Option<Uuid>,
+) -> Result<Option<NextStep>, LedgerError> {
+    let stuck = Filter {
+        stuck: true,
+        ..filter.clone()
+    };
+    let mut rows = ledger.rows(&stuck, MAX_DOUBTS).await?;
+    if rows.is_empty() {
+        let recent = Filter {
+            phases: vec![Phase::Sending],
+            subset: Some(Subset::Resolving),
+            ..filter
+        };
+        rows = ledger.rows(&recent, MAX_DOUBTS).await?;
+    }
+    let found = outlooks::read(ledger, names, rows).await?;
+    let first = found.into_iter().min_by_key(|it| it.outlook);
+    Ok(first.map(|it| doubt::step(&it, incident)))
+}

@@ -1,0 +1,112 @@
+//! Finds the gap that a restore left in the ledger, and the gaps that an operator wants to release.
+
+use chrono::{DateTime, Utc};
+
+use super::OpsError;
+use nuncio_domain::evidence::gap::{GapSignal, RestoreCheck};
+use nuncio_ledger::Ledger;
+use nuncio_ledger::query::filter::Moment;
+use nuncio_ledger::restore::gaps::ByChannel;
+use nuncio_ledger::restore::release::GapRelease;
+use nuncio_ledger::restore::report::{DeclaredGap, RecordedGap};
+
+/// A gap to record.
+pub struct GapPlan {
+    pub gap: DeclaredGap,
+    /// The notifications that would be marked as in doubt.
+    pub counts: ByChannel,
+    pub now: DateTime<Utc>,
+}
+
+/// The gap that the operator gives or the heartbeats show; `None` if there is neither.
+pub async fn plan_gap(
+    ledger: &Ledger,
+    since: Option<Moment>,
+    until: Option<Moment>,
+) -> Result<Option<GapPlan>, OpsError> {
+    let heartbeats = ledger.inspect_heartbeats().await?;
+    let now = heartbeats.now;
+    let (detected, sign) = match heartbeats.finding {
+        // The last heartbeat may be from a clock that was ahead of this server's.
+        RestoreCheck::Gap { since, sign } => (since.map(|since| since.min(now)), Some(sign)),
+        RestoreCheck::Same | RestoreCheck::New => (None, None),
+    };
+    let Some(since) = since.map(|since| since.at(now)).or(detected) else {
+        return match (sign, until) {
+            (None, None) => Ok(None),
+            _ => Err(OpsError::Usage(
+                "the ledger does not show when its backup was made: give --since".to_owned(),
+            )),
+        };
+    };
+    let until = until.map_or(now, |until| until.at(now));
+    if since > until || until > now {
+        return Err(OpsError::Usage(format!(
+            "--since, --until and now must be in that order: {since}, {until}, {now}"
+        )));
+    }
+    let sign = sign.unwrap_or(GapSignal::Manual);
+    Ok(Some(GapPlan {
+        gap: DeclaredGap { since, until, sign },
+        counts: ledger.count_gap_candidates(until).await?,
+        now,
+    }))
+}
+
+/// Recorded gaps to release.
+pub struct GapReleasePlan {
+    /// Newest first.
+    pub gaps: Vec<RecordedGap>,
+    /// `None` if there are no gaps.
+    pub release: Option<GapRelease>,
+    pub counts: ByChannel,
+    pub now: DateTime<Utc>,
+}
+
+/// Plans to release the gaps noticed since `since`, or else the last one.
+pub async fn plan_release(
+    ledger: &Ledger,
+    since: Option<Moment>,
+    only_scheduled: bool,
+) -> Result<GapReleasePlan, OpsError> {
+    require_recorded(ledger).await?;
+    let now = ledger.now().await?;
+    let mut gaps = ledger.gaps().await?;
+    match since {
+        Some(since) => gaps.retain(|gap| gap.noticed_at >= since.at(now)),
+        None => gaps.truncate(1),
+    }
+    let release = gaps
+        .first()
+        .zip(gaps.last())
+        .map(|(newest, oldest)| GapRelease {
+            noticed: (oldest.noticed_at, newest.noticed_at),
+            only_scheduled,
+        });
+    let counts = match release {
+        Some(release) => ledger.count_releasable(release).await?,
+        None => ByChannel::default(),
+    };
+    Ok(GapReleasePlan {
+        gaps,
+        release,
+        counts,
+        now,
+    })
+}
+
+/// Refuses a ledger whose restore is not fully recorded: its rows may say "not sent" about messages that were.
+pub async fn require_recorded(ledger: &Ledger) -> Result<(), OpsError> {
+    let problem = match ledger.inspect_heartbeats().await?.finding {
+        RestoreCheck::Same | RestoreCheck::New if ledger.open_gaps().await?.is_empty() => {
+            return Ok(());
+        }
+        RestoreCheck::Same | RestoreCheck::New => {
+            "whose notifications are not all marked yet".to_owned()
+        }
+        RestoreCheck::Gap { sign, .. } => format!("that is not recorded yet ({})", sign.describe()),
+    };
+    Err(OpsError::Usage(format!(
+        "the ledger has a gap {problem}: run `nuncio restored` first"
+    )))
+}

@@ -1,0 +1,84 @@
+//! Findings about the providers and routes that channels avoid.
+
+use super::findings::HealthFinding;
+use super::outages::Outages;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::recipient::destination::describe_route;
+use nuncio_ledger::availability::routes::{AvoidedRoute, FailingProvider};
+use nuncio_output::format;
+use nuncio_output::rich_text::{RichText, text};
+
+impl Outages {
+    /// Omits what an earlier configuration has left behind.
+    pub fn avoided(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
+        let providers = self
+            .failing
+            .iter()
+            .filter(|it| names.has_spare(&it.provider));
+        let routes = self.avoided_routes.iter().filter(|it| {
+            names
+                .providers_of(&it.route.channel)
+                .contains(&it.route.provider)
+        });
+        providers
+            .filter_map(provider)
+            .chain(routes.map(route))
+            .collect()
+    }
+}
+
+fn provider(failing: &FailingProvider) -> Option<HealthFinding> {
+    let (avoidance, now) = (failing.record.avoidance?, failing.now);
+    let next = if !avoidance.responds {
+        "it must pass a test that sends nothing".to_owned()
+    } else if avoidance.trials_from > now {
+        format!(
+            "single messages try it in {}",
+            format::span(avoidance.trials_from - now)
+        )
+    } else {
+        "single messages try it".to_owned()
+    };
+    let details = text![
+        "Its errors or timeouts left requests in doubt, so channels have preferred any healthy spare since ",
+        RichText::since(avoidance.since, now),
+        format!(
+            ". They return by themselves: {next}. Try it sooner only if you know that it has recovered."
+        ),
+    ];
+    Some(finding(&failing.provider, "", details))
+}
+
+fn route(
+    AvoidedRoute {
+        route, until, now, ..
+    }: &AvoidedRoute,
+) -> HealthFinding {
+    let details = text![
+        "Receipts show that its sender cannot reach this destination, or that only a spare delivers there promptly. \
+         Or it is a spare whose account may not send there: a trial, or a country that is not enabled. \
+         The channel prefers its other providers, if it has any, until ",
+        RichText::ago(*until, *now),
+        ".",
+    ];
+    let scope = format!(
+        " on {} to {}",
+        format::name(&route.channel),
+        describe_route(&route.country)
+    );
+    HealthFinding {
+        channel: Some(route.channel.clone()),
+        ..finding(&route.provider, &scope, details).at_destination(&route.country)
+    }
+}
+
+fn finding(provider: &str, scope: &str, details: RichText) -> HealthFinding {
+    let name = format::name(provider);
+    let headline = format!("Provider {name} is avoided{scope}");
+    let command = format!("nuncio providers try {name}");
+    HealthFinding {
+        provider: Some(provider.to_owned()),
+        ..HealthFinding::with_times(FindingCode::ProviderAvoided, headline, details, command)
+    }
+}

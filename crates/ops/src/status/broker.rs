@@ -1,0 +1,110 @@
+//! Findings about RabbitMQ.
+
+use chrono::{DateTime, Utc};
+
+use super::StatusSnapshot;
+use super::findings::HealthFinding;
+use nuncio_domain::health::FindingCode;
+use nuncio_engine::broker::queue_depth::QueueDepth;
+use nuncio_ledger::incident::broker_incidents::BrokerIncident;
+use nuncio_ledger::process::consumers::ForeignConsumers;
+use nuncio_output::format::{self, number};
+use nuncio_output::rich_text::{RichText, text};
+
+impl StatusSnapshot {
+    pub(super) fn broker_findings(&self) -> Vec<HealthFinding> {
+        let mut all = Vec::from_iter(self.queues.error.as_deref().map(broker_unreachable));
+        all.extend(self.queues.dead_letters().map(dead_letters));
+        let missing = self.queues.queues.iter().filter(|queue| queue.is_missing);
+        all.extend(missing.map(|queue| missing_queue(&queue.own)));
+        let (incidents, now) = (
+            &self.health.broker_incidents,
+            self.health.now.unwrap_or_default(),
+        );
+        all.extend(incidents.iter().map(|(one, at)| incident(one, *at, now)));
+        for foreign in &self.health.foreign_consumers {
+            let (code, channel) = (FindingCode::ForeignConsumers, foreign.channel.as_str());
+            if self.health.acknowledged_at(code, Some(channel), None) < Some(foreign.since) {
+                all.push(foreign_consumers(foreign, now));
+            }
+        }
+        all
+    }
+}
+
+fn incident(incident: &BrokerIncident, at: DateTime<Utc>, now: DateTime<Utc>) -> HealthFinding {
+    let (code, detail) = (incident.code, &incident.detail);
+    let (headline, details) = if code == FindingCode::BrokerBlocked {
+        let details = format!(
+            "It is {detail}. Producers wait or fail until the alarm clears. Workers keep consuming."
+        );
+        ("RabbitMQ blocks publishing".to_owned(), details.into())
+    } else if code == FindingCode::TopologyRecreated {
+        let details = text![
+            "It was missing until ",
+            RichText::since(at, now),
+            ". Messages that it held, or that were published to it meanwhile, are gone: publish them again with the same keys.",
+        ];
+        (format!("A worker recreated {detail}"), details)
+    } else {
+        let details = format!("Messages may be lost, because a worker {detail}");
+        (
+            "A queue or exchange is missing or unusable".to_owned(),
+            details.into(),
+        )
+    };
+    HealthFinding {
+        channel: incident.channel.clone(),
+        ..HealthFinding::with_times(code, headline, details, "nuncio check".to_owned())
+    }
+}
+
+fn foreign_consumers(foreign: &ForeignConsumers, now: DateTime<Utc>) -> HealthFinding {
+    let headline = format!("Another program reads the queue of {}", foreign.channel);
+    let details = text![
+        "The queue has had more consumers than this ledger has workers since ",
+        RichText::since(foreign.since, now),
+        ". RabbitMQ gives each message to only one consumer, so some messages never reach this ledger. Look for a \
+         staging system or an old consumer with `rabbitmqctl list_consumers`, and stop it or give it its own queue.",
+    ];
+    let command = "nuncio workers".to_owned();
+    let finding =
+        HealthFinding::with_times(FindingCode::ForeignConsumers, headline, details, command);
+    HealthFinding {
+        since: Some(foreign.since),
+        ..finding.on_channel(&foreign.channel, 0)
+    }
+}
+
+fn missing_queue(own: &QueueDepth) -> HealthFinding {
+    let text = [
+        format!("The queue {} is missing", format::name(&own.queue)),
+        "Messages for it may be lost. `broker.declare` is false, so create and bind it, or start its node.".to_owned(),
+        "nuncio check".to_owned(),
+    ];
+    HealthFinding::new(FindingCode::TopologyBroken, text).on_channel(&own.channel, 0)
+}
+
+fn broker_unreachable(error: &str) -> HealthFinding {
+    let text = [
+        "RabbitMQ is unreachable".to_owned(),
+        format!(
+            "Queues and dead letters cannot be counted: {error}. Workers that cannot reach it either receive no new messages."
+        ),
+        "nuncio check".to_owned(),
+    ];
+    HealthFinding::new(FindingCode::BrokerUnreachable, text)
+}
+
+fn dead_letters(dead: &QueueDepth) -> HealthFinding {
+    let (channel, queue) = (format::name(&dead.channel), format::name(&dead.queue));
+    let text = [
+        format!("{} dead-lettered on {channel}", number(dead.messages)),
+        format!(
+            "RabbitMQ moved them to {queue}, so they are not in the ledger. Its reasons are a length limit (maxlen), a TTL (expired), crashing workers (delivery_limit) and another consumer (rejected). A redrive reports which applied."
+        ),
+        format!("nuncio redrive --channel {channel}"),
+    ];
+    HealthFinding::new(FindingCode::DeadLetters, text)
+        .on_channel(&dead.channel, dead.messages.into())
+}

@@ -1,0 +1,332 @@
+//! Providers that fail without having tripped the circuit breaker, and what incidents need to know of all providers.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+use super::StatusSnapshot;
+use super::findings::HealthFinding;
+use super::outages::Outages;
+use super::stalls::TRIPPED_FAILING_FOR;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::incident::cause::Cause;
+use nuncio_domain::health::incident::{ChannelState, ProviderState};
+use nuncio_domain::health::{FindingCode, Level};
+use nuncio_ledger::availability::failure_runs::{FailureRun, RUN_MESSAGES};
+use nuncio_output::format::number;
+use nuncio_output::rich_text::{RichText, text};
+
+/// Failures within a shorter time can be one hiccup. At three messages a minute, the third fails after 40 seconds.
+const MIN_RUN_SPAN: TimeDelta = TimeDelta::seconds(30);
+
+/// A provider fails intermittently once a fifth of its messages have failed in each of this many minutes, out of 15.
+/// A fault of a few seconds touches at most two.
+const MIN_FAILING_MINUTES: usize = 4;
+const MESSAGES_PER_FAILURE: u64 = 5;
+
+/// It has recovered after this long without a failure.
+const INTERMITTENT_FOR: TimeDelta = TimeDelta::minutes(2);
+
+/// The failures of a provider that also accepts requests, on the channels that have no other.
+struct IntermittentFailures {
+    since: DateTime<Utc>,
+    messages: u64,
+    late: u64,
+}
+
+impl Outages {
+    /// A provider's latest failures, if they may still be going on.
+    pub(super) fn recent_run(&self, provider: &str) -> Option<&FailureRun> {
+        self.runs
+            .iter()
+            .find(|run| run.provider == provider && run.last_at > Some(run.now - INTERMITTENT_FOR))
+    }
+
+    /// The providers whose requests keep failing. With little traffic, their circuit breakers take minutes to trip.
+    pub(super) fn lasting_runs(&self) -> impl Iterator<Item = &FailureRun> {
+        self.runs.iter().filter(|run| {
+            let is_lasting = |(first, last): (DateTime<Utc>, DateTime<Utc>)| {
+                last - first >= MIN_RUN_SPAN && run.now - last < TRIPPED_FAILING_FOR
+            };
+            run.messages >= RUN_MESSAGES && run.since.zip(run.last_at).is_some_and(is_lasting)
+        })
+    }
+
+    /// Whether a channel has this provider, and no healthy one.
+    pub(super) fn is_stopped_with(
+        &self,
+        names: &ConfiguredNames,
+        channel: &str,
+        provider: &String,
+    ) -> bool {
+        let providers = names.providers_of(channel);
+        providers.contains(provider) && !providers.iter().any(|it| self.is_healthy(channel, it))
+    }
+}
+
+impl StatusSnapshot {
+    /// `provider_unavailable` for the providers that fail, until their circuit breakers trip.
+    pub(super) fn failing_providers(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
+        let runs = self.outages.lasting_runs();
+        let runs = runs.filter(|run| {
+            names.providers.contains_key(&run.provider)
+                && self.outages.provider(&run.provider).is_none()
+        });
+        let findings = runs.map(|run| {
+            let (name, cause) = (&run.provider, run.cause.clone().unwrap_or(Cause::UNKNOWN));
+            let details = text![
+                format!("Provider {name} has {} since ", cause.describe()),
+                RichText::since(run.since.unwrap_or(run.now), run.now),
+                ", and has confirmed no request. Its circuit breaker has not tripped, so requests continue.",
+            ];
+            let (headline, command) = (format!("Provider {name} is unavailable"), "nuncio check".to_owned());
+            let level = if self.holds_messages(names, name) { Level::Critical } else { Level::Warning };
+            HealthFinding {
+                provider: Some(name.clone()),
+                since: run.since,
+                ..HealthFinding::with_times(FindingCode::ProviderUnavailable, headline, details, command).rated(level)
+            }
+        });
+        let intermittent = names
+            .providers
+            .keys()
+            .filter_map(|name| self.intermittent_finding(names, name));
+        findings.chain(intermittent).collect()
+    }
+
+    fn intermittent_finding(&self, names: &ConfiguredNames, name: &str) -> Option<HealthFinding> {
+        let (failures, run) = (
+            self.intermittent_failures(names, name)?,
+            self.outages.recent_run(name)?,
+        );
+        let cause = run.cause.clone().unwrap_or(Cause::UNKNOWN).describe();
+        let details = text![
+            format!("Provider {name} has intermittently {cause} since "),
+            RichText::since(failures.since, run.now),
+            format!(
+                ", for {} messages. It accepts other requests, and these channels have no spare.",
+                number(failures.messages)
+            ),
+        ];
+        let (headline, command) = (
+            format!("Many requests to {name} fail"),
+            "nuncio check".to_owned(),
+        );
+        let level = if failures.late >= RUN_MESSAGES as u64 {
+            Level::Critical
+        } else {
+            Level::Warning
+        };
+        Some(HealthFinding {
+            provider: Some(name.to_owned()),
+            since: Some(failures.since),
+            count: failures.messages,
+            total: failures.messages,
+            ..HealthFinding::with_times(
+                FindingCode::ProviderUnavailable,
+                headline,
+                details,
+                command,
+            )
+            .rated(level)
+        })
+    }
+
+    /// `None` also while the provider fails completely.
+    fn intermittent_failures(
+        &self,
+        names: &ConfiguredNames,
+        name: &str,
+    ) -> Option<IntermittentFailures> {
+        let run = self.outages.recent_run(name)?;
+        if self.outages.provider(name).is_some()
+            || self.outages.lasting_runs().any(|it| it.provider == name)
+        {
+            return None;
+        }
+        let is_own = |channel: &str| names.providers_of(channel) == [name];
+        // An outage that has just ended is one run, and so counts as one minute: that of its first failure, which can
+        // be later than the minute in which the request began.
+        let began_at = run.began_at?;
+        let first_failure = self
+            .faults
+            .failed_minutes
+            .iter()
+            .filter(|it| is_own(&it.channel) && it.start + TimeDelta::minutes(1) > began_at)
+            .map(|it| it.start)
+            .min();
+        let until = first_failure
+            .unwrap_or(began_at)
+            .min(self.health.counted_until?);
+        let mut minutes = BTreeMap::<_, (u64, u64)>::new();
+        for failed in &self.faults.failed_minutes {
+            if is_own(&failed.channel) && failed.start <= until {
+                let (count, late) = minutes.entry(failed.start).or_default();
+                *count += failed.count.unsigned_abs();
+                *late += failed.late.unsigned_abs();
+            }
+        }
+        minutes.retain(|start, (count, _)| {
+            let cohorts = self
+                .health
+                .cohorts
+                .iter()
+                .filter(|it| it.start == *start && is_own(&it.channel));
+            *count * MESSAGES_PER_FAILURE >= cohorts.map(|it| it.sent).sum()
+        });
+        // A busy provider always has a recent failure.
+        let (since, last) = (*minutes.keys().next()?, *minutes.keys().next_back()?);
+        let is_current = run.now - last <= INTERMITTENT_FOR * 2;
+        (is_current && minutes.len() >= MIN_FAILING_MINUTES).then(|| IntermittentFailures {
+            since,
+            messages: minutes.values().map(|(count, _)| count).sum(),
+            late: minutes.values().map(|(_, late)| late).sum(),
+        })
+    }
+
+    pub(super) fn provider_states(
+        &self,
+        names: &ConfiguredNames,
+    ) -> BTreeMap<String, ProviderState> {
+        let unavailable = self.outages.unavailable.iter().map(|it| &it.provider);
+        let providers = names.providers.keys().chain(unavailable);
+        providers
+            .map(|name| (name.clone(), self.provider_state(names, name)))
+            .collect()
+    }
+
+    fn provider_state(&self, names: &ConfiguredNames, name: &String) -> ProviderState {
+        let outages = &self.outages;
+        let run = outages
+            .runs
+            .iter()
+            .find(|run| run.provider == *name)
+            .cloned()
+            .unwrap_or_default();
+        let trip = outages.provider(name);
+        let avoidance = outages
+            .failing
+            .iter()
+            .find(|it| it.provider == *name)
+            .and_then(|it| it.record.avoidance);
+        let avoided_since = avoidance
+            .map(|it| it.since)
+            .filter(|_| names.has_spare(name));
+        let channels = names.channels.keys().filter_map(|channel| {
+            let is_stopped = outages.is_stopped_with(names, channel, name);
+            let in_queue = self
+                .queues
+                .waiting(channel)
+                .filter(|_| is_stopped)
+                .map(u64::from)
+                .zip(self.health.now);
+            (is_stopped || names.providers_of(channel).first() == Some(name)).then(|| {
+                (
+                    channel.clone(),
+                    ChannelState {
+                        is_stopped,
+                        in_queue,
+                    },
+                )
+            })
+        });
+        // The run has the vendor's code, unless its failures preceded the trip.
+        let unexplained = trip
+            .filter(|trip| run.since.is_none() && run.last_at < Some(trip.since - MIN_RUN_SPAN));
+        let intermittent_since = self.intermittent_failures(names, name).map(|it| it.since);
+        ProviderState {
+            channels: channels.collect(),
+            failing_since: [
+                run.since,
+                trip.map(|it| it.since),
+                avoided_since,
+                intermittent_since,
+            ]
+            .into_iter()
+            .flatten()
+            .min(),
+            cause: unexplained
+                .map(|trip| Cause::of_trip(trip.cause, &trip.detail))
+                .or(run.cause),
+            is_intermittent: intermittent_since.is_some(),
+            accepted_at: run.accepted_at,
+            refused_at: run.refused_at,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nuncio_domain::health::rates::Cohort;
+    use nuncio_ledger::incident::faults::FailedMinute;
+
+    #[test]
+    fn intermittent_failures_take_four_minutes_and_are_critical_once_messages_are_late() {
+        let names = ConfiguredNames::of_sms(&[("sms", &["a"], "")]);
+        let ago = |minutes| DateTime::UNIX_EPOCH - TimeDelta::minutes(minutes);
+        // Ten messages fail in each of these minutes. `run` is the period of the latest unbroken failures.
+        for (minutes, sent, late, run, expected) in [
+            (Vec::from_iter(0..4), 20, 1, (0, 0), Some(Level::Critical)),
+            // The request began in the minute before its failure.
+            (vec![0, 2, 3, 4], 20, 1, (1, 1), Some(Level::Critical)),
+            (Vec::from_iter(0..4), 50, 0, (0, 0), Some(Level::Warning)),
+            (Vec::from_iter(0..4), 51, 1, (0, 0), None),
+            (Vec::from_iter(0..3), 20, 9, (0, 0), None),
+            (Vec::from_iter(0..9), 0, 9, (8, 0), None),
+            (Vec::from_iter(2..9), 20, 9, (2, 2), None),
+            (Vec::from_iter(5..9), 20, 9, (0, 0), None),
+        ] {
+            let mut status = StatusSnapshot::default();
+            status.health.counted_until = Some(ago(0));
+            status.outages.runs.push(FailureRun {
+                provider: "a".into(),
+                began_at: Some(ago(run.0)),
+                last_at: Some(ago(run.1)),
+                ..FailureRun::default()
+            });
+            for start in minutes.iter().copied().map(ago) {
+                status.faults.failed_minutes.push(FailedMinute {
+                    channel: "sms".into(),
+                    start,
+                    count: 10,
+                    late,
+                });
+                status.health.cohorts.push(Cohort {
+                    channel: "sms".into(),
+                    start,
+                    sent,
+                    ..Cohort::default()
+                });
+            }
+            let level = status.failing_providers(&names).pop().map(|it| it.level);
+            assert_eq!(level, expected, "{minutes:?} {sent}");
+        }
+    }
+
+    #[test]
+    fn a_provider_is_failing_once_three_messages_have_failed_over_half_a_minute() {
+        let names = ConfiguredNames::of_sms(&[("sms", &["a"], ""), ("codes", &["b", "c"], "")]);
+        let now = DateTime::UNIX_EPOCH;
+        for (provider, messages, first, last, expected) in [
+            ("a", 3, Some(40), 10, Some(Level::Critical)),
+            ("b", 3, Some(40), 10, Some(Level::Warning)),
+            ("a", 2, Some(40), 10, None),
+            ("a", 3, Some(39), 10, None),
+            ("a", 3, None, 10, None),
+            ("a", 3, Some(4000), 3600, None),
+        ] {
+            let mut status = StatusSnapshot::default();
+            status.outages.runs.push(FailureRun {
+                provider: provider.into(),
+                since: first.map(|seconds| now - TimeDelta::seconds(seconds)),
+                last_at: Some(now - TimeDelta::seconds(last)),
+                messages,
+                now,
+                ..FailureRun::default()
+            });
+            let level = status.failing_providers(&names).pop().map(|it| it.level);
+            assert_eq!(level, expected, "{provider} {messages} {first:?} {last}");
+        }
+    }
+}

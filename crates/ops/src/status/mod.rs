@@ -1,0 +1,206 @@
+//! The system's status: one snapshot for `nuncio list`, the console and the metrics.
+//!
+//! Each consumer names the sections it needs, and only their queries run. `StatusSnapshot::findings` alone decides
+//! what is wrong; the consumers render its result.
+
+mod avoided;
+pub mod balance;
+#[cfg(test)]
+mod balance_tests;
+mod broker;
+pub mod campaigns;
+mod capacity;
+pub mod database;
+mod doubts;
+mod evaluation;
+mod evidence;
+mod exposure;
+mod failing;
+mod failing_channels;
+mod faults;
+pub mod findings;
+pub(crate) mod health;
+mod intake_failures;
+mod intake_refusals;
+mod interruptions;
+mod losses;
+pub mod outages;
+mod outboxes;
+pub mod overdue;
+mod pumping;
+pub mod queues;
+mod repeats;
+mod resends;
+mod routes;
+mod silence;
+mod stalls;
+#[cfg(test)]
+mod stalls_tests;
+
+use chrono::TimeDelta;
+
+use self::faults::FaultData;
+use self::health::{HealthData, read_expiries};
+use self::outages::Outages;
+use self::queues::QueueDepths;
+use crate::incident::resend;
+use nuncio_config::ConfiguredNames;
+pub use nuncio_domain::health::backlog::EXPIRY_HORIZON;
+use nuncio_domain::health::incident::Incident;
+use nuncio_ledger::doubt::backlog::Backlog;
+use nuncio_ledger::event::EventBacklog as WaitingEvents;
+use nuncio_ledger::process::processes::ProcessRecord;
+use nuncio_ledger::quarantine::review::HeldMessages;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_ledger::query::stuck::StuckGroup;
+use nuncio_ledger::schema::database::DatabaseStatus;
+use nuncio_ledger::schema::sequences::SequenceScope;
+use nuncio_ledger::traffic::channel_stats::ChannelCounts;
+use nuncio_ledger::unsent::expiry::ChannelExpiry;
+use nuncio_ledger::unsent::missing_template::MissingTemplate;
+use nuncio_ledger::unsent::orphans::Orphans;
+use nuncio_ledger::unsent::unsendable::UnsendableRun;
+use nuncio_ledger::unsent::waiting::WaitingCounts;
+use nuncio_ledger::{Ledger, LedgerError};
+
+/// Busy workers do not explain a notification that has been due for longer than this.
+pub(crate) const OVERDUE_AFTER: TimeDelta = TimeDelta::minutes(5);
+
+/// A part of a [`StatusSnapshot`], named after the field it fills.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatusSection {
+    Outages,
+    /// Depends on `Outages`, which must be loaded first.
+    Blocked,
+    Channels,
+    Stuck,
+    Backlogs,
+    MissingTemplates,
+    Orphans,
+    Processes,
+    Quarantined,
+    Events,
+    /// Depends on `Outages`, which must be loaded first.
+    Health,
+    /// Not among [`Self::ALL`], because no finding depends on it.
+    PendingResends,
+}
+
+impl StatusSection {
+    pub const ALL: [Self; 11] = [
+        Self::Outages,
+        Self::Blocked,
+        Self::Channels,
+        Self::Stuck,
+        Self::Backlogs,
+        Self::MissingTemplates,
+        Self::Orphans,
+        Self::Processes,
+        Self::Quarantined,
+        Self::Events,
+        Self::Health,
+    ];
+}
+
+/// The status at one moment. Sections that were not loaded are empty.
+#[derive(Default)]
+pub struct StatusSnapshot {
+    pub outages: Outages,
+    /// What is waiting on the channels that the outages stop.
+    pub blocked: Vec<WaitingCounts>,
+    pub channels: Vec<ChannelCounts>,
+    pub stuck: Vec<StuckGroup>,
+    pub backlogs: Vec<Backlog>,
+    pub missing_templates: Vec<MissingTemplate>,
+    /// Loaded with `MissingTemplates`.
+    unsendable_runs: Vec<UnsendableRun>,
+    pub orphans: Vec<Orphans>,
+    pub processes: Vec<ProcessRecord>,
+    pub quarantined: Vec<HeldMessages>,
+    /// The channel to which `quarantined` is limited.
+    quarantined_on: Option<String>,
+    pub events: Vec<WaitingEvents>,
+    pub health: HealthData,
+    /// Loaded with `Health`. Crashes need `Stuck` or `Channels` before that.
+    faults: FaultData,
+    /// Loaded with `Health`.
+    pub database: Option<DatabaseStatus>,
+    /// Loaded with `Health`, and with `Blocked` if a channel is stopped.
+    pub expiries: Vec<ChannelExpiry>,
+    /// The incidents that have left messages to resend.
+    pub pending_resends: Vec<Incident>,
+    /// Set by the caller: commands query RabbitMQ on demand, and the console polls it.
+    pub queues: QueueDepths,
+}
+
+impl StatusSnapshot {
+    /// Reads `sections` in order. `filter` narrows the stuck groups, missing templates, orphans and the quarantine.
+    pub async fn read(
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+        filter: &Filter,
+        sections: &[StatusSection],
+    ) -> Result<Self, LedgerError> {
+        let mut status = Self::default();
+        for section in sections {
+            status.load(ledger, names, filter, *section).await?;
+        }
+        Ok(status)
+    }
+
+    /// Reads one section.
+    async fn load(
+        &mut self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+        filter: &Filter,
+        section: StatusSection,
+    ) -> Result<(), LedgerError> {
+        match section {
+            StatusSection::Outages => self.outages = Outages::read(ledger).await?,
+            StatusSection::Blocked => {
+                let channels = self.outages.stopped_channels(names);
+                if let Some(now) = self.outages.now().filter(|_| !channels.is_empty()) {
+                    self.blocked = ledger.waiting(&channels, now + EXPIRY_HORIZON).await?;
+                    self.expiries = read_expiries(ledger, names, &self.outages).await?;
+                }
+            }
+            StatusSection::Channels => {
+                self.channels = ledger.channel_counts(&names.channel_names()).await?
+            }
+            StatusSection::Stuck => self.stuck = ledger.stuck_groups(filter).await?,
+            // Channels share a provider's limits, so its whole backlog determines the time left.
+            StatusSection::Backlogs => {
+                self.backlogs = ledger.backlog(&names.channel_names()).await?
+            }
+            StatusSection::MissingTemplates => {
+                let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
+                self.missing_templates = ledger.missing_templates(channel, provider).await?;
+                self.unsendable_runs = ledger.unsendable_runs().await?;
+            }
+            StatusSection::Orphans => self.orphans = ledger.orphans(names, filter).await?,
+            StatusSection::Processes => self.processes = ledger.processes().await?,
+            StatusSection::Quarantined => {
+                // A channel that is not configured has no queue.
+                let queue = |channel| names.queue_of(channel).map_or("", String::as_str);
+                let queue = filter.channel.as_deref().map(queue);
+                self.quarantined = ledger.held_by_queue(queue).await?;
+                self.quarantined_on.clone_from(&filter.channel);
+            }
+            StatusSection::Events => self.events = ledger.event_backlog().await?,
+            StatusSection::PendingResends => {
+                self.pending_resends = Box::pin(resend::pending(ledger, names)).await?
+            }
+            StatusSection::Health => {
+                let database = ledger.database_status(&names.events, SequenceScope::Indexed);
+                self.database = Some(database.await?);
+                if self.expiries.is_empty() {
+                    self.expiries = read_expiries(ledger, names, &self.outages).await?;
+                }
+                self.health = HealthData::read(ledger, names, &self.outages).await?;
+                self.faults = self.read_faults(ledger, names).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,38 @@
+//! The finding for a producer that keeps publishing one message under new keys.
+
+use chrono::{DateTime, Utc};
+
+use super::findings::HealthFinding;
+use super::health::HealthData;
+use nuncio_domain::health::FindingCode::RepeatedMessages;
+use nuncio_ledger::traffic::repeats::{REPEAT_WINDOW, RepeatedMessage};
+use nuncio_output::format::number;
+use nuncio_output::rich_text::{RichText, text};
+
+/// `None` if the last copy was sent before an acknowledgement.
+pub(super) fn finding(
+    repeated: &RepeatedMessage,
+    health: &HealthData,
+    now: DateTime<Utc>,
+) -> Option<HealthFinding> {
+    let (channel, copies) = (repeated.channel.as_str(), repeated.copies.unsigned_abs());
+    if health.acknowledged_at(RepeatedMessages, Some(channel), None) >= Some(repeated.last_at) {
+        return None;
+    }
+    let headline = format!(
+        "One person was sent the same message {} times on {channel}",
+        number(copies)
+    );
+    let details = text![
+        "The copies had different keys, and were sent in the ten minutes before ",
+        RichText::since(repeated.last_at, now),
+        ". Other people may be affected too. If the producer is in a loop, stop it or pause the channel, and derive \
+         each key from its event. To drop such copies, set `same_text_within` or `per_recipient` on the channel.",
+    ];
+    let command = format!("nuncio explain {}", repeated.last_id);
+    let finding = HealthFinding::with_times(RepeatedMessages, headline, details, command);
+    Some(HealthFinding {
+        since: Some(repeated.last_at - REPEAT_WINDOW),
+        ..finding.on_channel(channel, copies)
+    })
+}

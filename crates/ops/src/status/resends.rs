@@ -1,0 +1,111 @@
+//! Findings about delivery resends: those that wait, and a timer that rests.
+
+use chrono::{DateTime, Utc};
+
+use super::findings::HealthFinding;
+use super::health::HealthData;
+use nuncio_domain::health::{FindingCode, Level};
+use nuncio_domain::request::resend_wait::{ResendWait, SPARE_WAIT};
+use nuncio_ledger::request::waiting::WaitingResends;
+use nuncio_output::format::{self, number};
+use nuncio_output::rich_text::{RichText, text};
+
+/// Only an operator can end the wait for an account. Any other is reported once it is longer than that for a spare.
+pub(super) fn waiting(resends: &WaitingResends, now: DateTime<Utc>) -> Option<HealthFinding> {
+    let level = match resends.wait {
+        Some(ResendWait::Credit) => Level::Critical,
+        Some(ResendWait::Spare | ResendWait::Receipt) => return None,
+        _ if now < resends.since + SPARE_WAIT => return None,
+        _ => Level::Warning,
+    };
+    let (channel, count) = (&resends.channel, number(resends.count));
+    let (cause, command) = match &resends.provider {
+        Some(provider) => (
+            format!(
+                "{provider} accepted them, and its receipts blame the account. Check its credit and status. They are resent once it delivers a later message."
+            ),
+            format!("nuncio providers try {provider}"),
+        ),
+        None => (
+            format!(
+                "They are not reported as delivered, and wait for {}.",
+                resends.wait.map_or("a worker", ResendWait::describe)
+            ),
+            format!("nuncio list --phase resend_waiting --channel {channel}"),
+        ),
+    };
+    let headline = format!("{count} waiting to be resent on {channel}");
+    let deadline = RichText::ago(resends.deadline, now);
+    let details = text![cause, " The first is dropped at ", deadline, "."];
+    let code = FindingCode::ResendsWaiting;
+    Some(HealthFinding {
+        provider: resends.provider.clone(),
+        cause: resends.wait.map(|wait| wait.as_str().to_owned()),
+        since: Some(resends.since),
+        ..HealthFinding::with_times(code, headline, details, command)
+            .rated(level)
+            .on_channel(channel, resends.count)
+    })
+}
+
+/// Reports each rest as `receipts_stopped`, as part of the provider's finding if it has one already.
+pub(super) fn add_rests(all: &mut Vec<HealthFinding>, health: &HealthData, now: DateTime<Utc>) {
+    let code = FindingCode::ReceiptsStopped;
+    for rest in &health.timer_rests {
+        let (provider, spare) = (&rest.provider, &rest.spare);
+        let effect = format!(
+            "No receipt has come from {provider} or {spare} since {}, not even for {} resends. `resend.undelivered_after` rests until the next one.",
+            format::since(rest.since, now),
+            number(rest.count)
+        );
+        let is_own =
+            |it: &&mut HealthFinding| it.code == code && it.provider.as_ref() == Some(provider);
+        if let Some(finding) = all.iter_mut().find(is_own) {
+            finding.details = finding.details.clone().then(format!(" {effect}"));
+        } else if health.acknowledged_at(code, None, Some(provider)) < Some(rest.since) {
+            let text = [
+                format!("Receipts from {provider} have stopped"),
+                format!("{effect} Check the proxy in front of nuncio."),
+                "nuncio check".to_owned(),
+            ];
+            all.push(HealthFinding {
+                provider: Some(provider.clone()),
+                count: rest.count,
+                total: rest.count,
+                since: Some(rest.since),
+                ..HealthFinding::new(code, text)
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_wait_for_credit_is_critical_at_once_and_others_warn_after_a_minute() {
+        for (wait, seconds, level) in [
+            (Some(ResendWait::Credit), 0, Some(Level::Critical)),
+            (Some(ResendWait::Pause), 59, None),
+            (Some(ResendWait::Pause), 60, Some(Level::Warning)),
+            (Some(ResendWait::Spare), 3600, None),
+            (Some(ResendWait::Receipt), 600, None),
+            (None, 60, Some(Level::Warning)),
+        ] {
+            let since = DateTime::UNIX_EPOCH;
+            let resends = WaitingResends {
+                channel: "sms".into(),
+                wait,
+                provider: None,
+                count: 3,
+                since,
+                deadline: since,
+            };
+            let found = waiting(&resends, since + Duration::from_secs(seconds));
+            assert_eq!(found.map(|it| it.level), level, "{wait:?} {seconds}");
+        }
+    }
+}

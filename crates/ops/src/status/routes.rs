@@ -1,0 +1,125 @@
+//! Findings about routes that deliver much later, or fail much more often, than usual.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, Utc};
+
+use super::findings::{HealthFinding, percent, timestamp};
+use super::health::HealthData;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::health::rates::MAX_COUNTRIES;
+use nuncio_domain::health::route::trend::Episode;
+use nuncio_domain::recipient::destination::{self, OTHER};
+use nuncio_output::format::{self, number};
+
+/// Omits what was acknowledged, on any channel.
+pub(super) fn findings(
+    health: &HealthData,
+    names: &ConfiguredNames,
+    now: DateTime<Utc>,
+) -> Vec<HealthFinding> {
+    let mut by_provider = BTreeMap::<_, Vec<_>>::new();
+    for (code, route, episode) in health.routes.incidents(now) {
+        let (provider, destination) = (&*route.provider, &*route.destination);
+        let is_acknowledged = health.acknowledgements.iter().any(|ack| {
+            (ack.code, ack.provider.as_deref()) == (code, Some(provider))
+                && ack.next_minute() > episode.last_bad_at
+        });
+        if names.providers.contains_key(&route.provider) && !is_acknowledged {
+            by_provider
+                .entry((code, provider))
+                .or_default()
+                .push((destination, episode));
+        }
+    }
+    let mut findings = Vec::new();
+    for ((code, provider), routes) in by_provider {
+        let per_finding = if routes.len() > MAX_COUNTRIES {
+            routes.len()
+        } else {
+            1
+        };
+        findings.extend(
+            routes
+                .chunks(per_finding)
+                .map(|routes| finding(code, provider, routes, now)),
+        );
+    }
+    findings
+}
+
+fn finding(
+    code: FindingCode,
+    provider: &str,
+    routes: &[(&str, &Episode)],
+    now: DateTime<Utc>,
+) -> HealthFinding {
+    let (mut count, mut total, mut since) = (0, 0, now);
+    for (_, episode) in routes {
+        count += u64::from(episode.results.bad);
+        total += u64::from(episode.results.total);
+        since = since.min(episode.since);
+    }
+    let (destination, to) = match routes {
+        [(destination, _)] => (
+            *destination,
+            destination::describe_route(destination).to_owned(),
+        ),
+        _ => (OTHER, format!("{} destinations", routes.len())),
+    };
+    let name = format::name(provider);
+    let counts = format!(
+        "{} of {} sampled messages since {}",
+        number(count),
+        number(total),
+        format::since(since, now)
+    );
+    let (headline, details) = if code == FindingCode::LateDelivery {
+        (
+            format!("Late delivery through {name} to {to}"),
+            format!(
+                "{counts} were not reported as delivered within a minute, as most earlier ones were. The messages may be late or deferred, or only their receipts may be late."
+            ),
+        )
+    } else {
+        (
+            format!(
+                "{} undelivered through {name} to {to}",
+                percent(count, total)
+            ),
+            format!(
+                "{counts} failed for a cause other than the recipient or a filter. This includes any that a spare then delivered."
+            ),
+        )
+    };
+    let command = format!(
+        "nuncio stats --since {} --provider {name} --by error",
+        timestamp(since)
+    );
+    let mut finding = HealthFinding {
+        provider: Some(provider.to_owned()),
+        count,
+        total,
+        since: Some(since),
+        ..HealthFinding::new(code, [headline, details, command]).at_destination(destination)
+    };
+    for (flag, value) in [("country", &finding.country), ("domain", &finding.domain)] {
+        finding
+            .command
+            .extend(value.iter().map(|value| format!(" --{flag} {value}")));
+    }
+    finding
+}
+
+impl HealthFinding {
+    /// Attributes the finding to a route's country or domain: see [`destination::of_route`].
+    pub(super) fn at_destination(mut self, destination: &str) -> Self {
+        if destination.contains('.') {
+            self.domain = Some(destination.to_owned());
+        } else if destination != OTHER {
+            self.country = Some(destination.to_owned());
+        }
+        self
+    }
+}

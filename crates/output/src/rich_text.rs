@@ -1,0 +1,74 @@
+//! Text with embedded timestamps. Commands and JSON show it as a string in UTC; the console also shows local times.
+
+use std::fmt;
+
+use chrono::{DateTime, Utc};
+use serde::{Serialize, Serializer};
+
+use super::format;
+
+/// Concatenates strings and [`RichText`] values.
+#[macro_export]
+macro_rules! text {
+    ($($part:expr),+ $(,)?) => {
+        $crate::rich_text::RichText::default()$(.then($part))+
+    };
+}
+pub use text;
+
+/// A sequence of fragments, each either plain text or a formatted time with its value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RichText(Vec<(String, Option<DateTime<Utc>>)>);
+
+impl RichText {
+    /// "04:12:03 (12 min)".
+    pub fn since(at: DateTime<Utc>, now: DateTime<Utc>) -> Self {
+        Self::time(at, now).then(format!(" ({})", format::span(now - at)))
+    }
+
+    /// "04:12:03, 12 min ago" or "04:12:03, in 12 min".
+    pub fn ago(at: DateTime<Utc>, now: DateTime<Utc>) -> Self {
+        Self::time(at, now).then(match at > now {
+            true => format!(", in {}", format::span(at - now)),
+            false => format!(", {} ago", format::span(now - at)),
+        })
+    }
+
+    /// "04:12:03", with the date unless it is today's.
+    pub fn time(at: DateTime<Utc>, now: DateTime<Utc>) -> Self {
+        Self(vec![(format::time(at, now), Some(at))])
+    }
+
+    pub fn then(mut self, next: impl Into<Self>) -> Self {
+        self.0.extend(next.into().0);
+        self
+    }
+}
+
+impl From<String> for RichText {
+    fn from(text: String) -> Self {
+        Self(vec![(text, None)])
+    }
+}
+
+impl From<&str> for RichText {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+impl fmt::Display for RichText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(text, _)| f.write_str(text))
+    }
+}
+
+/// Templates receive the fragments; all other formats receive one string.
+impl Serialize for RichText {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match minijinja::value::serializing_for_value() {
+            true => self.0.serialize(serializer),
+            false => serializer.collect_str(self),
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Which emails a provider can carry, and extended content for the APIs that do not take MIME.
+
+use std::borrow::Cow;
+
+use super::attachments::encoded_size;
+use super::{Message, NamedAddress, Provider, RenderError, mime};
+use nuncio_domain::message::attachment::Attachment;
+use nuncio_domain::message::email::{ExtendedEmail, ShownRecipients};
+use nuncio_domain::message::email_headers::MAX_LINE;
+use nuncio_domain::message::notification::Content;
+use nuncio_domain::recipient::mailbox;
+
+/// Brevo refuses a longer recipient name, in characters. Names are best effort, so such a name is omitted.
+const MAX_NAME_CHARS: usize = 70;
+
+/// SES takes no more outside MIME. As whole lines, they also fit into Mailgun's 16 kB of options.
+const MAX_SIMPLE_HEADERS: usize = 15;
+
+const PRIVATE_COPIES: &str = "it can only send private copies, which do not show the other recipients: set \
+    `private_copies = true` on the channel, or add a provider of kind smtp, ses or mailgun";
+
+/// What an API without MIME may be able to express. [`Provider::check_content`] refuses content that needs a missing one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EmailFeature {
+    SeveralReplyTo,
+    Sender,
+    /// The application's Message-ID, which is otherwise omitted. Not for a service that uses it as its own id, which
+    /// must differ between copies and between sends.
+    MessageId,
+    /// A calendar as a file whose type keeps its method.
+    Calendar,
+    /// Encoded words in header values.
+    NonAsciiHeaders,
+    EmptyFiles,
+}
+
+impl Provider {
+    /// Checks that this provider can carry all of the content. The files need not be loaded.
+    ///
+    /// # Errors
+    /// The first field that it cannot carry, and why.
+    pub fn check_content(&self, content: &Content) -> Result<(), RenderError> {
+        if content.extended.is_none() && content.attachments.is_empty() {
+            return Ok(());
+        }
+        match content.extended.as_deref() {
+            None => self.check_attachments(&content.attachments)?,
+            Some(_) if self.facts.sends_mime => {}
+            Some(extended) => {
+                self.check_features(content, extended)?;
+                self.check_attachments(&named_files(content))?;
+            }
+        }
+        let size = encoded_size(content);
+        let limits = self.adapter.attachment_limits();
+        let default_limit = limits.and_then(|limits| limits.max_email_bytes);
+        match self.max_email_size.or(default_limit) {
+            Some(limit) if size > limit => Err(RenderError::Message(format!(
+                "the email has about {size} bytes after encoding; `max_email_size` is {limit}"
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Whether it may send an email that has further recipients.
+    #[must_use]
+    pub fn carries_copies(&self) -> bool {
+        self.private_copies || self.facts.sends_mime
+    }
+
+    fn check_features(
+        &self,
+        content: &Content,
+        extended: &ExtendedEmail,
+    ) -> Result<(), RenderError> {
+        let lacks = |feature| !self.adapter.supports(feature);
+        let refuse = |field: &str, reason| Err(RenderError::unsupported(field, reason));
+        if let Some(shown) = &extended.shown
+            && shown.addresses().next().is_some()
+            && !self.carries_copies()
+        {
+            return refuse(field_of(shown), PRIVATE_COPIES);
+        }
+        if !extended.more_reply_to.is_empty() && lacks(EmailFeature::SeveralReplyTo) {
+            return refuse("reply_to", "it cannot carry several reply addresses");
+        }
+        if extended.sender.is_some() && lacks(EmailFeature::Sender) {
+            return refuse("headers", "it cannot carry a Sender header");
+        }
+        if extended.calendar.is_some() && lacks(EmailFeature::Calendar) {
+            return refuse("calendar", "it cannot carry an invitation with its method");
+        }
+        let is_ascii = content.headers.values().all(|value| value.is_ascii());
+        if !is_ascii && lacks(EmailFeature::NonAsciiHeaders) {
+            return refuse("headers", "it cannot carry a value that is not ASCII");
+        }
+        match content.files().iter().position(|file| file.size == 0) {
+            Some(index) if lacks(EmailFeature::EmptyFiles) => refuse(
+                &format!("attachments[{index}]"),
+                "it cannot carry an empty file",
+            ),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The content as this provider's adapter takes it. Without MIME, extended content moves into the fields that
+    /// every API has.
+    pub(super) fn adapt<'c>(&self, content: &'c Content) -> Result<Cow<'c, Content>, RenderError> {
+        let extended = content.extended.as_deref();
+        let Some(extended) = extended.filter(|_| !self.facts.sends_mime) else {
+            return Ok(Cow::Borrowed(content));
+        };
+        let mut flat = Content {
+            attachments: named_files(content),
+            ..content.clone()
+        };
+        if let Some(calendar) = &extended.calendar {
+            // Nodemailer also attaches the invitation as a file.
+            let same = (flat.attachments.iter()).position(|file| is_copy_of(calendar, file));
+            let name = same.map_or("invite.ics".into(), |at| {
+                flat.attachments.remove(at).filename
+            });
+            let file = Attachment::new(
+                name,
+                extended.calendar_type(),
+                None,
+                calendar.clone().into(),
+            );
+            let invalid = |_| RenderError::unsupported("calendar", "it is not a valid file");
+            flat.attachments.push(file.map_err(invalid)?);
+        }
+        // The APIs require a subject and a body. A space looks like neither.
+        flat.subject.get_or_insert_with(|| " ".into());
+        if flat.html.is_none() {
+            flat.text.get_or_insert_with(|| " ".into());
+        }
+        for value in flat.headers.values_mut().filter(|value| !value.is_ascii()) {
+            *value = mime::encode_value(value);
+        }
+        if let Some(sender) = &extended.sender {
+            let sender = mime::unfold(&mime::encode_mailbox(sender));
+            flat.headers.insert("Sender".into(), sender);
+        }
+        if let Some(id) = &extended.message_id
+            && self.adapter.supports(EmailFeature::MessageId)
+        {
+            flat.headers.insert("Message-ID".into(), id.clone());
+        }
+        Ok(Cow::Owned(flat))
+    }
+}
+
+/// The field that gave a message its further recipients.
+fn field_of(shown: &ShownRecipients) -> &'static str {
+    match (shown.to.len(), shown.cc.len()) {
+        (_, 1..) => "cc",
+        (2.., 0) => "to",
+        (0 | 1, 0) => "bcc",
+    }
+}
+
+/// Whether a file is this invitation, whatever its line ends.
+fn is_copy_of(calendar: &str, file: &Attachment) -> bool {
+    let text = str::from_utf8(file.bytes.as_deref().unwrap_or_default());
+    file.extension() == "ics"
+        && text.is_ok_and(|text| text.trim().lines().eq(calendar.trim().lines()))
+}
+
+/// The attachments, each with a name.
+fn named_files(content: &Content) -> Vec<Attachment> {
+    let mut files = content.files().to_vec();
+    for file in &mut files {
+        // Nodemailer's type for an invitation, which would contradict the extension.
+        if file.content_type == "application/ics" {
+            file.content_type = "text/calendar".into();
+        }
+        if file.filename.is_empty() {
+            file.filename = default_name(file);
+        }
+    }
+    files
+}
+
+/// A name whose extension matches the file's type.
+pub(super) fn default_name(file: &Attachment) -> String {
+    let media_type = file.media_type().to_ascii_lowercase();
+    let subtype = media_type.rsplit('/').next().unwrap_or_default();
+    let has_type = |extension: &&str| {
+        let types = mime_guess::from_ext(extension);
+        types.iter_raw().any(|known| known == media_type)
+    };
+    // Most extensions are the subtype.
+    let usual = [subtype, "txt", "ics", "eml", "svg", "docx", "xlsx"];
+    let extension = usual.into_iter().find(has_type).unwrap_or("bin");
+    format!("attachment.{extension}")
+}
+
+impl<'a> Message<'a> {
+    /// Whether the ordinary fields of SES and Mailgun cannot express the email. Never true for what releases up to 5bacbaa
+    /// accepted, because MIME may need another permission.
+    pub(super) fn needs_mime(&self) -> bool {
+        let (content, headers) = (self.content, self.headers());
+        let is_line = |(name, value): (&&str, &&str)| {
+            value.is_ascii() && name.len() + value.len() <= MAX_LINE
+        };
+        content.extended.as_ref().is_some_and(|extended| {
+            extended.shown.is_some()
+                || extended.sender.is_some()
+                || !extended.repeated_headers.is_empty()
+                || extended.calendar.is_some()
+                || content.subject.is_none()
+                || (content.text.is_none() && content.html.is_none())
+                || headers.len() > MAX_SIMPLE_HEADERS
+                || !headers.iter().all(is_line)
+                || content.attachments.iter().any(Attachment::needs_mime)
+        })
+    }
+
+    /// The recipient's display name, if it has one.
+    #[must_use]
+    pub fn recipient_name(&self) -> Option<&'a str> {
+        let name = self.content.extended.as_ref()?.recipient_name.as_deref();
+        name.filter(|name| name.chars().count() <= MAX_NAME_CHARS)
+    }
+
+    /// The recipient as a canonical mailbox.
+    #[must_use]
+    pub fn recipient(&self) -> String {
+        mailbox::join(self.recipient_name(), self.to)
+    }
+
+    /// The recipient as `{email, name}`.
+    #[must_use]
+    pub fn named_recipient(&self) -> NamedAddress<'a> {
+        NamedAddress {
+            email: self.to,
+            name: self.recipient_name().map(str::to_owned),
+        }
+    }
+
+    /// All reply addresses, as canonical mailboxes.
+    #[must_use]
+    pub fn reply_to(&self) -> Vec<String> {
+        let extended = self.content.extended.iter();
+        let more = extended.flat_map(|extended| &extended.more_reply_to);
+        self.content.reply_to.iter().chain(more).cloned().collect()
+    }
+
+    /// [`Message::reply_to`], separated by commas.
+    #[must_use]
+    pub fn joined_reply_to(&self) -> Option<String> {
+        Some(self.reply_to().join(", ")).filter(|joined| !joined.is_empty())
+    }
+}

@@ -1,0 +1,62 @@
+//! Records what each resend waits for, and ends the wait when a provider recovers: see [`Case::next_resend`].
+
+use super::Resolver;
+use nuncio_domain::evidence::resolve::Case;
+use nuncio_ledger::LedgerError;
+use nuncio_ledger::availability::api_outage::ApiRecord;
+use nuncio_ledger::availability::recovery::ResendWait;
+use nuncio_ledger::transition::takeover::StaleRow;
+use nuncio_provider::Provider;
+
+impl Resolver {
+    /// See [`Case::has_recovered`].
+    pub(super) fn has_recovered(&self, row: &StaleRow, spares: &[&Provider]) -> bool {
+        let spares = self.responding(spares.iter().copied());
+        row.accepting
+            .iter()
+            .any(|name| *name == row.provider || spares.contains(&name.as_str()))
+    }
+
+    /// Stores the deadline of this row's next resend, and what would bring it forward.
+    pub(super) async fn record_wait(
+        &self,
+        row: &StaleRow,
+        case: &Case,
+        spares: &[&Provider],
+        api: ApiRecord,
+    ) -> Result<(), LedgerError> {
+        let next = case.next_resend();
+        // A row that could have a deadline needs a record even if it has none, or the ranking would keep offering it.
+        let may_have_deadline = case.resends.first_check(true, case.lifetime).is_some();
+        let channel = self.channels.get(&row.notification.channel);
+        if !channel.is_some_and(|it| it.allows_duplicates())
+            || !(may_have_deadline || case.possible_duplicates > 0)
+        {
+            return Ok(());
+        }
+        let wait = ResendWait {
+            until_deadline: case.until_deadline(),
+            has_resend: next.is_some(),
+            can_be_held: next.is_some_and(|next| next.can_be_held),
+            recovery_delay: next
+                .and_then(|next| next.recovery_delay)
+                .filter(|_| !case.has_recovered),
+            spares: spares.iter().map(|spare| &*spare.name).collect(),
+            api,
+        };
+        self.ledger.record_resend_wait(row, &wait).await
+    }
+
+    /// Makes the rows due whose wait a recovery has ended.
+    pub(super) async fn wake_recovered(&self) -> Result<(), LedgerError> {
+        let responding = self.responding(self.providers.values());
+        self.ledger.wake_resends(&responding).await
+    }
+
+    fn responding<'p>(&self, providers: impl Iterator<Item = &'p Provider>) -> Vec<&'p str> {
+        providers
+            .filter(|provider| self.breakers.candidate(provider, None).responds())
+            .map(|provider| &*provider.name)
+            .collect()
+    }
+}

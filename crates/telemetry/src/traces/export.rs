@@ -1,0 +1,181 @@
+//! Exports spans with OTLP over HTTP, as the standard `OTEL_*` variables configure it.
+//!
+//! The SDK exports from its own thread, and drops a span if its queue is full, so a collector cannot delay a message.
+
+use std::time::{Duration, Instant};
+
+use opentelemetry::trace::TracerProvider as _;
+use opentelemetry::{InstrumentationScope, Key};
+use opentelemetry_otlp::{
+    OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_PROTOCOL, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,
+    OTEL_EXPORTER_OTLP_TRACES_PROTOCOL,
+};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_sdk::resource::{ResourceDetector as _, SdkProvidedResourceDetector};
+use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
+use url::Url;
+
+use super::TRACER;
+use crate::log_throttle::LogThrottle;
+
+/// How long an exiting process waits for the collector. A healthy one needs milliseconds, and a dead one adds this much
+/// to every shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Exports the remaining spans when it is dropped.
+#[must_use = "dropping it ends the export"]
+pub struct ExportGuard(Option<SdkTracerProvider>);
+
+/// Starts the export, if the environment names a collector. Invalid variables cause only a warning, because messages
+/// matter more than their traces.
+pub fn start_export() -> ExportGuard {
+    let provider = match is_enabled(|name| std::env::var(name).ok()) {
+        Ok(false) => return ExportGuard(None),
+        Ok(true) => tracer_provider(),
+        Err(error) => Err(error),
+    };
+    match provider {
+        Ok(provider) => {
+            let scope = InstrumentationScope::builder("nuncio");
+            let scope = scope.with_version(env!("CARGO_PKG_VERSION")).build();
+            TRACER.get_or_init(|| provider.tracer_with_scope(scope));
+            tracing::info!("exporting traces");
+            ExportGuard(Some(provider))
+        }
+        Err(error) => {
+            tracing::warn!("traces are off: {error}");
+            ExportGuard(None)
+        }
+    }
+}
+
+impl Drop for ExportGuard {
+    fn drop(&mut self) {
+        if let Some(provider) = &self.0
+            && provider.shutdown_with_timeout(FLUSH_TIMEOUT).is_err()
+        {
+            tracing::warn!("dropped the last spans: the collector did not respond in time");
+        }
+    }
+}
+
+/// Reads the variables that the SDK ignores. An error never quotes an endpoint, which may contain a password.
+fn is_enabled(env: impl Fn(&str) -> Option<String>) -> Result<bool, String> {
+    let first = |names: &[&'static str]| {
+        names
+            .iter()
+            .find_map(|name| Some((*name, env(name).filter(|value| !value.is_empty())?)))
+    };
+    let endpoint = first(&[
+        OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,
+        OTEL_EXPORTER_OTLP_ENDPOINT,
+    ]);
+    let Some((name, endpoint)) = endpoint else {
+        return Ok(false);
+    };
+    let is_otlp = |exporter: &str| exporter.trim().eq_ignore_ascii_case("otlp");
+    if first(&["OTEL_SDK_DISABLED"]).is_some_and(|(_, value)| value.eq_ignore_ascii_case("true"))
+        || first(&["OTEL_TRACES_EXPORTER"]).is_some_and(|(_, list)| !list.split(',').any(is_otlp))
+    {
+        return Ok(false);
+    }
+    if !Url::parse(&endpoint).is_ok_and(|url| ["http", "https"].contains(&url.scheme())) {
+        return Err(format!(
+            "{name} must be an HTTP URL, such as http://collector:4318"
+        ));
+    }
+    match first(&[
+        OTEL_EXPORTER_OTLP_TRACES_PROTOCOL,
+        OTEL_EXPORTER_OTLP_PROTOCOL,
+    ]) {
+        Some((name, protocol)) if !protocol.eq_ignore_ascii_case("http/protobuf") => Err(format!(
+            "{name} must be http/protobuf, which collectors usually accept on port 4318"
+        )),
+        Some(_) | None => Ok(true),
+    }
+}
+
+fn tracer_provider() -> Result<SdkTracerProvider, String> {
+    // The exporter's HTTP client panics without one. Fails harmlessly if it is already installed.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let otlp = opentelemetry_otlp::SpanExporter::builder()
+        .with_http()
+        .build();
+    // The library's error may quote the endpoint.
+    let otlp = otlp.map_err(|_| {
+        "the exporter cannot be built: check the OTEL_EXPORTER_OTLP_* variables, and install CA certificates"
+    })?;
+    let service = SdkProvidedResourceDetector
+        .detect()
+        .get(&Key::new("service.name"))
+        .filter(|name| !name.as_str().starts_with("unknown_service"))
+        .unwrap_or_else(|| "nuncio".into());
+    Ok(SdkTracerProvider::builder()
+        .with_resource(Resource::builder().with_service_name(service).build())
+        .with_batch_exporter(LoggingExporter {
+            otlp,
+            log_throttle: LogThrottle::default(),
+        })
+        .build())
+}
+
+/// Logs failed exports, which the SDK would discard.
+#[derive(Debug)]
+struct LoggingExporter {
+    otlp: opentelemetry_otlp::SpanExporter,
+    log_throttle: LogThrottle<60>,
+}
+
+impl SpanExporter for LoggingExporter {
+    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+        let count = batch.len() as u64;
+        // The error has at most a status code, and neither the URL nor the response.
+        if let Err(error) = self.otlp.export(batch).await
+            && let Some(spans) = self.log_throttle.record((), count, Instant::now())
+        {
+            tracing::warn!(%error, spans, "cannot export traces: check the collector and the OTEL_EXPORTER_OTLP_* variables");
+        }
+        Ok(())
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.otlp.set_resource(resource);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn traces_need_an_http_endpoint_and_can_be_turned_off() {
+        for (variables, expected) in [
+            ("", Ok(false)),
+            ("*ENDPOINT=", Ok(false)),
+            ("*PROTOCOL=grpc OTEL_TRACES_EXPORTER=otlp", Ok(false)),
+            ("*ENDPOINT=http://c:4318", Ok(true)),
+            ("*TRACES_ENDPOINT=https://c/v1/traces", Ok(true)),
+            ("*ENDPOINT=http://c OTEL_SDK_DISABLED=TRUE", Ok(false)),
+            ("*ENDPOINT=http://c OTEL_SDK_DISABLED=false", Ok(true)),
+            ("*ENDPOINT=http://c OTEL_TRACES_EXPORTER=none", Ok(false)),
+            ("*ENDPOINT=http://c OTEL_TRACES_EXPORTER=a,otlp", Ok(true)),
+            ("*ENDPOINT=user:hush@c:4318", Err("*ENDPOINT")),
+            ("*ENDPOINT=http://c *PROTOCOL=grpc", Err("*PROTOCOL")),
+            (
+                "*ENDPOINT=http://c *PROTOCOL=grpc *TRACES_PROTOCOL=http/protobuf",
+                Ok(true),
+            ),
+        ] {
+            let expand = |text: &str| text.replace('*', "OTEL_EXPORTER_OTLP_");
+            let variables = expand(variables);
+            let result = is_enabled(|name| {
+                let mut pairs = variables.split(' ').filter_map(|it| it.split_once('='));
+                Some(pairs.find(|(key, _)| *key == name)?.1.to_owned())
+            });
+            assert!(!format!("{result:?}").contains("hush"), "{result:?}");
+            let named = result.map_err(|error| error.split(' ').next().unwrap().to_owned());
+            assert_eq!(named, expected.map_err(expand), "{variables}");
+        }
+    }
+}
