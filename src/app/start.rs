@@ -150,7 +150,9 @@ impl RunningProcess {
         let is_worker = roles.contains(&Role::Worker);
         let shared = listeners.shared.into_routes();
         if let Some(socket) = listeners.shared_socket {
-            self.spawn_background(socket.serve(shared.clone(), self.background_stop.clone()));
+            self.spawn_background(
+                HttpListener::Own(socket).serve(shared.clone(), self.background_stop.clone()),
+            );
         }
         self.start_probes(listeners.probes, shared, roles);
         self.start_secret_reload();
@@ -263,7 +265,9 @@ impl RunningProcess {
         } else {
             probes::routes(self.health.clone(), self.metrics.clone())
         };
-        self.spawn_background(listener.serve(routes, self.background_stop.clone()));
+        self.spawn_background(
+            HttpListener::Own(listener).serve(routes, self.background_stop.clone()),
+        );
         tracing::info!(%address, ?roles, "started");
     }
 

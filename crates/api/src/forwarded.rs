@@ -36,6 +36,7 @@ impl ForwardedRequests {
     }
 
     /// Returns the time until the next call.
+    #[nuncio_runtime::boxed]
     pub async fn report(&self, ledger: &Ledger) -> Duration {
         if self.is_unreported.swap(false, Relaxed)
             && ledger.record_forwarded_request().await.is_err()

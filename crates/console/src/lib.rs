@@ -140,6 +140,7 @@ impl Console {
     }
 
     /// Serves until `stop`, then completes the requests in flight.
+    #[nuncio_runtime::boxed]
     pub async fn serve(
         self,
         listener: ListeningSocket,

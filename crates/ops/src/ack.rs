@@ -22,6 +22,7 @@ pub struct AckRequest<'a> {
 
 impl AckRequest<'_> {
     /// Acknowledges the current findings that match. The result is empty if there are none.
+    #[nuncio_runtime::boxed]
     pub async fn apply(
         &self,
         ledger: &Ledger,
@@ -84,6 +85,7 @@ impl AckRequest<'_> {
 }
 
 /// Stops showing the resend of an incident that is over. Returns whether it was shown.
+#[nuncio_runtime::boxed]
 pub async fn acknowledge_incident(
     ledger: &Ledger,
     names: &ConfiguredNames,

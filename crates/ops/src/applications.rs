@@ -37,12 +37,14 @@ struct StatusResponse<'a> {
 }
 
 /// The row of a notification.
+#[nuncio_runtime::boxed]
 pub async fn row(ledger: &Ledger, id: Uuid) -> Result<Option<Row>, LedgerError> {
     Ok(ledger.rows_by_id(vec![id]).await?.pop())
 }
 
 /// The status and history of a notification as `nuncio explain` reports them, without its content. `others` are
 /// the other copies of its message: all but the id and the key is then that of their `representative`.
+#[nuncio_runtime::boxed]
 pub async fn status(
     ledger: &Ledger,
     message_id: Uuid,
@@ -115,6 +117,7 @@ async fn lowest_ranked_copy(ledger: &Ledger, message_id: Uuid) -> Result<Option<
 
 /// Stops the recipients that an SMTP relay may still bring for the message with these rows, by a cancelled row under the
 /// message's id.
+#[nuncio_runtime::boxed]
 pub async fn cancel_later_copies(
     ledger: &Ledger,
     message_id: Uuid,
@@ -146,6 +149,7 @@ pub async fn may_lack_copies(
 
 /// Cancels a notification as `nuncio cancel` does: one in doubt ends as `unconfirmed`, a request in flight is its last,
 /// and one that has ended cannot be resent. Any gap must have been recorded.
+#[nuncio_runtime::boxed]
 pub async fn cancel(ledger: &Ledger, row: Row, by: &str, reason: &str) -> Result<(), OpsError> {
     let request = ResolveRequest {
         decision: Decision::Cancel,

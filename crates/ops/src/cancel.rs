@@ -34,6 +34,7 @@ pub struct QuarantinedMatches {
 
 impl QuarantinedMatches {
     /// `filter.keys` takes the place of its ids. `channels` are needed to read events and national numbers.
+    #[nuncio_runtime::boxed]
     pub async fn find(
         ledger: &Ledger,
         names: &ConfiguredNames,
@@ -108,6 +109,7 @@ pub struct OtherCopies {
 }
 
 impl OtherCopies {
+    #[nuncio_runtime::boxed]
     pub async fn find(ledger: &Ledger, copy: &Row) -> Result<Option<Self>, OpsError> {
         let (Some(key), Some(message)) = (&copy.message_key, ledger.message_of(copy.id).await?)
         else {

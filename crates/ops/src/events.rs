@@ -45,6 +45,7 @@ pub struct DestinationBacklog {
 }
 
 /// The backlog of each destination that has one.
+#[nuncio_runtime::boxed]
 pub async fn backlog(
     ledger: &Ledger,
     only: Option<Destination>,
@@ -61,6 +62,7 @@ pub async fn backlog(
 }
 
 /// Selects up to `limit` failed events, oldest first. An unknown channel or type is an error.
+#[nuncio_runtime::boxed]
 pub async fn plan(
     ledger: &Ledger,
     configured: &ConfiguredNames,
@@ -116,6 +118,7 @@ pub async fn apply(
 
 /// Deletes events older than `age` whose destination is not `configured` and has no sender. They would otherwise keep
 /// their notifications from being pruned.
+#[nuncio_runtime::boxed]
 pub async fn expire_unconfigured(
     ledger: &Ledger,
     configured: &[Destination],

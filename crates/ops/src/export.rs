@@ -73,7 +73,11 @@ pub struct Export {
 
 impl Export {
     /// With full recipients, fails unless the audit entry can be written.
-    pub async fn start(ledger: &Ledger, request: ExportRequest<'_>) -> Result<Self, OpsError> {
+    #[nuncio_runtime::boxed]
+    pub async fn start<'a>(
+        ledger: &'a Ledger,
+        request: ExportRequest<'a>,
+    ) -> Result<Self, OpsError> {
         let mut filter = request.filter;
         // A relative range must not move between pages.
         let now = ledger.now().await?;
@@ -123,6 +127,7 @@ impl Export {
     }
 
     /// The next part of the file, which may be empty. Full recipients are counted in the audit entry before that.
+    #[nuncio_runtime::boxed]
     pub async fn next_chunk(&mut self) -> Result<Option<Vec<u8>>, OpsError> {
         let Some(filter) = self.filters.pop() else {
             let workbook = self.workbook.take();

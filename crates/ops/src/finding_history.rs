@@ -54,6 +54,7 @@ pub struct AffectedList {
     href: String,
 }
 
+#[nuncio_runtime::boxed]
 pub async fn read(
     ledger: &Ledger,
     since: DateTime<Utc>,
@@ -114,6 +115,7 @@ pub async fn read(
 }
 
 /// One incident, with all its findings and the counts of its messages.
+#[nuncio_runtime::boxed]
 pub async fn read_incident(
     ledger: &Ledger,
     names: &ConfiguredNames,

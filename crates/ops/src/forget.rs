@@ -65,7 +65,11 @@ pub struct ErasureCounts {
     pub copies_left: u64,
 }
 
-pub async fn plan(ledger: &Ledger, request: ErasureRequest<'_>) -> Result<ErasurePlan, OpsError> {
+#[nuncio_runtime::boxed]
+pub async fn plan<'a>(
+    ledger: &'a Ledger,
+    request: ErasureRequest<'a>,
+) -> Result<ErasurePlan, OpsError> {
     let to = request.recipient;
     if is_named_in(to, &[request.reason, request.by]) {
         return Err(OpsError::Usage(

@@ -31,6 +31,7 @@ pub struct KeyMatches {
 }
 
 /// Finds the notifications whose keys or send keys are in a file.
+#[nuncio_runtime::boxed]
 pub async fn find_ids(
     name: &str,
     file: KeyFile,

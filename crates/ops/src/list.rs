@@ -213,6 +213,7 @@ pub fn apply_default_range(filter: &mut Filter) -> bool {
 }
 
 /// The orphans that belong on this filter's list because their channel is not configured.
+#[nuncio_runtime::boxed]
 pub async fn orphans(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -227,6 +228,7 @@ pub async fn orphans(
 }
 
 /// A page of the list: up to `limit` matching rows, including those that wait on the missing channels of `orphans`.
+#[nuncio_runtime::boxed]
 pub async fn rows(
     ledger: &Ledger,
     filter: &Filter,

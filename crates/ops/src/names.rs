@@ -9,6 +9,7 @@ use nuncio_ledger::query::filter::Filter;
 use nuncio_toml::values::unknown_name;
 
 /// Checks that the channel and provider exist in the configuration or in the ledger. Only needed for an empty result.
+#[nuncio_runtime::boxed]
 pub async fn require_exist(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -33,6 +34,7 @@ pub async fn require_exist(
 }
 
 /// The same check for the queue and reasons of a quarantine filter.
+#[nuncio_runtime::boxed]
 pub async fn require_exist_in_quarantine(
     ledger: &Ledger,
     names: &ConfiguredNames,

@@ -160,6 +160,7 @@ impl Overdue {
     }
 
     /// `Overdue::read` for a caller that has the balances already.
+    #[nuncio_runtime::boxed]
     pub async fn read_with(
         ledger: &Ledger,
         status: &StatusSnapshot,
@@ -208,6 +209,7 @@ impl Overdue {
     }
 
     /// Up to `limit` of them, to follow `listed` on a page. One that has ended since it was read keeps its position.
+    #[nuncio_runtime::boxed]
     pub async fn rows(
         &self,
         ledger: &Ledger,

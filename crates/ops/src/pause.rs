@@ -21,6 +21,7 @@ pub struct PausePlan<'a> {
 
 impl<'a> PausePlan<'a> {
     /// Checks that the target exists and that the end is in the future.
+    #[nuncio_runtime::boxed]
     pub async fn new(
         ledger: &Ledger,
         names: &ConfiguredNames,
@@ -43,17 +44,20 @@ impl<'a> PausePlan<'a> {
         })
     }
 
+    #[nuncio_runtime::boxed]
     pub async fn apply(&self, ledger: &Ledger, by: &str, reason: &str) -> Result<(), LedgerError> {
         (ledger.pause(self.part, self.name, self.until, by, reason)).await
     }
 
     /// Whether the target is served by a worker of the first release, which ignores pauses.
+    #[nuncio_runtime::boxed]
     pub async fn has_old_workers(&self, ledger: &Ledger) -> Result<bool, LedgerError> {
         ledger.has_old_workers(self.part, self.name).await
     }
 }
 
 /// Fails with a usage error if neither the configuration nor the ledger has this channel or provider.
+#[nuncio_runtime::boxed]
 pub async fn check_exists(
     ledger: &Ledger,
     names: &ConfiguredNames,

@@ -51,6 +51,7 @@ impl ProviderTest {
 }
 
 /// Stops avoiding a provider, and asks the workers to probe it. Gives up if none has started within `start_timeout`.
+#[nuncio_runtime::boxed]
 pub async fn test(
     ledger: &Ledger,
     names: &ConfiguredNames,

@@ -59,6 +59,7 @@ fn by_phase_name<S: Serializer>(counts: &BTreeMap<Phase, u64>, to: S) -> Result<
 ///
 /// # Errors
 /// When the database fails. Earlier deletions stay committed.
+#[nuncio_runtime::boxed]
 pub async fn run(
     ledger: &Ledger,
     retention: Retention,
@@ -121,6 +122,7 @@ pub async fn run(
 ///
 /// # Errors
 /// See [`run`].
+#[nuncio_runtime::boxed]
 pub async fn run_if_due(
     ledger: &Ledger,
     keep: Duration,

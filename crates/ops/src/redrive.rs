@@ -89,6 +89,7 @@ pub async fn apply<'a>(
 }
 
 /// Records a redrive that moved something. Separate from [`apply`], which also works while the ledger is unreachable.
+#[nuncio_runtime::boxed]
 pub async fn audit(
     ledger: &Ledger,
     report: &RedriveReport<'_>,

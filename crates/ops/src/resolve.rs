@@ -79,6 +79,7 @@ impl ResolveOutcome {
 }
 
 /// The transition that the request would make, and the warnings about it.
+#[nuncio_runtime::boxed]
 pub async fn plan(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -125,6 +126,7 @@ pub async fn plan(
 }
 
 /// Describes what [`apply`] would do. The outcome has the current phase.
+#[nuncio_runtime::boxed]
 pub async fn preview(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -140,6 +142,7 @@ pub async fn preview(
 }
 
 /// Applies the request, unless the notification has changed since `row` was read.
+#[nuncio_runtime::boxed]
 pub async fn apply(
     ledger: &Ledger,
     names: &ConfiguredNames,

@@ -19,6 +19,7 @@ pub struct GapPlan {
 }
 
 /// The gap that the operator gives or the heartbeats show; `None` if there is neither.
+#[nuncio_runtime::boxed]
 pub async fn plan_gap(
     ledger: &Ledger,
     since: Option<Moment>,
@@ -64,6 +65,7 @@ pub struct GapReleasePlan {
 }
 
 /// Plans to release the gaps noticed since `since`, or else the last one.
+#[nuncio_runtime::boxed]
 pub async fn plan_release(
     ledger: &Ledger,
     since: Option<Moment>,
@@ -96,6 +98,7 @@ pub async fn plan_release(
 }
 
 /// Refuses a ledger whose restore is not fully recorded: its rows may say "not sent" about messages that were.
+#[nuncio_runtime::boxed]
 pub async fn require_recorded(ledger: &Ledger) -> Result<(), OpsError> {
     let problem = match ledger.inspect_heartbeats().await?.finding {
         RestoreCheck::Same | RestoreCheck::New if ledger.open_gaps().await?.is_empty() => {

@@ -34,6 +34,7 @@ pub struct StoppedMessages<'a> {
 
 impl<'a> StoppedMessages<'a> {
     /// Counts them in the groups of the `report`, which is the result of the `query`.
+    #[nuncio_runtime::boxed]
     pub async fn add_to_report(
         ledger: &'a Ledger,
         names: &'a ConfiguredNames,
@@ -99,6 +100,7 @@ impl<'a> StoppedMessages<'a> {
     }
 
     /// Counts them in the `points` of a chart. The `query` is the report's, without its groups.
+    #[nuncio_runtime::boxed]
     pub async fn add_to_points(
         &self,
         query: &StatsQuery,

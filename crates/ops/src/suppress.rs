@@ -75,6 +75,7 @@ impl<'a> ListUpdate<'a> {
     }
 
     /// Creates the schema if necessary, so that opt-outs can be imported before the first worker starts.
+    #[nuncio_runtime::boxed(?Send)]
     pub async fn ensure_schema(&mut self) -> Result<(), LedgerError> {
         match self.ledger.has_suppression_list().await? {
             true => {}
@@ -85,6 +86,7 @@ impl<'a> ListUpdate<'a> {
     }
 
     /// Applies the request to typed addresses.
+    #[nuncio_runtime::boxed]
     pub async fn addresses(&mut self, addresses: &[String]) -> Result<(), OpsError> {
         let mut batch = AddressBatch::new();
         for (number, text) in (1..).zip(addresses) {
@@ -178,6 +180,7 @@ pub struct SuppressionStatus {
 }
 
 /// Looks up an address in any spelling.
+#[nuncio_runtime::boxed]
 pub async fn status(
     ledger: &Ledger,
     to: &str,

@@ -22,7 +22,12 @@ pub struct Unsearched {
 
 impl Unsearched {
     /// Asks the broker about the channels that can send to a recipient.
-    pub async fn fetch(names: &ConfiguredNames, config: BrokerConfigLoader<'_>, to: &str) -> Self {
+    #[nuncio_runtime::boxed(?Send)]
+    pub async fn fetch<'a>(
+        names: &'a ConfiguredNames,
+        config: BrokerConfigLoader<'a>,
+        to: &str,
+    ) -> Self {
         let channels = channels_for(names, to);
         if channels.is_empty() {
             return Self::default();

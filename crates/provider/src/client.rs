@@ -203,6 +203,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::send`].
+    #[nuncio_runtime::boxed]
     pub async fn exchange(
         &self,
         request: Request,
@@ -249,6 +250,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::send`].
+    #[nuncio_runtime::boxed]
     pub async fn status(&self, request: Request, limit: Duration) -> Result<u16, RequestFailure> {
         let response = self.execute(request, limit).await?;
         let status = response.status().as_u16();

@@ -115,6 +115,7 @@ impl Provider {
     }
 
     /// Makes the request of the credentials test, only to learn whether the provider responds. One without a test is up.
+    #[nuncio_runtime::boxed]
     pub async fn test_api(&self, client: &Client) -> ApiResponse {
         if !self.has_api_test() {
             return ApiResponse::Up;
@@ -146,6 +147,7 @@ impl Provider {
     }
 
     /// Tests the current credentials, the account's status, and whether an SMTP relay accepts `senders`.
+    #[nuncio_runtime::boxed]
     pub async fn test_credentials(&self, senders: &[&str], client: &Client) -> CredentialsTest {
         let (adapter, limit) = (self.current_adapter(), self.test_timeout());
         if let Some(transport) = adapter.transport() {

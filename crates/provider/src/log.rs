@@ -284,6 +284,7 @@ impl<'a> LogReader<'a> {
 ///
 /// # Errors
 /// As [`read_records`].
+#[nuncio_runtime::boxed]
 pub async fn look_up(
     client: &Client,
     provider: &Provider,

@@ -207,12 +207,14 @@ impl Resolver {
     }
 
     /// The rows that are due for a check, by provider.
+    #[nuncio_runtime::boxed]
     pub async fn backlog(&self) -> Result<Vec<Backlog>, LedgerError> {
         let channels: Vec<String> = self.channels.keys().map(ToString::to_string).collect();
         self.ledger.backlog(&channels).await
     }
 
     /// Reports what a pass would do. Makes real lookups, but no replays and no writes.
+    #[nuncio_runtime::boxed(?Send)]
     pub async fn dry_pass(&self) -> Result<ResolverReport, LedgerError> {
         let backlog = self.backlog().await?;
         let lease = Lease {
@@ -270,6 +272,7 @@ impl Resolver {
     }
 
     /// Rows that no pass checks, because their channel or provider is not configured.
+    #[nuncio_runtime::boxed]
     pub async fn orphans(&self) -> Result<Vec<Orphans>, LedgerError> {
         self.ledger.orphans(&self.names, &Filter::default()).await
     }

@@ -38,6 +38,7 @@ impl Resolver {
     /// Leases expire during an outage. A resolver that reconnected first would take over rows whose outcome a worker
     /// knows: at-least-once would resend them, at-most-once would park them. An outage that failed no pass was shorter
     /// than the interval between passes, and does not matter.
+    #[nuncio_runtime::boxed]
     pub async fn wait_for_recovery(&self, stop: &CancellationToken) {
         let recovered = async {
             while !matches!(self.ledger.writable().await, Ok(true)) {
@@ -89,6 +90,7 @@ impl Scheduler {
     ///
     /// # Errors
     /// When the database is unreachable. All queues have then stopped.
+    #[nuncio_runtime::boxed]
     pub async fn pass(&mut self, every: Duration) -> Result<ResolverReport, LedgerError> {
         let result = async {
             let started = Instant::now();
@@ -144,6 +146,7 @@ impl Scheduler {
     }
 
     /// Waits until the next pass is due. On shutdown, finishes the checks in progress and returns `false`.
+    #[nuncio_runtime::boxed]
     pub async fn wait(&mut self) -> bool {
         self.shutdown
             .run_until_cancelled(sleep_until(self.next_pass))
@@ -159,6 +162,7 @@ impl Scheduler {
     ///
     /// # Errors
     /// When the database is unreachable. What was decided until then is written.
+    #[nuncio_runtime::boxed]
     pub async fn run_once(&mut self) -> Result<ResolverReport, LedgerError> {
         let result = async {
             if self.scan().await? > 0 {

@@ -222,6 +222,7 @@ fn rate(text: &str) -> Result<f64, String> {
 /// # Errors
 ///
 /// The address cannot be bound.
+#[nuncio_runtime::boxed]
 pub async fn run(args: SandboxArgs, shutdown: CancellationToken) -> io::Result<()> {
     let listener = TcpListener::bind(args.listen).await?;
     let address = listener.local_addr()?;

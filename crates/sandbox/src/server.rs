@@ -41,6 +41,7 @@ const MAX_BODY_BYTES: usize = 128 << 20;
 /// # Errors
 ///
 /// [`io::ErrorKind::InvalidInput`] if the fault plan in the settings is invalid.
+#[nuncio_runtime::boxed]
 pub async fn serve(
     listener: TcpListener,
     settings: Settings,

@@ -57,6 +57,7 @@ pub struct SmtpServer {
 
 impl SmtpServer {
     /// Serves until `stop`. Open sessions then get a moment to finish their email and quit.
+    #[nuncio_runtime::boxed]
     pub async fn serve(self: Arc<Self>, socket: ListeningSocket, implicit_tls: bool) {
         // Prometheus sees no increase in a series that starts at its first event.
         for code in [451, 535, 552, 554] {

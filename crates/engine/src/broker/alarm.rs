@@ -19,6 +19,7 @@ pub(super) const UNKNOWN_ALARM: &str = "low on memory or disk space";
 ///
 /// # Errors
 /// A refusal also proves that there is no alarm: the broker blocks before it checks the exchange and the permission.
+#[nuncio_runtime::boxed]
 pub async fn probe(connection: &Connection, exchange: &str) -> Result<Option<String>, BrokerError> {
     with_timeout(async {
         let amqp = connection.create_channel().await?;
@@ -87,6 +88,7 @@ impl AlarmProbe {
     }
 
     /// The current alarm, if any.
+    #[nuncio_runtime::boxed]
     pub async fn poll(&mut self, broker: &Broker) -> Result<Option<String>, BrokerError> {
         let connection = match self.connection.take() {
             Some(connection) if connection.status().connected() => connection,

@@ -105,6 +105,7 @@ pub(crate) fn is_unreadable(error: &lapin::Error) -> bool {
 ///
 /// The hosts are tried in random order, which spreads connections over them. The next one is tried when an attempt
 /// fails or is slow, and the first to succeed is used.
+#[nuncio_runtime::boxed]
 pub async fn connect(broker: &Broker, name: &str) -> Result<Connection, BrokerError> {
     let (host, connection) = connect_to_any(broker, name).await?;
     if broker.urls.len() > 1 {

@@ -57,6 +57,7 @@ pub struct QueueConsumer {
 
 impl QueueConsumer {
     /// Consumes and reconnects until `stop`.
+    #[nuncio_runtime::boxed]
     pub async fn run(self, stop: CancellationToken) {
         let name = &self.lane.channel.name;
         self.initialize_metrics();

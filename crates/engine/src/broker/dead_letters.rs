@@ -95,6 +95,7 @@ pub struct RedriveResult {
 }
 
 /// The depth of a channel's dead-letter queue. Reads no message, since that would count towards its delivery limit.
+#[nuncio_runtime::boxed]
 pub async fn dead_letter_depth(broker: &Broker, channel: &Channel) -> Result<u64, RedriveError> {
     let connection = connect(broker, "nuncio redrive").await?;
     let count = depth(&connection.create_channel().await?, channel).await?;

@@ -13,6 +13,7 @@ use crate::worker::lane::{Lane, Route};
 use nuncio_runtime::periodic::repeat;
 
 /// Reports each channel's state and advances its [watermark](crate::worker::watermark), until `stop`.
+#[nuncio_runtime::boxed]
 pub async fn track_channels(
     channels: Vec<(Arc<Lane>, Arc<ConsumerState>)>,
     stop: CancellationToken,

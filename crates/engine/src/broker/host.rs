@@ -49,6 +49,7 @@ impl BrokerHost {
     }
 
     /// Connects, with a timeout. Cancelling it leaves no socket or thread behind.
+    #[nuncio_runtime::boxed]
     pub async fn connect(&self, name: &str) -> Result<Connection, BrokerError> {
         let Some(file) = &self.url_file else {
             return self.open(self.uri.clone(), name).await;

@@ -168,6 +168,7 @@ impl QueueInspection<'_> {
     ///
     /// # Errors
     /// When the broker was lost: some of them are then in the queue again.
+    #[nuncio_runtime::boxed]
     pub async fn ack(&mut self, tags: &[u64]) -> Result<(), RedriveError> {
         for tag in tags {
             let one = BasicAckOptions { multiple: false };

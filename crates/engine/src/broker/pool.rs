@@ -17,6 +17,7 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Closes a connection, ignoring errors. A blocked connection is skipped, since the broker would not read the close
 /// frame.
+#[nuncio_runtime::boxed]
 pub async fn close_connection(connection: &Connection) {
     if !connection.status().blocked() {
         let closed = connection.close(200, "done".into());
@@ -25,6 +26,7 @@ pub async fn close_connection(connection: &Connection) {
 }
 
 /// Releases a shared connection. The last user closes it.
+#[nuncio_runtime::boxed]
 pub async fn release(connection: Arc<Connection>) {
     if let Some(connection) = Arc::into_inner(connection) {
         close_connection(&connection).await;
@@ -51,6 +53,7 @@ impl ConnectionPool {
     }
 
     /// Returns the connection for the channel at `index`, and opens it if necessary.
+    #[nuncio_runtime::boxed]
     pub async fn get(&self, index: usize, channel: &str) -> Result<Arc<Connection>, BrokerError> {
         let mut slot = self.slots[index % self.slots.len()].lock().await;
         let connected = |connection: &Arc<Connection>| connection.status().connected();

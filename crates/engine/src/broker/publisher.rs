@@ -61,6 +61,7 @@ impl Publisher {
 
     /// Opens an AMQP channel and watches the connection: RabbitMQ reports blocking to the connection, not to a pending
     /// confirm.
+    #[nuncio_runtime::boxed]
     pub async fn on_connection(connection: &Connection, exchange: &str) -> lapin::Result<Self> {
         let publisher = Self::new(connection.create_channel().await?, exchange).await?;
         Ok(Self {
@@ -70,6 +71,7 @@ impl Publisher {
     }
 
     /// Publishes one JSON message to a channel's queue and waits for the confirm.
+    #[nuncio_runtime::boxed]
     pub async fn publish(
         &self,
         channel: &str,
@@ -85,6 +87,7 @@ impl Publisher {
     }
 
     /// Like [`Publisher::publish`], with custom properties. The message is always persistent.
+    #[nuncio_runtime::boxed]
     pub async fn publish_with(
         &self,
         channel: &str,

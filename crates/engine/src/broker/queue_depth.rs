@@ -28,6 +28,7 @@ impl QueueDepth {
     }
 
     /// `None` if the queue is missing, or its node is down.
+    #[nuncio_runtime::boxed]
     pub async fn measure(
         client: &mut TopologyClient<'_>,
         channel: &Arc<str>,

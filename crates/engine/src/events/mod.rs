@@ -88,6 +88,7 @@ impl EventDispatcher {
     }
 
     /// Installs the triggers if that is possible without waiting. Otherwise [`EventDispatcher::run`] retries.
+    #[nuncio_runtime::boxed]
     pub async fn enable(&self) {
         if let Err(error) = self.subscribe().await {
             tracing::warn!(%error, "events about recipients and the quarantine are not recorded yet");
@@ -103,6 +104,7 @@ impl EventDispatcher {
     }
 
     /// Sends until `stop`. Without `[events]`, only reports events that the ledger still records.
+    #[nuncio_runtime::boxed]
     pub async fn run(self, stop: CancellationToken) {
         let publishing = async {
             if let Some(settings) = &self.settings

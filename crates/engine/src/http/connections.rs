@@ -201,6 +201,7 @@ impl Connections {
     }
 
     /// Completes when a connection that waits for its client must be closed: after `limit`, or to make room.
+    #[nuncio_runtime::boxed]
     pub async fn expire_after(&self, limit: Duration) {
         let eviction = async {
             sleep(self.grace).await;

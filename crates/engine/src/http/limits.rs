@@ -44,6 +44,7 @@ impl BodyReader {
     }
 
     /// Reads one chunk and returns the length so far, or `None` at the end.
+    #[nuncio_runtime::boxed]
     pub async fn read_chunk(&mut self) -> Result<Option<usize>, BodyError> {
         let Some(frame) = self.body.frame().await else {
             return Ok(None);

@@ -45,6 +45,7 @@ impl HttpListener {
     }
 
     /// Serves until `stop`. Requests in flight are completed, and the last of them drops the routes.
+    #[nuncio_runtime::boxed]
     pub async fn serve(self, routes: Router, stop: CancellationToken) -> io::Result<()> {
         match self {
             Self::Own(socket) => socket.serve(routes, stop).await,

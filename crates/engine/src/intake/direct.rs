@@ -69,11 +69,13 @@ impl DirectIntake {
     }
 
     /// Call before a run of submissions: it detects a restore, and reports the errors that a write would only retry.
+    #[nuncio_runtime::boxed]
     pub async fn prepare(&self) -> Result<(), LedgerError> {
         self.ingester.ledger.beat().await
     }
 
     /// Stores a message, or returns why it is rejected.
+    #[nuncio_runtime::boxed]
     pub async fn submit(
         &self,
         channel: &str,
@@ -86,6 +88,7 @@ impl DirectIntake {
     }
 
     /// Stores a message like a delivery from a queue: if it is rejected, it is quarantined.
+    #[nuncio_runtime::boxed]
     pub async fn deliver(
         &self,
         channel: &str,

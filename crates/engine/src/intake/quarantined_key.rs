@@ -12,6 +12,7 @@ use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_rules::Rules;
 
 /// Links stored messages of a channel to their keys, where those are known. Idempotent.
+#[nuncio_runtime::boxed]
 pub async fn link(
     ledger: &Ledger,
     channel: &Channel,

@@ -118,6 +118,7 @@ impl RefusalLog {
     }
 
     /// Flushes periodically, and once more after `stop`.
+    #[nuncio_runtime::boxed]
     pub async fn keep_flushing(self: Arc<Self>, ledger: Ledger, stop: CancellationToken) {
         let (mut unsaved, mut is_running) = (RefusalCounts::new(), true);
         while is_running {

@@ -112,6 +112,7 @@ impl Submissions {
 
     /// Returns each message's result, in order. Call it in its own task: submitted messages are claimed and sent even
     /// if the caller goes away.
+    #[nuncio_runtime::boxed]
     pub async fn submit(
         &self,
         messages: Vec<RawMessage>,
@@ -120,6 +121,7 @@ impl Submissions {
     }
 
     /// Like [`Self::submit`]. With the start of the caller's timeout, nothing is inserted after its end.
+    #[nuncio_runtime::boxed]
     pub async fn submit_timed(
         &self,
         messages: Vec<RawMessage>,
@@ -151,6 +153,7 @@ impl Submissions {
 
 impl Claimer {
     /// Claims until stopped. Submissions still waiting then fail.
+    #[nuncio_runtime::boxed]
     pub async fn run(self, stop: CancellationToken) {
         while let Some(Ok(first)) = stop.run_until_cancelled(self.inbox.recv()).await {
             let mut count = first.messages.len();

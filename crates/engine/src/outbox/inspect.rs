@@ -49,6 +49,7 @@ impl Inspection {
 }
 
 /// Counts the waiting rows of these channels. Fails if the user may not see them all.
+#[nuncio_runtime::boxed]
 pub async fn count_waiting(config: &Outbox, channels: &[&str]) -> Result<u64, String> {
     let table = OutboxTable::new(config).map_err(|error| error.to_string())?;
     let found = table.inspect(channels).await;

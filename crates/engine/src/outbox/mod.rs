@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -51,6 +52,7 @@ pub struct OutboxRelay {
 }
 
 /// Checks that the outbox is installed and accessible, and returns any warning. Errors and warnings include the remedy.
+#[nuncio_runtime::boxed]
 pub async fn check_installed(config: &Outbox) -> Result<Option<String>, String> {
     let table = OutboxTable::new(config).map_err(|error| error.to_string())?;
     let checked = async {
@@ -87,16 +89,16 @@ impl OutboxRelay {
     }
 
     /// Relays until `stop`. Scheduled rows wait for the outbox's backlog from this call on, not from the first poll.
-    pub fn run(self, stop: CancellationToken) -> impl Future<Output = ()> {
+    pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let lanes = self.channels.values().map(|(lane, _)| lane.clone());
         let backlog = OutboxBacklog::new(lanes.collect());
-        async move {
+        Box::pin(async move {
             let channels: Vec<&str> = self.channels.keys().map(String::as_str).collect();
             tokio::select! {
                 () = self.poll(&channels, backlog, &stop) => self.monitor.leave().await,
                 never = self.monitor.run(&self.table, &channels) => match never {},
             }
-        }
+        })
     }
 
     async fn poll(&self, channels: &[&str], mut backlog: OutboxBacklog, stop: &CancellationToken) {

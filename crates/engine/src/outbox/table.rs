@@ -55,6 +55,7 @@ pub fn sql(schema: &str, max_bytes: usize) -> String {
 }
 
 /// Installs the outbox in its database. Idempotent.
+#[nuncio_runtime::boxed]
 pub async fn install(config: &Outbox, max_bytes: usize) -> Result<(), sqlx::Error> {
     let mut connection = PgConnection::connect(config.url.expose_secret()).await?;
     let statements = sqlx::raw_sql(AssertSqlSafe(sql(&config.schema, max_bytes)));

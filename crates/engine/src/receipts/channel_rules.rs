@@ -13,6 +13,7 @@ use nuncio_ledger::receipt::{IncomingReceipt, MessageRouting};
 
 impl ReceiptRecorder {
     /// Completes the receipts of these rows. It reads only the code, which logs and stored receipts have too.
+    #[nuncio_runtime::boxed]
     pub async fn apply_channel_rules<'b>(
         &self,
         batch: &'b [IncomingReceipt],

@@ -83,6 +83,7 @@ impl ReceiptService {
     }
 
     /// Serves until `stop`, then completes the requests in flight.
+    #[nuncio_runtime::boxed]
     pub async fn serve(
         self,
         listener: HttpListener,

@@ -94,11 +94,13 @@ impl ReceiptRecorder {
     ///
     /// # Errors
     /// On a database error, the batch may be partly written and the provider has to retry.
+    #[nuncio_runtime::boxed]
     pub async fn record(&self, batch: &[IncomingReceipt]) -> Result<Vec<bool>, LedgerError> {
         Ok(self.record_and_count(batch).await?.0)
     }
 
     /// Like [`Self::record`], and also returns the number of new suppressions.
+    #[nuncio_runtime::boxed]
     pub async fn record_and_count(
         &self,
         batch: &[IncomingReceipt],

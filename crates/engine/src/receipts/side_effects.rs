@@ -108,6 +108,7 @@ impl ReceiptRecorder {
 
     /// Applies STOP and START, and passes other texts to the application. The providers confirm keywords themselves.
     /// `at` is the time that the provider reports.
+    #[nuncio_runtime::boxed]
     pub async fn receive_text(
         &self,
         provider: &str,

@@ -35,6 +35,7 @@ pub struct Admission {
 impl Gate<'_> {
     /// Obtains the permits of the limiters, for which it waits until `deadline`, and of the circuit breaker. Either may
     /// take time, so the gate follows each. After any further wait, call [`Gate::pass`] again.
+    #[nuncio_runtime::boxed]
     pub async fn admit(
         &mut self,
         provider: &Provider,
@@ -140,6 +141,7 @@ impl Gate<'_> {
 
     /// Suppresses a recipient who has opted out or does not exist, according to the outcome. The settler does that for
     /// a row's own claims.
+    #[nuncio_runtime::boxed]
     pub async fn suppress_refused(
         &self,
         provider: &Provider,
@@ -163,6 +165,7 @@ impl Gate<'_> {
     }
 
     /// Refunds the charge of this gate, unless its request has sent a message or may have.
+    #[nuncio_runtime::boxed]
     pub async fn refund_unused_budget(&self) {
         let (channel, budget) = (&self.channel.name, self.channel.limits.budget);
         if let (Some(budget), BudgetState::Charged(charge)) = (budget, self.snapshot.budget) {

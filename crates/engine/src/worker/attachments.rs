@@ -92,6 +92,7 @@ impl AttachmentBudget {
     ///
     /// # Errors
     /// No request may be made then.
+    #[nuncio_runtime::boxed]
     pub async fn load(
         &self,
         ledger: &Ledger,

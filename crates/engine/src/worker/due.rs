@@ -62,6 +62,7 @@ struct DueBacklog {
 }
 
 /// Claims the due rows of a channel until shutdown.
+#[nuncio_runtime::boxed]
 pub async fn claim_due_rows(lane: Arc<Lane>, ledger: Ledger, stop: CancellationToken) {
     let mut unconfirmed = Vec::new();
     claim_until(&lane, &ledger, &stop, &mut unconfirmed).await;

@@ -84,6 +84,7 @@ pub struct Gate<'a> {
 
 impl Gate<'_> {
     /// Permits a request to start now. Call it again after every wait. Fails closed if the ledger is unreachable.
+    #[nuncio_runtime::boxed]
     pub async fn pass(&mut self) -> Result<(), Blocked> {
         self.check()?;
         for step in STEPS {
@@ -163,6 +164,7 @@ impl Gate<'_> {
     }
 
     /// Reads all facts, for a request whose lease has read none.
+    #[nuncio_runtime::boxed]
     pub async fn read_facts(&mut self) -> Result<(), LedgerError> {
         self.run(Step::ReadFacts).await
     }
@@ -173,6 +175,7 @@ impl Gate<'_> {
     }
 
     /// Reads whether `per_recipient` blocks it, and reserves nothing.
+    #[nuncio_runtime::boxed]
     pub async fn inspect_recipient_quota(&mut self) -> Result<(), LedgerError> {
         if let Some(quota) = self.channel.limits.per_recipient
             && self
@@ -186,6 +189,7 @@ impl Gate<'_> {
     }
 
     /// Reads the facts that a claim does not, and reserves nothing: for a row that may never come to a request.
+    #[nuncio_runtime::boxed]
     pub async fn inspect(&mut self) -> Result<(), LedgerError> {
         if self.lacks_facts() {
             self.run(Step::ReadFacts).await?;

@@ -31,6 +31,7 @@ pub struct Wakeups {
 }
 
 /// Polls until `stop`. `lanes` are those that this process sends for.
+#[nuncio_runtime::boxed]
 pub async fn keep_polling(
     breakers: Arc<Breakers>,
     lanes: Vec<Arc<Lane>>,

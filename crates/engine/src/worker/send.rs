@@ -15,6 +15,7 @@ use nuncio_ledger::claim::gate::Snapshot;
 use nuncio_telemetry::trace_of;
 
 /// Sends jobs until the channel closes. A fixed number of these tasks is cheaper than one task per message.
+#[nuncio_runtime::boxed]
 pub async fn send_jobs(lane: Arc<Lane>, stop: CancellationToken) {
     while let Ok(job) = lane.jobs.recv().await {
         send(&lane, job, &stop).await;

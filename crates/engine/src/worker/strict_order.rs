@@ -22,6 +22,7 @@ use nuncio_toml::values::format_duration;
 const MAX_STREAMS: u32 = 200;
 
 /// Releases each stream's notifications in order, until shutdown. Without strict ordering it releases all waiting rows.
+#[nuncio_runtime::boxed]
 pub async fn advance_streams(lane: Arc<Lane>, ledger: Ledger, stop: CancellationToken) {
     let gap_timeout = match lane.channel.ordering {
         Some(Ordering::Strict { gap_timeout }) => Some(gap_timeout),

@@ -46,6 +46,7 @@ pub fn in_use(channels: &[Arc<Channel>]) -> Vec<StoredTemplate> {
 }
 
 /// Periodically marks templates as in use, so that they are not pruned.
+#[nuncio_runtime::boxed]
 pub async fn keep_in_use(ledger: Ledger, templates: Vec<StoredTemplate>, stop: CancellationToken) {
     let state = (ledger, templates);
     let refreshing = repeat(
@@ -91,6 +92,7 @@ impl TemplateCache {
 
     /// Finds the request with this hash among the earlier templates. Templates loaded before `since` are reloaded,
     /// since another process may have added one.
+    #[nuncio_runtime::boxed]
     pub async fn request(
         &self,
         hash: &[u8],

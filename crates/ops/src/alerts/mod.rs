@@ -50,6 +50,7 @@ pub fn deployment_key(database_url: &str) -> String {
     hex::encode(&Sha256::digest(address.unwrap_or_default())[..8])
 }
 
+#[nuncio_runtime::boxed]
 pub async fn post_test(alerts: &AlertsConfig) -> Result<(), String> {
     let client = Client::new().map_err(|error| error.to_string())?;
     let test = Post::test();
@@ -60,6 +61,7 @@ pub async fn post_test(alerts: &AlertsConfig) -> Result<(), String> {
 }
 
 /// The error has neither the URL nor the response, which may quote it.
+#[nuncio_runtime::boxed]
 pub async fn send(client: &Client, alerts: &AlertsConfig, body: &Value) -> Result<(), String> {
     let request = Request::post(alerts.url.get(), "application/json", body.to_string());
     match client.status(request, POST_TIMEOUT).await {

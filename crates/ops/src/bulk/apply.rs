@@ -32,6 +32,7 @@ use nuncio_ledger::transition::resend::OperatorResend;
 pub(super) const PAGE_SIZE: u32 = 500;
 
 /// Stores a plan exactly as it was shown, and returns its id. No notification changes.
+#[nuncio_runtime::boxed]
 pub async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsError> {
     let items = (1..)
         .zip(plan.items())
@@ -70,6 +71,7 @@ pub async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsError> {
 /// Confirms a stored decision and changes each of its notifications that is still as it was shown. Completed items are
 /// not repeated, so this also resumes after an error. `progress` receives the processed and total counts. Returns the
 /// final state, or `None` for an unknown id.
+#[nuncio_runtime::boxed]
 pub async fn apply(
     ledger: &Ledger,
     names: &ConfiguredNames,

@@ -28,6 +28,7 @@ use nuncio_provider::guarantees::describe_evidence;
 pub const MAX_NOTIFICATIONS: u32 = 100_000;
 
 /// Fails if more than [`MAX_NOTIFICATIONS`] notifications match, or the file cannot be parsed.
+#[nuncio_runtime::boxed]
 pub async fn plan(
     ledger: &Ledger,
     names: &ConfiguredNames,

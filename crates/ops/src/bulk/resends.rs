@@ -56,6 +56,7 @@ impl BulkPlan {
     }
 
     /// Makes the search now, for a dry run that reports its result.
+    #[nuncio_runtime::boxed]
     pub async fn find_future_resends(&mut self, ledger: &Ledger) -> Result<(), OpsError> {
         if let Some(search) = self.resend_search.take() {
             let mut rows = search.run(ledger).await?;

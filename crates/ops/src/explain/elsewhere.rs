@@ -32,10 +32,11 @@ struct QueueJson<'a> {
 }
 
 impl Elsewhere {
-    pub async fn read(
-        ledger: &Ledger,
+    #[nuncio_runtime::boxed(?Send)]
+    pub async fn read<'a>(
+        ledger: &'a Ledger,
         names: &ConfiguredNames,
-        config: BrokerConfigLoader<'_>,
+        config: BrokerConfigLoader<'a>,
         key: &str,
         channels: &[&str],
     ) -> Result<Self, LedgerError> {

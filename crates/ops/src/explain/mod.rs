@@ -33,6 +33,7 @@ use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
 
 /// Finds a key or send key on one channel, or on all that are configured or have open notifications.
+#[nuncio_runtime::boxed]
 pub async fn rows(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -142,6 +143,7 @@ pub struct ExplanationJson<'a> {
 }
 
 impl Explanation {
+    #[nuncio_runtime::boxed]
     pub async fn read(
         ledger: &Ledger,
         names: &ConfiguredNames,

@@ -35,6 +35,7 @@ pub(crate) struct RequestJson<'a> {
 }
 
 impl RequestList {
+    #[nuncio_runtime::boxed]
     pub async fn read(ledger: &Ledger, row: &Row) -> Result<Self, LedgerError> {
         let requests = ledger.requests(&[row.id]).await?.remove(&row.id);
         Ok(Self::new(row, requests.unwrap_or_default()))

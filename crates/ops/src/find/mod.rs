@@ -149,6 +149,7 @@ impl Serialize for FoundNotification {
     }
 }
 
+#[nuncio_runtime::boxed]
 pub async fn find(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -269,6 +270,7 @@ impl RecipientReport {
     }
 
     /// Adds the summaries, and records in each history that the operator `by` has seen the content.
+    #[nuncio_runtime::boxed]
     pub async fn reveal(&mut self, ledger: &Ledger, by: &str) -> Result<(), LedgerError> {
         for one in &mut self.notifications {
             let is_readable = one.same_text.is_some()

@@ -9,6 +9,7 @@ use nuncio_ledger::{Ledger, LedgerError};
 
 /// The canonical recipient of a search that changes nothing. Without a `region`, a number that has no messages in the default
 /// region is tried in the channels' `regions`. The inner error and `option` are those of [`Regions::search`].
+#[nuncio_runtime::boxed]
 pub async fn identify_recipient(
     ledger: &Ledger,
     names: &ConfiguredNames,

@@ -59,6 +59,7 @@ struct EffectCount {
 
 impl IncidentCost {
     /// `None` for an incident that counts no messages.
+    #[nuncio_runtime::boxed]
     pub async fn read(
         ledger: &Ledger,
         names: &ConfiguredNames,

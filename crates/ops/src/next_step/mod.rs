@@ -138,6 +138,7 @@ pub(crate) fn posted_command(finding: &HealthFinding) -> Option<String> {
 
 /// An incident's step: the repair until it has recovered, then the resend, then what is still in doubt. `None` if it
 /// has ended and nothing is left to do. A caller that has evaluated the findings passes the `leading` one.
+#[nuncio_runtime::boxed]
 pub async fn of_incident(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -269,6 +270,7 @@ fn await_recovery() -> NextStep {
 }
 
 /// `None` unless the notification is parked, or in doubt and with the resolver.
+#[nuncio_runtime::boxed]
 pub async fn of_message(
     ledger: &Ledger,
     names: &ConfiguredNames,

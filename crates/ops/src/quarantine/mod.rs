@@ -108,6 +108,7 @@ impl QuarantinePlan {
         }
     }
 
+    #[nuncio_runtime::boxed]
     pub async fn by_id(ledger: &Ledger, ids: &[i64]) -> Result<Self, OpsError> {
         let rows = ledger.quarantined_by_id(ids).await?;
         let mut unknown = ids.to_vec();
@@ -198,6 +199,7 @@ impl<'a> From<&'a QuarantinedRow> for QuarantineSummary<'a> {
 }
 
 /// The history of a quarantined message, safe to print.
+#[nuncio_runtime::boxed]
 pub async fn history(ledger: &Ledger, id: i64) -> Result<Vec<QuarantineLine>, OpsError> {
     let mut lines = ledger.quarantine_history(id).await?;
     for line in &mut lines {

@@ -40,6 +40,7 @@ impl StatusSnapshot {
     }
 
     /// Finds out which messages need an operator. Only an evaluation that is recorded depends on this.
+    #[nuncio_runtime::boxed]
     pub async fn read_pending_decisions(&mut self, ledger: &Ledger, names: &ConfiguredNames) {
         if self.is_resolver_restarting() {
             return;

@@ -135,6 +135,7 @@ pub struct StatusSnapshot {
 
 impl StatusSnapshot {
     /// Reads `sections` in order. `filter` narrows the stuck groups, missing templates, orphans and the quarantine.
+    #[nuncio_runtime::boxed]
     pub async fn read(
         ledger: &Ledger,
         names: &ConfiguredNames,

@@ -37,6 +37,7 @@ pub(super) struct ChannelStop<'a> {
 }
 
 impl Outages {
+    #[nuncio_runtime::boxed]
     pub async fn read(ledger: &Ledger) -> Result<Self, LedgerError> {
         let stored = ledger.availability_snapshot().await?;
         let (mut unavailable, pauses) = (stored.unavailable, stored.pauses);

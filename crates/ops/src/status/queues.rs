@@ -103,9 +103,10 @@ impl QueueDepths {
 ///
 /// # Errors
 /// The reason, if the configuration is invalid or the broker is unreachable.
-pub async fn fetch(
-    config: BrokerConfigLoader<'_>,
-    channels: &[&str],
+#[nuncio_runtime::boxed(?Send)]
+pub async fn fetch<'a>(
+    config: BrokerConfigLoader<'a>,
+    channels: &'a [&str],
 ) -> Result<Vec<ChannelQueues>, String> {
     let config = config().map_err(|errors| errors.to_string())?;
     let mut selected = config.channels.clone();
@@ -124,6 +125,7 @@ pub async fn fetch(
 }
 
 /// Measures the queues of `channels` over an existing connection. `previous` is the last result for them, if any.
+#[nuncio_runtime::boxed]
 pub async fn measure(
     connection: &Connection,
     broker: &Broker,

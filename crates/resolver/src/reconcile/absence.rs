@@ -315,6 +315,7 @@ impl Reconciler {
     }
 
     /// Records what an operator's listing lacks, and returns those notifications. The operator decides everything else.
+    #[nuncio_runtime::boxed]
     pub async fn record_absent(
         &self,
         provider: &Provider,

@@ -34,6 +34,7 @@ pub(super) const WRITE_BATCH: usize = 500;
 pub(super) const CONTENT_BATCH: usize = 100;
 
 /// Those of these notifications that a header keeps out of the provider's listing.
+#[nuncio_runtime::boxed]
 pub async fn hidden_emails(
     ledger: &Ledger,
     provider: &Provider,

@@ -18,6 +18,7 @@ use nuncio_runtime::periodic::{repeat, schedule};
 
 impl Reconciler {
     /// Runs until `stop`. Of all processes, one at a time works on a provider.
+    #[nuncio_runtime::boxed]
     pub async fn run_continuously(
         self,
         provider: Provider,

@@ -30,6 +30,7 @@ impl ExportPages {
     ///
     /// # Errors
     /// The cause and its remedy, if the file is unreadable or ambiguous.
+    #[nuncio_runtime::boxed]
     pub async fn open(
         paths: Vec<PathBuf>,
         mut options: ProofOptions,

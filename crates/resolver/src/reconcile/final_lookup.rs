@@ -19,6 +19,7 @@ impl LogPager<'_> {
     /// `None` if each record that a lookup finds allows a retry, is another notification's or another application's, or has
     /// an id that the caller has `judged`. A listing may omit the provider's queue, and the provider may have rewritten the
     /// text or the sender, so neither must equal ours.
+    #[nuncio_runtime::boxed]
     pub async fn final_lookup(
         &self,
         ledger: &Ledger,

@@ -44,6 +44,7 @@ impl LogPager<'_> {
     ///
     /// # Errors
     /// Why the page cannot be read, without recipients or secrets.
+    #[nuncio_runtime::boxed]
     pub async fn page(&self, query: &PageQuery<'_>) -> Result<LogPage, String> {
         let adapter = self.provider.current_adapter();
         let listing = adapter.listing();

@@ -69,7 +69,8 @@ impl SenderQueues {
     }
 
     /// Asks the provider which of the unlisted controls are queued.
-    pub async fn fetch(&mut self, pager: LogPager<'_>) {
+    #[nuncio_runtime::boxed]
+    pub async fn fetch<'a>(&'a mut self, pager: LogPager<'a>) {
         let adapter = pager.provider.current_adapter();
         let Some(queue) = adapter.listing().and_then(|it| it.send_queue()) else {
             return;

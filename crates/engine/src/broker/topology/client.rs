@@ -43,6 +43,7 @@ impl<'c> TopologyClient<'c> {
     }
 
     /// A refusal names the object and the remedy.
+    #[nuncio_runtime::boxed]
     pub async fn declare(
         &mut self,
         object: &BrokerObject,
@@ -65,6 +66,7 @@ impl<'c> TopologyClient<'c> {
     }
 
     /// Whether the object exists. A queue whose node is down is an error.
+    #[nuncio_runtime::boxed]
     pub async fn exists(&mut self, object: &BrokerObject) -> Result<bool, BrokerError> {
         match self.declare(object, DeclareMode::Passive).await {
             Err(error) if error.is_missing() => Ok(false),
@@ -78,6 +80,7 @@ impl<'c> TopologyClient<'c> {
     }
 
     /// Checks that a queue can be consumed, without receiving a message.
+    #[nuncio_runtime::boxed]
     pub async fn test_consume(&mut self, queue: &str) -> Result<(), BrokerError> {
         let consumed = self.call(|amqp| async move {
             let arguments = with_invalid(FieldTable::default(), "x-priority");

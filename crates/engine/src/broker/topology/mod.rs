@@ -31,6 +31,7 @@ const MAX_CONCURRENT: usize = 16;
 pub const REFUSAL_TTL: Duration = Duration::from_secs(300);
 
 /// Declares a channel's exchanges, queues and bindings once, for a command.
+#[nuncio_runtime::boxed]
 pub async fn declare(
     connection: &Connection,
     broker: &Broker,
@@ -95,6 +96,7 @@ impl Topology {
 
     /// Declares everything, and returns each channel's result. It uses a connection of its own, since the broker may
     /// close it over an unavailable queue.
+    #[nuncio_runtime::boxed]
     pub async fn declare_all(
         &self,
         channels: &[Arc<Channel>],

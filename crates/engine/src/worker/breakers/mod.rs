@@ -285,6 +285,7 @@ impl Breakers {
     ///
     /// # Errors
     /// When the database is unreachable; the local state is unchanged.
+    #[nuncio_runtime::boxed]
     pub async fn poll(&self) -> Result<(), LedgerError> {
         self.poll_with(&[], &[]).await.map(drop)
     }
@@ -347,6 +348,7 @@ impl Breakers {
     }
 
     /// Retries the first poll until it succeeds: nothing may be claimed before. Returns `false` on shutdown.
+    #[nuncio_runtime::boxed]
     pub async fn poll_first(&self, stop: &CancellationToken) -> bool {
         let report = |error: &LedgerError| {
             self.metrics.ledger_errors.inc();
@@ -357,6 +359,7 @@ impl Breakers {
     }
 
     /// Records acceptances and failures until shutdown, and then the last ones: one may end an incident.
+    #[nuncio_runtime::boxed]
     pub async fn keep_recording(self: Arc<Self>, stop: CancellationToken) {
         repeat(
             stop,

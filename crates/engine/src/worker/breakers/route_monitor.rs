@@ -70,6 +70,7 @@ impl RouteMonitor {
     }
 
     /// Runs one pass, and returns the pause before the next.
+    #[nuncio_runtime::boxed]
     pub async fn run_once(&mut self) -> Duration {
         if let Err(error) = self.pass().await {
             // Receipts cannot be recorded either, which is no fault of their routes.

@@ -30,6 +30,7 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until `stop`, and then until the resends in flight are recorded.
+#[nuncio_runtime::boxed]
 pub async fn resend_undelivered(
     lanes: Vec<Arc<Lane>>,
     ledger: Ledger,
