@@ -11,6 +11,7 @@ mod gate;
 mod idle;
 mod in_flight;
 mod leases;
+mod log_levels;
 mod ordering;
 mod orphans;
 mod panics;
