@@ -211,12 +211,13 @@ async fn content_recipients_and_secrets_are_in_no_log_metric_or_reason() {
     let mut outputs = vec![HttpClient::new().get(&metrics).await.text];
     child.kill().await.expect("killed");
     let log = std::fs::read_to_string(&log).expect("a log");
+    let own_target = regex::Regex::new(" nuncio(_[a-z]+)?:").expect("a valid pattern");
     // At these levels, libraries log payloads as text or as bytes.
     let is_verbose_library_line = |line: &&str| {
         [" INFO ", "DEBUG ", "TRACE "]
             .iter()
             .any(|level| line.contains(level))
-            && !line.contains(" nuncio::")
+            && !own_target.is_match(line)
     };
     assert_eq!(
         log.lines().find(is_verbose_library_line),
