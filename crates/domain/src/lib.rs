@@ -2,8 +2,8 @@
 //!
 //! Clock readings and random numbers are arguments, so every decision can be table-tested and model-checked.
 //!
-//! It depends on no other nuncio crate, and not on tokio. Its only input from outside is the system's database
-//! of time zones, in [`time_zone`].
+//! It depends on no other nuncio crate, and not on tokio. The ledger turns on its feature `sqlx`, which only derives
+//! column types. Its only input from outside is the system's database of time zones, in [`time_zone`].
 //!
 //! Start with [`phase`], the states of a notification. [`send::settle`] decides after a response, and
 //! [`evidence::resolve`] decides when there was none.

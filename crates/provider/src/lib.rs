@@ -1,6 +1,6 @@
 //! Provider adapters, and the HTTP client that they share.
 //!
-//! An [`Adapter`] turns a message into a [`Request`] and an [`Response`] into an [`Outcome`], without I/O, so it can be
+//! An [`Adapter`] turns a message into a [`Request`] and a [`Response`] into an [`Outcome`], without I/O, so it can be
 //! tested and fuzzed as plain functions. Only [`client`] decides on timeouts, redirects and retries.
 //!
 //! It may depend on `nuncio-toml` and the crates below it, so an adapter knows nothing of channels or the ledger.

@@ -1,4 +1,4 @@
-//! The resolver: the only code that settles doubt.
+//! The resolver, which settles the doubt that neither a receipt nor an operator has ended.
 //!
 //! The [`Scheduler`] finds rows whose lease has expired and runs independent queues for each provider. A queue takes
 //! rows over, gathers the evidence that [`resolve`] asks for with no transaction open, and writes the decision with its

@@ -17,8 +17,10 @@ pub mod signals;
 /// `#[nuncio_runtime::boxed(?Send)]` if its future is not `Send`. Each call then costs one allocation.
 ///
 /// Generic functions gain nothing from it. Small functions are not boxed either, nor are the ledger's queries, most of
-/// which are awaited in only one place. If an argument has a lifetime, as in `Request<'a>`, name it, and give it to one
-/// of the references too.
+/// which are awaited in only one place.
+///
+/// The attribute notices only the lifetimes of references. If an argument passed by value borrows, share its lifetime
+/// with a reference: `async fn plan<'a>(ledger: &'a Ledger, request: Request<'a>)`.
 ///
 /// The body becomes an `async move` block. An argument that the body never names, or an unused field of an argument,
 /// is therefore dropped when the function is called, and not when its future ends. Bind such a guard with `let`.

@@ -131,6 +131,7 @@ struct OutcomeWriter {
 type Part<'a, I, T> = Result<T, (&'a I, LedgerError)>;
 
 impl OutcomeWriter {
+    #[nuncio_runtime::boxed]
     async fn run(mut self, mut inbox: mpsc::Receiver<Settled>) {
         let mut batch = Vec::with_capacity(MAX_BATCH);
         let mut retries = interval(DEFERRED_INTERVAL);

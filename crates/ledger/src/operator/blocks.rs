@@ -25,7 +25,8 @@ impl Ledger {
         Ok(self.availability_snapshot().await?.blocks)
     }
 
-    /// Blocks a range for every worker, unless it is blocked already.
+    /// Blocks a range for every worker, unless it is blocked already. Concurrent calls may add two rows, which are read and
+    /// ended as one block.
     pub async fn block_range(
         &self,
         prefix: &str,

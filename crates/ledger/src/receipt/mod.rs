@@ -103,6 +103,9 @@ impl Ledger {
     /// Records the entries' codes, and adds the lines of those that are not repeats. A repeat has the same codes, and
     /// the history already quotes its provider's text and id. Earlier releases wrote no codes, so a line with the same
     /// text counts too.
+    ///
+    /// A repeat that reaches another process at the same moment may add a second line. No decision counts these lines,
+    /// so that is cheaper than a lock on every batch.
     pub async fn add_receipt_history(
         &self,
         entries: &[ReceiptHistoryEntry<'_>],
