@@ -26,25 +26,23 @@ fn main() {
     configure_allocator();
 }
 
-/// The commit for `--version` comes from `NUNCIO_COMMIT`, else from `cargo package`'s metadata, else from git.
+/// The commit for `--version` comes from `NUNCIO_COMMIT`, else from the source archive, else from git.
 fn set_version() {
     println!("cargo::rerun-if-env-changed=NUNCIO_COMMIT");
     let given = std::env::var("NUNCIO_COMMIT").ok();
     let commit = given
         .filter(|commit| !commit.is_empty())
-        .or_else(packaged_commit)
+        .or_else(archived_commit)
         .or_else(checked_out_commit);
     let commit = commit.map_or_else(String::new, |commit| format!(" ({commit})"));
     let version = env!("CARGO_PKG_VERSION");
     println!("cargo::rustc-env=NUNCIO_VERSION={version}{commit}");
 }
 
-fn packaged_commit() -> Option<String> {
-    let noted = std::fs::read_to_string(".cargo_vcs_info.json").ok()?;
-    let (_, hash) = noted.split_once("\"sha1\": \"")?;
-    let changed = noted.contains("\"dirty\": true");
-    let changed = if changed { "-dirty" } else { "" };
-    Some(format!("{}{changed}", hash.get(..10)?))
+/// `git archive` replaces the placeholder with the commit's hash, because .gitattributes marks this file `export-subst`.
+fn archived_commit() -> Option<String> {
+    let hash = "$Format:%H$";
+    (!hash.starts_with('$')).then(|| hash.chars().take(10).collect())
 }
 
 /// The commit at which the sources were last compiled: a later commit that leaves them alone rebuilds nothing.
