@@ -5,7 +5,7 @@ on:
     tags: ["v[0-9]*"]
     # A tag cannot read the cache of an earlier tag, only that of main. `paths` does not apply to tags.
     branches: [main]
-    paths: [Cargo.lock, Cargo.toml, "packaging/**", scripts/package, scripts/licences, .github/workflows/release.yml]
+    paths: [Cargo.lock, "**/Cargo.toml", "packaging/**", scripts/package, scripts/licences, .github/workflows/release.yml]
 
 permissions:
   contents: read
