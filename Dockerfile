@@ -1,7 +1,19 @@
 # One image for the worker (nuncio) and the jobs (reconcile, prune).
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.95-slim-bookworm AS toolchain
 WORKDIR /nuncio
+
+# The workspace's manifests and Cargo.lock, with a stub for each target. Editing a source file leaves /stubs unchanged.
+FROM toolchain AS stubs
+COPY . .
+RUN cargo metadata --no-deps --format-version 1 >/tmp/workspace.json \
+    && paths() { grep -oP "\"$1\":\"$PWD/\K[^\"]+" /tmp/workspace.json; } \
+    && mkdir /stubs \
+    && cp --parents Cargo.lock $(paths manifest_path) /stubs \
+    && echo '#![allow(dead_code)] fn main() {}' >/tmp/stub.rs \
+    && paths src_path | xargs -I {} install -D -m 644 /tmp/stub.rs /stubs/{}
+
+FROM toolchain AS build
 # For jemalloc.
 RUN apt-get update && apt-get install -y --no-install-recommends make && rm -rf /var/lib/apt/lists/*
 # jemalloc aborts on larger memory pages than it was built for, and arm64 kernels use up to 64 KiB.
@@ -13,22 +25,17 @@ RUN cargo install --locked --debug cargo-auditable@0.7.7
 ARG PROFILE=dist
 ARG FEATURES=jemalloc
 
-# Build the dependencies with empty sources, so that this layer depends only on Cargo.toml and Cargo.lock.
-COPY Cargo.toml Cargo.lock ./
-RUN mkdir -p src jobs/bin benches \
-    && touch src/lib.rs \
-    && for main in src/main.rs jobs/bin/reconcile.rs jobs/bin/prune.rs benches/throughput.rs; do \
-        echo 'fn main() {}' >"$main"; \
-    done \
-    && cargo build --profile "$PROFILE" --features "$FEATURES" --locked --bins
+# Build the dependencies in a layer of their own. Then delete what was compiled from the stubs, including build scripts'
+# output: COPY preserves modification times, so cargo could take it for newer than the real sources.
+COPY --from=stubs /stubs/ ./
+RUN cargo build --profile "$PROFILE" --features "$FEATURES" --locked --bins \
+    && cargo clean --profile "$PROFILE" --locked --workspace
 
 # For `--version`, because the build context has no .git.
 ARG COMMIT
 ENV NUNCIO_COMMIT=$COMMIT
-# COPY preserves modification times, which may predate the dependency build.
 COPY . .
-RUN find src jobs -name '*.rs' -exec touch {} + \
-    && cargo auditable build --profile "$PROFILE" --features "$FEATURES" --locked --bins \
+RUN cargo auditable build --profile "$PROFILE" --features "$FEATURES" --locked --bins \
     && install -D -t /out/usr/local/bin "target/$PROFILE/nuncio" "target/$PROFILE/reconcile" "target/$PROFILE/prune" \
     && install -D -m 644 -t /out/usr/share/doc/nuncio LICENSE \
     && scripts/licences >/out/usr/share/doc/nuncio/licences-of-libraries.txt

@@ -3,6 +3,15 @@
 use std::path::{Path, PathBuf};
 
 const DOCKERIGNORE: &str = include_str!("../../../../.dockerignore");
+const MANIFEST: &str = include_str!("../../../../Cargo.toml");
+
+/// Whether the context has this file or directory, given by its path in the repository.
+fn is_in_context(path: &Path) -> bool {
+    DOCKERIGNORE
+        .lines()
+        .filter_map(|line| line.strip_prefix('!'))
+        .any(|allowed| path.starts_with(allowed))
+}
 
 /// Source files with this extension, excluding tests.
 fn sources(directory: &Path, wanted: &str) -> Vec<PathBuf> {
@@ -42,11 +51,6 @@ fn included(source: &Path) -> Vec<PathBuf> {
 fn the_docker_context_has_every_embedded_file() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = root.canonicalize().expect("a readable directory");
-    let context: Vec<_> = DOCKERIGNORE
-        .lines()
-        .filter_map(|line| line.strip_prefix('!'))
-        .map(|name| root.join(name))
-        .collect();
     let files: Vec<_> = ["crates", "jobs", "src"]
         .into_iter()
         .flat_map(|directory| sources(&root.join(directory), "rs"))
@@ -54,7 +58,16 @@ fn the_docker_context_has_every_embedded_file() {
         .collect();
     assert!(files.len() > 10, "found only {files:?}");
     for file in files {
-        let is_in_context = context.iter().any(|context| file.starts_with(context));
-        assert!(is_in_context, ".dockerignore excludes {}", file.display());
+        let file = file.strip_prefix(&root).expect("a file of the repository");
+        assert!(is_in_context(file), ".dockerignore excludes {file:?}");
+    }
+}
+
+#[test]
+fn the_docker_context_has_every_workspace_member() {
+    let (_, rest) = MANIFEST.split_once("\nmembers = [").expect("members");
+    let (members, _) = rest.split_once(']').expect("the end of the list");
+    for member in members.split('"').skip(1).step_by(2).map(Path::new) {
+        assert!(is_in_context(member), ".dockerignore excludes {member:?}");
     }
 }
