@@ -20,7 +20,7 @@ use nuncio_ledger::query::row::Row;
 use nuncio_output::format;
 use nuncio_output::terminal::shell_quote;
 
-/// Shown with the plan of every bulk cancel. Counting these notifications would delay it.
+/// Shown with the plan of a bulk cancel without a keys file. Counting these notifications would delay it.
 pub const SKIPS_ENDED: &str = "A filter skips notifications that have ended, so an operator can still resend those that are failed, suppressed or undelivered. To prevent that, cancel each by its key.";
 
 /// The held messages that match a cancel. A release would send them.

@@ -40,7 +40,14 @@ pub(super) async fn run(
         names::require_exist(ledger, names, channel, provider).await?;
     }
     if !json {
-        terminal.print(&render_plan(&plan, args.action.cancel))?;
+        if args.action.cancel && is_empty(&plan) {
+            terminal.print("The ledger has no matching notification that can be cancelled.\n")?;
+        } else {
+            terminal.print(&plan.render())?;
+        }
+        if args.action.cancel && filter.ids.is_none() {
+            terminal.print(&format!("{SKIPS_ENDED}\n"))?;
+        }
     }
     if json && dry_run {
         Box::pin(plan.find_future_resends(ledger)).await?;
@@ -89,16 +96,6 @@ pub(super) async fn run(
 /// Whether the filter matched nothing at all.
 fn is_empty(plan: &BulkPlan) -> bool {
     !plan.has_effect() && plan.refused.is_empty() && plan.quarantined.shared.is_empty()
-}
-
-fn render_plan(plan: &BulkPlan, is_cancel: bool) -> String {
-    if !is_cancel {
-        plan.render()
-    } else if is_empty(plan) {
-        format!("The ledger has no matching notification that can be cancelled.\n{SKIPS_ENDED}\n")
-    } else {
-        format!("{}{SKIPS_ENDED}\n", plan.render())
-    }
 }
 
 /// A plan without changes may still stop retries and resends, or drop messages from the quarantine. If nobody can

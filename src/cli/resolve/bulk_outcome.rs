@@ -25,6 +25,7 @@ pub(super) struct BulkOutcome<'a> {
     skipped: Vec<SkippedKey>,
     changed: u32,
     stopped_resends: u32,
+    already_ended: u32,
     dropped: u32,
     /// About the file of keys.
     pub key_warning: Option<String>,
@@ -45,6 +46,10 @@ pub(super) struct BulkReport<'a> {
     /// For a cancel: the sent notifications that can no longer get a delivery resend. No other field counts them.
     #[serde(skip_serializing_if = "Option::is_none")]
     stopped_resends: Option<u32>,
+    /// For a cancel: the failed, suppressed and undelivered notifications of its keys file that can no longer be resent.
+    /// No other field counts them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    already_ended: Option<u32>,
     /// For a cancel: the matching messages in quarantine, those of them that were dropped, and further ones that are kept
     /// because they have other recipients too.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -98,19 +103,26 @@ impl<'a> BulkOutcome<'a> {
         }
         // A row whose request has ended since the plan is done, but is no stopped resend.
         let mut ended: HashSet<Uuid> = plan.in_flight.iter().map(|it| it.row.id).collect();
+        let mut failures: HashSet<Uuid> = plan.ended.iter().map(|it| it.row.id).collect();
         for item in &skipped {
             ended.remove(&item.id);
+            failures.remove(&item.id);
         }
-        // The decision's other items were in flight, or are future resends.
+        // The decision's other items were in flight, had ended, or are future resends.
         let planned: HashSet<Uuid> = plan.changes.iter().map(|it| it.row.id).collect();
         skipped.retain(|item| planned.contains(&item.id));
         let changed = decision.map_or(0, |_| {
             count(plan.changes.len().saturating_sub(skipped.len()))
         });
-        let stopped_resends = match decision {
-            Some(decision) => decision.done.saturating_sub(changed + count(ended.len())),
-            None if args.shared.dry_run => count(plan.future_resends.len()),
-            None => 0,
+        let (stopped_resends, already_ended) = match decision {
+            Some(decision) => {
+                let others = changed + count(ended.len() + failures.len());
+                (decision.done.saturating_sub(others), count(failures.len()))
+            }
+            None if args.shared.dry_run => {
+                (count(plan.future_resends.len()), count(failures.len()))
+            }
+            None => (0, 0),
         };
         Ok(Self {
             args,
@@ -119,6 +131,7 @@ impl<'a> BulkOutcome<'a> {
             skipped,
             changed,
             stopped_resends,
+            already_ended,
             dropped: decision.map_or(0, |decision| decision.dropped_from_quarantine),
             key_warning: None,
             closed_keys: None,
@@ -126,7 +139,8 @@ impl<'a> BulkOutcome<'a> {
         })
     }
 
-    /// Whether the plan had an effect, and all of it was applied.
+    /// Whether the plan had an effect, and all of it was applied. As in a cancel of one key, a notification that had
+    /// already failed does not count as an effect.
     pub(super) fn is_complete(&self) -> bool {
         self.changed + self.stopped_resends + self.dropped > 0
             && self.changed as usize == self.plan.changes.len()
@@ -143,6 +157,7 @@ impl<'a> BulkOutcome<'a> {
             decision: self.decision.map(|decision| decision.id),
             remaining: self.remaining.as_ref(),
             stopped_resends: is_cancel.then_some(self.stopped_resends),
+            already_ended: is_cancel.then_some(self.already_ended),
             quarantined: is_cancel.then_some(&plan.quarantined.ids[..]),
             dropped_from_quarantine: is_cancel.then_some(self.dropped),
             quarantined_for_others: is_cancel.then_some(plan.quarantined.shared.len()),
@@ -170,6 +185,9 @@ impl<'a> BulkOutcome<'a> {
             if stopped > 0 {
                 text += &format!("{stopped} of them are already sent, and will not be resent.\n");
             }
+            if let ended @ 1.. = self.already_ended {
+                text += &format!("{ended} of them had already ended, and cannot be resent.\n");
+            }
         } else if plan.has_effect() && !self.args.shared.dry_run {
             let what = if plan.quarantined.ids.is_empty() {
                 "those resends"
@@ -183,6 +201,9 @@ impl<'a> BulkOutcome<'a> {
             .map_or(count(plan.items().count()), |it| it.total);
         if total >= MAX_NOTIFICATIONS && stopped > 0 {
             text += "Older sent notifications may still be resent: repeat this command.\n";
+        }
+        if count(plan.ended.len()) >= MAX_NOTIFICATIONS {
+            text += "Further ended notifications may still be resent: repeat this command.\n";
         }
         if let Some(remaining) = &self.remaining {
             text += &remaining.render();

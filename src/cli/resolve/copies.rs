@@ -146,10 +146,7 @@ pub(super) async fn cancel_later(
     for &id in &keys.envelopes {
         // Some may have arrived since the plan.
         for row in ledger.rows_with_copies(vec![id], usize::MAX).await? {
-            // Like any filter, the file skips what has failed.
-            if !row.phase.certainly_not_sent() && !row.not_delivered() {
-                applications::cancel(ledger, row, &args.operator.by, &args.reason).await?;
-            }
+            applications::cancel(ledger, row, &args.operator.by, &args.reason).await?;
         }
     }
     if !json {

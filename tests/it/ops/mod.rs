@@ -13,6 +13,7 @@ mod audit;
 mod balance;
 mod bounces;
 mod bulk;
+mod cancel_by_keys;
 mod explain;
 mod explain_pending;
 pub mod exports;

@@ -32,6 +32,8 @@ pub enum CancelSource<'a> {
     Single(&'a str),
     /// The action is its audit entry.
     Bulk(&'a BulkAction),
+    /// Like `Bulk`, for ended notifications that an operator could have resent. The action counts each of them.
+    BulkEnded(&'a BulkAction),
 }
 
 impl Ledger {
@@ -49,9 +51,16 @@ impl Ledger {
         let (operator, action) = match source {
             CancelSource::Rule => (None, None),
             CancelSource::Single(name) => (Some(name), None),
-            CancelSource::Bulk(action) => (Some(&*action.actor), Some(action.param())),
+            CancelSource::Bulk(action) | CancelSource::BulkEnded(action) => {
+                (Some(&*action.actor), Some(action.param()))
+            }
         };
         let pinned = self.pin_delivery_resends(ids).await?;
+        let audited = if matches!(source, CancelSource::BulkEnded(_)) {
+            ids
+        } else {
+            &pinned[..]
+        };
         let query = sqlx::query!(
             "with unrecorded as (
                 select distinct n.* from unnest($1::uuid[]) as u(id), lateral (
@@ -76,7 +85,7 @@ impl Ledger {
             ids,      // $1
             operator, // $2
             reason,   // $3
-            &pinned,  // $4
+            audited,  // $4
             action,   // $5
         );
         self.execute(query).await?;

@@ -159,6 +159,7 @@ impl Applier<'_> {
             rows.await?.into_iter().map(|row| (row.id, row)).collect();
         let earlier = earlier_providers(self.ledger, rows.values()).await?;
         let (mut results, mut changed_since, mut present) = (Vec::new(), Vec::new(), Vec::new());
+        self.cancel_failures(page, &rows).await?;
         // This includes the rows that have ended since the plan.
         let ended = self.ids_to_cancel(
             page.iter()
@@ -298,6 +299,24 @@ impl Applier<'_> {
             })
             .map(|(item, _)| item.id)
             .collect()
+    }
+
+    /// Cancels the items that had already failed when they were shown. Their audit lines make them count as done.
+    async fn cancel_failures(
+        &self,
+        page: &[DecisionItem],
+        rows: &HashMap<Uuid, Row>,
+    ) -> Result<(), OpsError> {
+        let failures = page.iter().filter(|item| {
+            let row = rows.get(&item.id).filter(|_| self.cancels(item));
+            row.is_some_and(|row| row.phase.as_str() == item.phase && resends::is_failure(row))
+        });
+        let ids: Vec<Uuid> = failures.map(|item| item.id).collect();
+        let action = BulkAction::from(self.decision);
+        self.ledger
+            .record_cancel(&ids, CancelSource::BulkEnded(&action), &self.reason)
+            .await?;
+        Ok(())
     }
 
     /// Returns the sent notifications that could have had a delivery resend.

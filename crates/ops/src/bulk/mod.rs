@@ -59,6 +59,9 @@ pub struct BulkPlan {
     pub in_flight: Vec<PlannedChange>,
     /// For a cancel: sent notifications that have no delivery resend yet, and must get none. `--expect` does not count them.
     pub future_resends: Vec<PlannedChange>,
+    /// For a cancel by keys: failed, suppressed and undelivered notifications, which an operator could otherwise resend.
+    /// `--expect` does not count them.
+    pub ended: Vec<PlannedChange>,
     /// Takes the place of `future_resends`, which are then found after the changes are applied.
     pub resend_search: Option<resends::ResendSearch>,
     /// For a cancel, which the caller fills. `--expect` does not count them either.
@@ -98,6 +101,7 @@ impl BulkPlan {
             .iter()
             .chain(&self.in_flight)
             .chain(&self.future_resends)
+            .chain(&self.ended)
     }
 
     /// Whether confirming it changes anything.

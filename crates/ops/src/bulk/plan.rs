@@ -39,6 +39,7 @@ pub async fn plan(
         changes: Vec::new(),
         in_flight: Vec::new(),
         future_resends: Vec::new(),
+        ended: Vec::new(),
         resend_search: None,
         quarantined: QuarantinedMatches::default(),
         refused: BTreeMap::new(),
@@ -70,8 +71,13 @@ pub async fn plan(
         (BulkAction::All(decision), _) => {
             let filter = &request.filter;
             let cancels_resends = *decision == Decision::Cancel && includes_resendable(filter);
+            let cancels_ended = *decision == Decision::Cancel && filter.ids.is_some();
+            let is_only_ended = cancels_resends && filter.phases == [Phase::Sent]
+                || cancels_ended
+                    && filter.phases.iter().any(|phase| phase.can_reopen())
+                    && filter.phases.iter().all(|phase| phase.is_final());
             let mut selected = Vec::new();
-            if !cancels_resends || filter.phases != [Phase::Sent] {
+            if !is_only_ended {
                 selected = all_rows(ledger, filter, phases(decision.action(), request)).await?;
             }
             if *decision == Decision::Resend {
@@ -92,6 +98,9 @@ pub async fn plan(
             }
             if cancels_resends {
                 plan.add_resends(ledger, filter).await?;
+            }
+            if cancels_ended {
+                plan.add_ended(ledger, filter).await?;
             }
         }
         (BulkAction::ByFile(file), _) => {

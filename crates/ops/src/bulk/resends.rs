@@ -1,11 +1,14 @@
-//! The delivery resends that a bulk cancel stops.
+//! The resends that a bulk cancel stops.
 //!
-//! An index finds those that wait. Finding those that may still follow reads every sent row of the period, so it comes
-//! after the other notifications are stopped. The search is stored with the decision, and so is resumed with it.
+//! An index finds the delivery resends that wait. Finding those that may still follow reads every sent row of the period,
+//! so it comes after the other notifications are stopped. The search is stored with the decision, and so is resumed with it.
+
+use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::apply::PAGE_SIZE;
 use super::{BulkPlan, MAX_NOTIFICATIONS, PlannedChange};
 use crate::OpsError;
 use nuncio_domain::phase::Phase;
@@ -52,6 +55,36 @@ impl BulkPlan {
             }
         }
         self.add_sent(resendable(ledger, filter.clone()).await?);
+        Ok(())
+    }
+
+    /// Adds the notifications of a keys file that an operator could resend. Of very many it takes the first that are not
+    /// cancelled yet, so a repeat continues with the rest.
+    pub(super) async fn add_ended(
+        &mut self,
+        ledger: &Ledger,
+        filter: &Filter,
+    ) -> Result<(), OpsError> {
+        let planned: HashSet<Uuid> = self.items().map(|it| it.row.id).collect();
+        let mut filter = filter.clone();
+        let mut ids = filter.ids.take().unwrap_or_default();
+        ids.retain(|id| !planned.contains(id));
+        for page in ids.chunks(PAGE_SIZE as usize) {
+            if self.ended.len() >= MAX_NOTIFICATIONS as usize {
+                break;
+            }
+            filter.ids = Some(page.to_vec());
+            let mut rows = ledger.rows(&filter, PAGE_SIZE).await?;
+            rows.retain(is_failure);
+            let cancelled = ledger.find_cancelled(page).await?;
+            rows.retain(|row| !cancelled.contains(&row.id));
+            self.ended.extend(rows.into_iter().map(|row| PlannedChange {
+                row,
+                action: Action::Cancel,
+                proof: None,
+                provider_id: None,
+            }));
+        }
         Ok(())
     }
 
@@ -114,6 +147,11 @@ impl ResendSearch {
         }
         resendable(ledger, self.filter).await
     }
+}
+
+/// Whether it has ended in one of the ways that allow an operator's resend.
+pub(super) fn is_failure(row: &Row) -> bool {
+    matches!(row.phase, Phase::Failed | Phase::Suppressed) || row.not_delivered()
 }
 
 /// Makes the stored search of a decision, and adds what it finds to the decision's items.

@@ -166,6 +166,11 @@ impl BulkPlan {
                 "{count} that are already sent have no final receipt. They will not be resent if their delivery fails."
             ));
         }
+        if let count @ 1.. = self.ended.len() {
+            parts.push(format!(
+                "{count} that are failed, suppressed or undelivered can no longer be resent afterwards."
+            ));
+        }
         parts.extend(self.route_warning.clone());
         if self.resend_search.is_some() {
             parts.push("Matching notifications that are already sent will not be resent if their delivery fails.".to_owned());
@@ -255,6 +260,10 @@ impl BulkPlan {
                     "stop the resends of {}",
                     plural(self.future_resends.len(), "sent notification")
                 )
+            }),
+            (!self.ended.is_empty()).then(|| {
+                let ended = plural(self.ended.len(), "ended notification");
+                format!("prevent the resend of {ended}")
             }),
             (!self.quarantined.ids.is_empty())
                 .then(|| format!("drop {} from quarantine", self.quarantined.ids.len())),
