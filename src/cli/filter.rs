@@ -45,6 +45,10 @@ impl<const SCOPE: u8> FilterArgs<SCOPE> {
         self.typed == Filter::default() && self.keys_file.is_none()
     }
 
+    pub(super) const fn has_keys_file(&self) -> bool {
+        self.keys_file.is_some()
+    }
+
     /// The filter for notifications, and what the keys file matches. Prints a warning about its lines that match none.
     /// `with_copies`: a message's key in that file selects all its copies.
     pub(crate) async fn select(

@@ -55,7 +55,7 @@ impl KeyFile {
     /// # Errors
     /// If two columns have keys of different notifications.
     pub fn keys(self, known: &KnownKeys) -> io::Result<Vec<(u64, String)>> {
-        let rows = self.rows(|cell| known.contains_key(cell))?;
+        let rows = self.rows(|cell| known.contains_key(cell) || is_heading(cell))?;
         let column = key_column(&rows, known).map_err(io::Error::other)?;
         let key = |row: SheetRow| {
             (
@@ -68,7 +68,6 @@ impl KeyFile {
 
     /// Every possible key, for messages that are not in the ledger: the cells under a heading "key", or else all cells.
     pub fn possible_keys(self) -> io::Result<HashSet<String>> {
-        let is_heading = |cell: &str| cell.trim().eq_ignore_ascii_case(HEADING);
         let cells: Vec<String> = if possible_cells(&self.0[0].text)
             .iter()
             .any(|cell| is_heading(cell))
@@ -100,6 +99,11 @@ impl KeyFile {
         let mut rows = RowReader::new(lines, &is_key, is_key)?;
         std::iter::from_fn(|| rows.next().transpose()).collect()
     }
+}
+
+/// Whether the cell marks the key column.
+pub fn is_heading(cell: &str) -> bool {
+    cell.trim().eq_ignore_ascii_case(HEADING)
 }
 
 /// The keys that a cell may stand for, the likeliest first. Whitespace can be part of a key, or only of the file.

@@ -176,6 +176,8 @@ pub struct CancelSelection<'a> {
     pub channels: HashSet<&'a str>,
     /// What a dry run would cancel.
     pub planned: HashSet<Uuid>,
+    /// The cancel also stops the messages that have not reached the ledger.
+    pub is_in_advance: bool,
 }
 
 impl Remaining {
@@ -193,7 +195,8 @@ impl Remaining {
         let mut channels: Vec<&str> = names.channels.keys().map(String::as_str).collect();
         channels.retain(|name| filter.channel.as_deref().is_none_or(|only| only == *name));
         // An unread message is not in doubt, has no receipt or error, and was not accepted in the past.
-        if filter.cause.is_none()
+        if !selection.is_in_advance
+            && filter.cause.is_none()
             && filter.deliveries.is_empty()
             && filter.error.is_none()
             && filter.until.is_none()
@@ -224,6 +227,9 @@ impl Remaining {
             if !selection.planned.contains(&row.id) {
                 *remaining.in_ledger.entry(row.channel).or_default() += 1;
             }
+        }
+        if selection.is_in_advance {
+            return Ok(remaining);
         }
         let pauses = ledger.availability_snapshot().await?.pauses;
         for channel in channels {

@@ -24,6 +24,8 @@ pub struct KeyMatches {
     pub ids: Vec<Uuid>,
     /// All its keys, for messages that are not in the ledger.
     pub keys: HashSet<String>,
+    /// The line number and cell of each row that matches nothing, including a heading.
+    pub unmatched: Vec<(u64, String)>,
     /// The ids of the emails from SMTP that it names by key, and that can still get recipients.
     pub envelopes: BTreeSet<Uuid>,
     /// About lines that match nothing, and copies that are left out.
@@ -89,6 +91,10 @@ pub async fn find_ids(
             .iter()
             .flat_map(|(_, cell)| spellings(cell))
             .map(str::to_owned)
+            .collect(),
+        unmatched: keys
+            .into_iter()
+            .filter(|(_, cell)| !known.contains_key(cell))
             .collect(),
         envelopes,
         warning,

@@ -12,6 +12,7 @@ pub mod alerts;
 pub mod applications;
 pub mod bulk;
 pub mod cancel;
+pub mod cancel_in_advance;
 pub mod decision;
 pub mod events;
 pub mod explain;

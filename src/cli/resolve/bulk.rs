@@ -1,7 +1,7 @@
 //! `nuncio resolve` without a key: shows the plan, has its size confirmed, and applies exactly that plan.
 
 use super::bulk_outcome::BulkOutcome;
-use super::{ResolveArgs, SharedArgs, copies, quarantined};
+use super::{ResolveArgs, SharedArgs, copies, in_advance, quarantined};
 use crate::cli::decisions;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
@@ -13,7 +13,7 @@ use nuncio_ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProviderLogs};
 use nuncio_ops::cancel::{CancelSelection, Remaining, SKIPS_ENDED};
 use nuncio_ops::keys::KeyMatches;
 use nuncio_ops::status::queues::BrokerConfigLoader;
-use nuncio_ops::{OpsError, names};
+use nuncio_ops::{OpsError, cancel_in_advance, names};
 use nuncio_output::terminal::print_stderr;
 use nuncio_provider::client::Client;
 
@@ -35,6 +35,9 @@ pub(super) async fn run(
         };
         plan.quarantined = quarantined::find(ledger, names, broker, &filter).await?;
     }
+    if args.in_advance {
+        plan.unknown_keys = cancel_in_advance::keys_of(&keys.unmatched)?;
+    }
     if is_empty(&plan) {
         let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
         names::require_exist(ledger, names, channel, provider).await?;
@@ -55,14 +58,21 @@ pub(super) async fn run(
         plan.require_complete_file()?;
     }
 
-    let mut decision = None;
-    if should_apply(&args.shared, &plan, terminal) {
+    let (mut decision, mut cancelled_keys) = (None, None);
+    let is_applied = should_apply(&args.shared, &plan, terminal);
+    if is_applied {
         if !confirm(&args.shared, &plan, terminal)? {
             terminal.print("Nothing was changed.\n")?;
             return Ok(NOT_CHANGED);
         }
         // First, because resuming an interrupted decision changes only its rows.
         copies::close_keys(ledger, args, &keys).await?;
+        if !plan.unknown_keys.is_empty() {
+            cancelled_keys =
+                Some(in_advance::apply(ledger, names, &plan.unknown_keys, args).await?);
+        }
+    }
+    if is_applied && plan.needs_decision() {
         let id = bulk::store(ledger, &plan).await?;
         print_stderr(&format_args!(
             "This is decision {id}. If it is interrupted, resume it with: nuncio decisions --continue {id}"
@@ -72,7 +82,7 @@ pub(super) async fn run(
 
     let (mut closed_keys, mut remaining) = (None, None);
     if args.action.cancel {
-        let closed = copies::cancel_later(ledger, args, &keys, decision.is_some(), terminal);
+        let closed = copies::cancel_later(ledger, args, &keys, is_applied, terminal);
         closed_keys = Some(closed.await?);
         remaining = Some(find_remaining(ledger, names, broker, args, filter, &plan).await?);
     }
@@ -80,6 +90,7 @@ pub(super) async fn run(
     let mut outcome = BulkOutcome::read(ledger, args, &plan, decision.as_ref()).await?;
     outcome.key_warning = keys.warning;
     outcome.closed_keys = closed_keys;
+    outcome.cancelled_keys = cancelled_keys;
     outcome.remaining = remaining;
     if json {
         terminal.print_json(&outcome.report())?;
@@ -119,6 +130,7 @@ async fn find_remaining(
     let selection = CancelSelection {
         channels: plan.changes.iter().map(|it| &*it.row.channel).collect(),
         planned: planned.map(|change| change.row.id).collect(),
+        is_in_advance: args.in_advance,
     };
     let flags = args.shared.filter.take_flags();
     let count_outbox = async |name: &str, channels: &[&str]| {

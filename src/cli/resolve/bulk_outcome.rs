@@ -12,6 +12,7 @@ use nuncio_ledger::operator::decisions::{Action, BulkDecision, ItemResult};
 use nuncio_ops::OpsError;
 use nuncio_ops::bulk::{BulkPlan, MAX_NOTIFICATIONS, ProofReport};
 use nuncio_ops::cancel::Remaining;
+use nuncio_ops::cancel_in_advance::CancelledKeys;
 use nuncio_ops::decision::{FAILED_RESEND_WARNING, Remedy};
 use nuncio_ops::resend::LIST_UNREAD;
 
@@ -29,7 +30,8 @@ pub(super) struct BulkOutcome<'a> {
     dropped: u32,
     /// About the file of keys.
     pub key_warning: Option<String>,
-    /// Only a cancel has these two.
+    /// Only a cancel has these three.
+    pub cancelled_keys: Option<CancelledKeys>,
     pub closed_keys: Option<usize>,
     pub remaining: Option<Remaining>,
 }
@@ -58,6 +60,11 @@ pub(super) struct BulkReport<'a> {
     dropped_from_quarantine: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     quarantined_for_others: Option<usize>,
+    /// With `--in-advance`: the keys that the ledger did not know, and the result once they are cancelled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unknown_keys: Option<usize>,
+    #[serde(flatten)]
+    cancelled_keys: Option<&'a CancelledKeys>,
     /// The emails from SMTP whose later recipients are now cancelled too.
     #[serde(skip_serializing_if = "Option::is_none")]
     closed_keys: Option<usize>,
@@ -134,6 +141,7 @@ impl<'a> BulkOutcome<'a> {
             already_ended,
             dropped: decision.map_or(0, |decision| decision.dropped_from_quarantine),
             key_warning: None,
+            cancelled_keys: None,
             closed_keys: None,
             remaining: None,
         })
@@ -142,7 +150,9 @@ impl<'a> BulkOutcome<'a> {
     /// Whether the plan had an effect, and all of it was applied. As in a cancel of one key, a notification that had
     /// already failed does not count as an effect.
     pub(super) fn is_complete(&self) -> bool {
-        self.changed + self.stopped_resends + self.dropped > 0
+        let keys = self.cancelled_keys.as_ref();
+        (self.changed + self.stopped_resends + self.dropped > 0 || keys.is_some())
+            && keys.is_none_or(|keys| keys.too_late.is_empty())
             && self.changed as usize == self.plan.changes.len()
             && self.dropped as usize == self.plan.quarantined.ids.len()
     }
@@ -161,6 +171,8 @@ impl<'a> BulkOutcome<'a> {
             quarantined: is_cancel.then_some(&plan.quarantined.ids[..]),
             dropped_from_quarantine: is_cancel.then_some(self.dropped),
             quarantined_for_others: is_cancel.then_some(plan.quarantined.shared.len()),
+            unknown_keys: self.args.in_advance.then_some(plan.unknown_keys.len()),
+            cancelled_keys: self.cancelled_keys.as_ref(),
             closed_keys: self.closed_keys,
             warning: plan
                 .route_warning
@@ -188,13 +200,16 @@ impl<'a> BulkOutcome<'a> {
             if let ended @ 1.. = self.already_ended {
                 text += &format!("{ended} of them had already ended, and cannot be resent.\n");
             }
-        } else if plan.has_effect() && !self.args.shared.dry_run {
-            let what = if plan.quarantined.ids.is_empty() {
+        } else if plan.has_effect() && !self.args.shared.dry_run && self.cancelled_keys.is_none() {
+            let what = if plan.quarantined.ids.is_empty() && plan.unknown_keys.is_empty() {
                 "those resends"
             } else {
                 "them"
             };
             text += &format!("Nothing was changed. To stop {what}, give --yes --expect 0.\n");
+        }
+        if let Some(keys) = &self.cancelled_keys {
+            text += &keys.render();
         }
         let total = self
             .decision
@@ -207,8 +222,8 @@ impl<'a> BulkOutcome<'a> {
         }
         if let Some(remaining) = &self.remaining {
             text += &remaining.render();
-            if self.key_warning.is_some() {
-                text += "Keys that matched nothing are not stopped. If their messages arrive, repeat this command.\n";
+            if self.key_warning.is_some() && !self.args.in_advance {
+                text += "Keys that matched nothing are not stopped. If their messages have yet to arrive, run `nuncio cancel` with --in-advance.\n";
             }
         }
         Ok(text)

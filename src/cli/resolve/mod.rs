@@ -3,6 +3,7 @@
 mod bulk;
 mod bulk_outcome;
 mod copies;
+mod in_advance;
 mod proof_file;
 mod quarantined;
 
@@ -118,6 +119,9 @@ pub struct ResolveArgs {
     shared: SharedArgs,
     #[command(flatten)]
     file: ProofFileArgs,
+    /// Only `nuncio cancel` has this flag.
+    #[arg(skip)]
+    in_advance: bool,
 }
 
 /// Cancel notifications that are waiting to be sent: one, or all that match the filters, such as a campaign. Matching
@@ -131,6 +135,10 @@ pub struct CancelArgs {
     /// The reason, which is stored with each notification.
     #[arg(long, value_name = "TEXT", value_parser = operator::text, default_value = "none given")]
     reason: String,
+    /// Also cancel keys that the ledger does not know, so that their messages are not sent when they arrive. Needs
+    /// --channel, and a key or --keys.
+    #[arg(long)]
+    in_advance: bool,
     #[command(flatten)]
     operator: OperatorArg,
     #[command(flatten)]
@@ -221,6 +229,9 @@ pub async fn cancel(
     args: &CancelArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
+    if args.in_advance {
+        in_advance::check_args(names, args)?;
+    }
     if args.key.is_none() && args.shared.filter.is_empty() {
         return Err(OpsError::Usage(
             "this would cancel every waiting notification on all channels: add a filter, at least --channel NAME".to_owned(),
@@ -229,6 +240,7 @@ pub async fn cancel(
     let CancelArgs {
         key,
         reason,
+        in_advance,
         operator,
         shared,
     } = args.clone();
@@ -237,6 +249,7 @@ pub async fn cancel(
         reason,
         operator,
         shared,
+        in_advance,
         ..ResolveArgs::default()
     };
     args.action.cancel = true;
@@ -276,9 +289,13 @@ pub async fn run(
                 ..Filter::default()
             };
             let held = quarantined::find(ledger, names, broker, &filter).await?;
+            if args.in_advance {
+                return in_advance::cancel_key(ledger, names, key, &held.ids, args, terminal).await;
+            }
             if !held.ids.is_empty() {
                 return quarantined::cancel(ledger, &held.ids, args, terminal).await;
             }
+            message += "If its message has yet to arrive, run `nuncio cancel KEY --channel NAME --in-advance`.\n";
             filter.key_prefix = Some(key.clone());
             let depths = queues::fetch(broker, &channels).await.into();
             message += &Unsearched::on(&depths, &channels).render(&filter);

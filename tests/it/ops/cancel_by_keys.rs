@@ -1,11 +1,14 @@
-//! `nuncio cancel` for keys whose messages have already ended.
+//! `nuncio cancel` for keys whose messages have already ended, or have not arrived.
 
 use std::io::Cursor;
 
 use chrono::{TimeDelta, Utc};
 use nuncio::cli::resolve::{self, CancelArgs};
 use nuncio::cli::terminal::Terminal;
-use nuncio::ops::OpsError;
+use nuncio::domain::message::identity::notification_id;
+use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::ops::{OpsError, cancel_in_advance};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -13,6 +16,7 @@ use crate::harness::ledger::audit_entries;
 use crate::harness::ledger::fresh::{
     Harness, args, names, no_broker, notification, on_a_fresh_ledger,
 };
+use crate::harness::{Channel, Supports, World, body};
 
 /// Runs `nuncio cancel` as anna, with `piped` on standard input.
 async fn cancel(h: &Harness, line: &str, piped: &str) -> Result<(u8, String), OpsError> {
@@ -88,4 +92,136 @@ fn a_keys_file_also_cancels_failed_suppressed_and_undelivered_messages() {
             assert!(output.contains("its key was cancelled"), "{key}: {output}");
         }
     });
+}
+
+#[test]
+fn an_unknown_key_is_cancelled_only_with_in_advance() {
+    on_a_fresh_ledger(async |h| {
+        let (code, output) = cancel(&h, "r/1 --channel sms --yes", "").await.unwrap();
+        assert!(code == 1 && output.contains("--in-advance"), "{output}");
+        for line in [
+            "r/1 --yes",
+            "r/1 --channel typo --yes",
+            "r/1 --channel sms",
+            "--channel sms --yes",
+            "--channel sms --keys - --key-prefix r/ --yes",
+        ] {
+            let result = cancel(&h, &format!("{line} --in-advance"), "r/1\n").await;
+            assert!(
+                matches!(result, Err(OpsError::Usage(_))),
+                "{line}: {result:?}"
+            );
+        }
+        for (flag, expected) in [
+            ("--dry-run", json!([0, false, 0])),
+            ("--yes", json!([0, true, 1])),
+            ("--yes", json!([3, false, null])),
+        ] {
+            let line = format!("r/1 --channel sms --in-advance {flag}");
+            let fields = ["changed", "cancelled_in_advance"];
+            assert_eq!(report(&h, &line, "", &fields).await, expected, "{flag}");
+        }
+        let id = notification_id("sms", "r/1");
+        assert_eq!(h.row(id).await.phase, Phase::Cancelled);
+        let (actor, event, _) = h.last_history_entry(id).await;
+        assert_eq!((&*actor, &*event), ("anna", "cancel"));
+        assert_eq!(
+            audit_entries(&h.url).await,
+            [json!(["cancel_in_advance", "anna", 1])]
+        );
+    });
+}
+
+#[test]
+fn the_unknown_keys_of_a_file_are_counted_apart_from_its_notifications() {
+    on_a_fresh_ledger(async |h| {
+        scheduled(&h, "r/600").await;
+        // More than a page, and no key of the sample identifies the column.
+        let mut file = "name,key\n".to_owned();
+        file.extend((0..=600).map(|n| format!("Ann,r/{n}\n")));
+        let fields = ["fit", "changed", "unknown_keys", "cancelled_in_advance"];
+        for (flags, expected) in [
+            ("--dry-run", json!([0, 1, 0, 600, null])),
+            ("--yes --expect 1", json!([0, 1, 1, 600, 600])),
+            ("--yes --expect 0", json!([3, 0, 0, 0, null])),
+        ] {
+            let line = format!("--channel sms --keys - --in-advance {flags}");
+            assert_eq!(report(&h, &line, &file, &fields).await, expected, "{flags}");
+        }
+        for key in ["r/0", "r/599", "r/600"] {
+            let row = h.row(notification_id("sms", key)).await;
+            assert_eq!(row.phase, Phase::Cancelled, "{key}");
+        }
+        assert_eq!(
+            audit_entries(&h.url).await,
+            [
+                json!(["decision", "anna", 1]),
+                json!(["cancel_in_advance", "anna", 600])
+            ]
+        );
+    });
+}
+
+#[test]
+fn a_message_that_arrives_after_the_preview_is_cancelled_or_reported_as_too_late() {
+    on_a_fresh_ledger(async |h| {
+        let keys = ["waiting", "in-flight", "sent"].map(str::to_owned);
+        let ids = [
+            scheduled(&h, "waiting").await,
+            h.sending("in-flight").await,
+            h.sent("sent").await,
+        ];
+        let result = cancel_in_advance::apply(&h.ledger, &names(), "sms", &keys, "anna", "test")
+            .await
+            .unwrap();
+        assert_eq!(result.too_late, ids[1..]);
+        assert_eq!(h.row(ids[0]).await.phase, Phase::Cancelled);
+        assert_eq!(h.ledger.find_cancelled(&ids).await.unwrap().len(), 3);
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reminders_cancelled_in_advance_after_a_restore_are_not_sent_when_published_again() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Replay));
+    let keys = ["r/1", "r/2", "r/3", "r/4", "r/5"];
+    let worker = world.start(&config).await;
+    let backup = world.database.dump().await;
+    let publisher = world.publisher(&config).await;
+    for key in keys {
+        let mut reminder = body("sms", key);
+        reminder["send_at"] = json!(Utc::now() + TimeDelta::hours(1));
+        publisher.json("sms", &reminder).await;
+        world
+            .wait_for_row("waiting", "sms", key, |row| row.phase == Phase::Queued)
+            .await;
+    }
+    worker.stop().await;
+    world.database.restore(&backup).await;
+
+    let file = world.folder().join("cancelled.txt");
+    std::fs::write(&file, keys.join("\n")).unwrap();
+    let cancel = format!(
+        "cancel --channel sms --keys {} --in-advance --expect 0",
+        file.display()
+    );
+    for line in ["restored", cancel.as_str()] {
+        let arguments: Vec<&str> = line.split(' ').chain(["--yes", "--by", "ann"]).collect();
+        let exit = world.nuncio(&config, &arguments).await;
+        assert_eq!(exit.code, Some(0), "{exit:?}");
+    }
+
+    let worker = world.start(&config).await;
+    for key in keys.into_iter().chain(["wanted"]) {
+        publisher.send("sms", key).await;
+    }
+    world.wait_until_terminal(6).await;
+    worker.stop().await;
+    for key in keys {
+        assert_eq!(world.row("sms", key).await.phase, Phase::Unconfirmed);
+    }
+    assert_eq!(world.row("sms", "wanted").await.phase, Phase::Sent);
+    assert_eq!(world.sandbox.summary().await["sent"], 1);
 }

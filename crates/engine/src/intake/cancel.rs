@@ -9,7 +9,7 @@ use super::raw::RawMessage;
 use crate::worker::attachments::run_blocking;
 use nuncio_config::Channel;
 use nuncio_ledger::LedgerError;
-use nuncio_ledger::claim::cancel::Cancellation;
+use nuncio_ledger::claim::cancel::{CancelSource, Cancellation};
 use nuncio_runtime::reconnect::retry;
 use nuncio_telemetry::metrics;
 
@@ -34,18 +34,19 @@ pub(super) async fn store(
 ) -> Option<()> {
     let cancellations = results.iter().filter_map(|(_, result)| {
         let event = result.as_ref().err()?;
-        let (key, rule) = (event.cancelled_key()?, &*event.detail);
-        Some(Cancellation { key, rule })
+        let (key, reason) = (event.cancelled_key()?, &*event.detail);
+        Some(Cancellation { key, reason })
     });
     let cancellations: Vec<_> = cancellations.collect();
     if cancellations.is_empty() {
         return Some(());
     }
     let (lane, count) = (writer.lane, cancellations.len());
+    let (channel, provider) = (&*lane.terms.channel, &*lane.terms.provider);
     let cancel = || {
         writer
             .ledger
-            .cancel_keys(&lane.terms, &cancellations)
+            .cancel_keys(channel, provider, &cancellations, CancelSource::Rule)
             .boxed()
     };
     let should_retry = |error: &LedgerError| {

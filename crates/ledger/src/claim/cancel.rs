@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use uuid::Uuid;
 
-use super::ClaimTerms;
 use crate::operator::bulk_action::BulkAction;
 use crate::transition::{DoubtAfter, Move};
 use crate::{Ledger, LedgerError, count};
@@ -15,12 +14,12 @@ use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::request::Requests;
 
-/// A key that an event cancels.
+/// A key that an event or an operator cancels.
 #[derive(Clone, Copy, Debug)]
 pub struct Cancellation<'a> {
     pub key: &'a str,
-    /// The location of the rule.
-    pub rule: &'a str,
+    /// The location of the rule, or the operator's reason.
+    pub reason: &'a str,
 }
 
 /// Where a cancel comes from, which decides how the audit log shows it.
@@ -100,28 +99,33 @@ impl Ledger {
     /// its message, but no other follows. Safe to retry.
     pub async fn cancel_keys(
         &self,
-        terms: &ClaimTerms,
+        channel: &str,
+        provider: &str,
         cancellations: &[Cancellation<'_>],
+        source: CancelSource<'_>,
     ) -> Result<(), LedgerError> {
         // A restore must be detected before a row is assumed to be unsent.
         let may_be_lost = self.may_lack_rows().await?;
-        let (keys, rules): (Vec<&str>, Vec<&str>) =
-            cancellations.iter().map(|it| (it.key, it.rule)).unzip();
-        let id = |key: &&str| notification_id(&terms.channel, key);
+        let (keys, reasons): (Vec<&str>, Vec<&str>) =
+            cancellations.iter().map(|it| (it.key, it.reason)).unzip();
+        let id = |key: &&str| notification_id(channel, key);
         let ids: Vec<Uuid> = keys.iter().map(id).collect();
         // From here on every key has its rows, so a concurrent claim cannot add one that the next statement misses.
-        self.cancel_ahead_by_id(&ids, &terms.channel, &keys, &terms.provider, may_be_lost)
+        self.cancel_ahead_by_id(&ids, channel, &keys, provider, may_be_lost)
             .await?;
-        let rule_of: HashMap<Uuid, &str> = ids.iter().copied().zip(rules).collect();
-        let (mut copies, mut by_rule) = (Vec::new(), BTreeMap::<&str, Vec<Uuid>>::new());
+        let reason_of: HashMap<Uuid, &str> = ids.iter().copied().zip(reasons).collect();
+        let (mut copies, mut by_reason) = (Vec::new(), BTreeMap::<&str, Vec<Uuid>>::new());
         for (message, copy) in self.copies_of(&ids, usize::MAX).await? {
-            by_rule.entry(rule_of[&message]).or_default().push(copy);
+            by_reason.entry(reason_of[&message]).or_default().push(copy);
             copies.push(copy);
         }
-        for (rule, copies) in by_rule {
-            let reason = format!("a rule has cancelled its key: {rule}");
-            self.record_cancel(&copies, CancelSource::Rule, &reason)
-                .await?;
+        for (reason, copies) in by_reason {
+            let reason = if matches!(source, CancelSource::Rule) {
+                format!("a rule has cancelled its key: {reason}")
+            } else {
+                reason.to_owned()
+            };
+            self.record_cancel(&copies, source, &reason).await?;
         }
         let query = sqlx::query!(
             r#"select distinct e.id as "id!", attempt as "attempt!", phase as "phase!: Phase",

@@ -251,6 +251,9 @@ fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> Stri
         Ok(BulkKind::EventDrop) => format!("dropped {}", events()),
         Ok(BulkKind::Export) => format!("exported {} with full recipients", items("notification")),
         Ok(BulkKind::Ack) => format!("acknowledged {subject}"),
+        Ok(BulkKind::CancelInAdvance) => {
+            format!("cancelled {} on {subject} in advance", items("key"))
+        }
         Err(_) => match kind {
             "notification" => return reason.to_owned(),
             "quarantine" => subject.to_owned(),

@@ -43,6 +43,8 @@ pub enum BulkKind {
     Export,
     /// Acknowledges a finding or an incident.
     Ack,
+    /// Cancels keys whose messages have not arrived.
+    CancelInAdvance,
 }
 
 /// One run of an operator's command. It is stored with its first change.

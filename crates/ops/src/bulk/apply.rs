@@ -29,7 +29,7 @@ use nuncio_ledger::transition::Move;
 use nuncio_ledger::transition::resend::OperatorResend;
 
 /// Notifications per statement.
-pub(super) const PAGE_SIZE: u32 = 500;
+pub(crate) const PAGE_SIZE: u32 = 500;
 
 /// Stores a plan exactly as it was shown, and returns its id. No notification changes.
 #[nuncio_runtime::boxed]

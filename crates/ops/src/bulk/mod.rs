@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+pub(crate) use self::apply::PAGE_SIZE;
 pub use self::apply::{apply, store};
 pub use self::listing::ProviderLogs;
 pub use self::plan::{MAX_NOTIFICATIONS, includes_resendable, plan};
@@ -66,6 +67,8 @@ pub struct BulkPlan {
     pub resend_search: Option<resends::ResendSearch>,
     /// For a cancel, which the caller fills. `--expect` does not count them either.
     pub quarantined: QuarantinedMatches,
+    /// The keys to cancel in advance, which the caller fills and applies. `--expect` does not count them.
+    pub unknown_keys: Vec<String>,
     /// Matching notifications that are skipped, counted by reason.
     pub refused: BTreeMap<Declined, usize>,
     /// The resends could not be checked against the suppression list.
@@ -106,6 +109,11 @@ impl BulkPlan {
 
     /// Whether confirming it changes anything.
     pub fn has_effect(&self) -> bool {
+        self.needs_decision() || !self.unknown_keys.is_empty()
+    }
+
+    /// Whether a stored decision would change anything.
+    pub fn needs_decision(&self) -> bool {
         self.items().next().is_some() || !self.quarantined.ids.is_empty()
     }
 

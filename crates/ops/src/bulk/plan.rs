@@ -42,6 +42,7 @@ pub async fn plan(
         ended: Vec::new(),
         resend_search: None,
         quarantined: QuarantinedMatches::default(),
+        unknown_keys: Vec::new(),
         refused: BTreeMap::new(),
         is_list_unread: false,
         has_paused_resends: false,

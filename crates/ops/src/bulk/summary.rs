@@ -181,6 +181,13 @@ impl BulkPlan {
             );
         }
         parts.extend(self.quarantined.describe());
+        if let Some(first) = self.unknown_keys.first() {
+            let keys = plural(self.unknown_keys.len(), "unknown key");
+            parts.push(format!(
+                "{keys}, such as {}, will be cancelled in advance: nothing that arrives under such a key is sent.",
+                format::key(first)
+            ));
+        }
         parts.extend(self.is_list_unread.then(|| LIST_UNREAD.to_owned()));
         parts.join(" ").trim_start().to_owned()
     }
@@ -264,6 +271,10 @@ impl BulkPlan {
             (!self.ended.is_empty()).then(|| {
                 let ended = plural(self.ended.len(), "ended notification");
                 format!("prevent the resend of {ended}")
+            }),
+            (!self.unknown_keys.is_empty()).then(|| {
+                let keys = plural(self.unknown_keys.len(), "unknown key");
+                format!("cancel {keys} in advance")
             }),
             (!self.quarantined.ids.is_empty())
                 .then(|| format!("drop {} from quarantine", self.quarantined.ids.len())),

@@ -99,6 +99,7 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
             ("migrate", "The schema is up to date"),
             ("nuncio suppress", "Added 1 recipient"),
             ("--until", "Marked 12 notifications as in doubt."),
+            ("--in-advance", "Cancelled 2 keys in advance."),
             ("--nothing-rescheduled", "Released 0 notifications."),
             ("--nothing-lost", "Released 12 notifications."),
             ("psql", "TRUNCATE TABLE"),

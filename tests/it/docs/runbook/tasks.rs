@@ -273,6 +273,7 @@ async fn take_backup(system: &mut System) {
         .await
         .expect("the query succeeds");
     system.write("optouts.csv", "+442079460019\n");
+    system.write("cancelled.txt", "reminder/1\nreminder/2\n");
     system
         .run("nuncio suppress add +442079460018 --reason asked")
         .await;
