@@ -1,4 +1,4 @@
-//! Bird: replays responses for 3 hours, and has a message list searchable by tag.
+//! Bird: stores the responses of finished requests, and has a message list searchable by tag.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use super::account::{
     Account, accepted, found, json_fault, seconds, statuses_of, webhook_signature,
 };
-use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
+use super::effects::send_at_most_once;
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 
 pub(super) const SETTINGS: &str = r#"
 kind = "bird"
@@ -122,6 +123,49 @@ async fn bird_replays_the_first_response_for_the_same_key() {
     assert_eq!(account.fake.state().accepted.len(), 1);
 }
 
+async fn history_of_sent_text(fake: &Fake) -> String {
+    let url = &fake.url;
+    let service = format!(
+        "kind = 'bird'\napi_key = 'bk_eu1_key'\nrequest_timeout = '1s'\ntest_url = '{url}'"
+    );
+    send_at_most_once(service).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_times_out_at_bird_is_found_in_the_log_and_not_replayed() {
+    // No request ever finishes, so Bird stores no key.
+    let fake = Fake::serve(|state, request| {
+        if request.method != "POST" {
+            return bird(state, request);
+        }
+        state.accept("", "+442079460018", request.json());
+        Reply::text(202, "").after(std::future::pending())
+    })
+    .await;
+    let history = history_of_sent_text(&fake).await;
+    assert_eq!(fake.state().accepted.len(), 1, "{history}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_that_bird_stores_is_retried_under_a_new_key() {
+    for (status, code) in [(402, "E05001"), (429, "E04001")] {
+        let fake = Fake::serve(move |state, request| {
+            let key = request.header("idempotency-key");
+            if state.busy.contains(key) {
+                error_reply(status, code).header("Idempotency-Replay", "true")
+            } else if request.method == "POST" && state.busy.is_empty() {
+                state.busy.insert(key.to_owned());
+                error_reply(status, code)
+            } else {
+                bird(state, request)
+            }
+        })
+        .await;
+        let history = history_of_sent_text(&fake).await;
+        assert!(!history.contains("in doubt"), "{history}");
+    }
+}
+
 #[tokio::test]
 async fn bird_errors_are_classified_as_message_account_key_or_transient() {
     let account = Account::open(bird, SETTINGS).await;
@@ -135,8 +179,7 @@ async fn bird_errors_are_classified_as_message_account_key_or_transient() {
         (Fault::Refuse(again), "replayed_failure"),
         (error(429, "E04001"), "throttled"),
         (error(409, "E01004"), "in_progress"),
-        // This response releases the key, so repeating the request would send another message.
-        (error(500, "E09001"), "replayed_failure"),
+        (error(500, "E09001"), "server_error"),
         (Fault::Refuse(Reply::text(400, "<html>")), "unintelligible"),
         (json_fault(202, json!({})), "unintelligible"),
         (Fault::LoseRequest, "connection_lost"),

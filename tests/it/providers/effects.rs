@@ -27,6 +27,23 @@ pub(super) fn config(world: &World, kind: &'static str, policy: Policy, service:
     config
 }
 
+/// Sends an at-most-once text through a worker, and returns its history once it is sent.
+pub(super) async fn send_at_most_once(service: String) -> String {
+    let world = World::new().await;
+    let config = config(&world, "sms", Policy::AtMostOnce, service);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    publisher.json("c", &message("k", "+442079460018")).await;
+    let row = world
+        .wait_for_row("is sent", "c", "k", |row| row.phase == Sent)
+        .await;
+    worker.stop().await;
+    world
+        .nuncio(&config, &["explain", &row.id.to_string()])
+        .await
+        .stdout
+}
+
 pub(super) fn message(key: &str, to: &str) -> Value {
     let mut message = json!({ "version": 1, "channel": "c", "key": key, "to": to, "text": key });
     if to.contains('@') {

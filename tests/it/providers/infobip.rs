@@ -1,15 +1,12 @@
 //! Infobip: client-chosen message ids, refusals inside a 200, and a log searchable by id.
 
 use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
-use nuncio::domain::phase::Phase;
-use nuncio::domain::policy::Policy;
 use nuncio::domain::send::outcome::{LookupResult, label};
 use nuncio::provider::WebhookError;
 use serde_json::json;
 
 use super::account::{Account, accepted, json_fault, statuses_of};
-use super::effects::{config, message};
-use crate::harness::World;
+use super::effects::send_at_most_once;
 use crate::harness::fake::infobip::{idempotent_infobip, infobip, status};
 use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 
@@ -182,25 +179,12 @@ async fn an_inbound_text_from_infobip_has_its_sender_keyword_and_time() {
     assert_eq!(receipts[0].at, "2026-03-02T09:14:06Z".parse().ok());
 }
 
-/// Sends an at-most-once text through a worker, and returns its history once it is sent.
 async fn history_of_sent_text(fake: &Fake, setting: &str) -> String {
-    let world = World::new().await;
     let service = format!(
         "kind = 'infobip'\nhost = 'abc12.api.infobip.com'\napi_key = 'api_key'\ntest_url = '{}'\n{setting}",
         fake.url
     );
-    let config = config(&world, "sms", Policy::AtMostOnce, service);
-    let worker = world.start(&config).await;
-    let publisher = world.publisher(&config).await;
-    publisher.json("c", &message("k", "+442079460018")).await;
-    let row = world
-        .wait_for_row("is sent", "c", "k", |row| row.phase == Phase::Sent)
-        .await;
-    worker.stop().await;
-    world
-        .nuncio(&config, &["explain", &row.id.to_string()])
-        .await
-        .stdout
+    send_at_most_once(service).await
 }
 
 /// An ordinary account whose gateway times out after each send.

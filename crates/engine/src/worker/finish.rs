@@ -161,12 +161,14 @@ fn decide(
         schedule,
         fastrand::f64(),
     );
+    let facts = lane.channel.providers[index].facts;
     // An account with optional deduplication may accept a repeat of a rejected request, and drop it afterwards.
-    decided.new_key |= lane.channel.providers[index].facts.dedupe_key.is_some()
-        && decided.to == Phase::Queued
+    let spends_key =
+        |cause| facts.stores_refusals || facts.dedupe_key.is_some() && cause != NotSent::Throttled;
+    decided.new_key |= decided.to == Phase::Queued
         && !claim.in_doubt
         && claim.attempt <= MAX_KEY_ROTATIONS
-        && matches!(outcome, Outcome::NotSent { cause, .. } if cause.reached_provider() && *cause != NotSent::Throttled);
+        && matches!(outcome, Outcome::NotSent { cause, .. } if cause.reached_provider() && spends_key(*cause));
     // These causes use no attempt, and make no request or one that the breaker paces. A code must be due soon after they end.
     if lane.channel.latest_only
         && decided.to == Phase::Queued

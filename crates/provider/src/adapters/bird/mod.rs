@@ -1,4 +1,5 @@
-//! Bird SMS. A repeated idempotency key replays the first response, and the message list is searchable by tag.
+//! Bird SMS. The message list is searchable by tag. Requests have an idempotency key, but are never replayed: Bird keeps
+//! a key only once its request has ended with 2xx or 4xx, and after a lost response nobody knows whether it has.
 //!
 //! Sources: <https://bird.com/docs/api/idempotency>, `/docs/api/errors`, `/docs/guides/sms/events`,
 //! `/docs/guides/sms/opt-outs-and-keywords`, and its SDKs of August and October 2026. The older MessageBird API is not
@@ -13,8 +14,6 @@ use super::prelude::*;
 use crate::standard_webhooks::{STANDARD_NAMES, SigningSecret};
 use nuncio_domain::gate::consent::Keyword;
 
-/// Safely below both documented values, "about 3 hours" and 24 hours.
-const WINDOW: Duration = Duration::from_secs(2 * 3600);
 /// The default `settle`. The list's delay is undocumented.
 const SETTLE: Duration = Duration::from_secs(15 * 60);
 /// The default `retention`, which is also undocumented.
@@ -55,6 +54,7 @@ api_key = "env:BIRD_API_KEY"
 category = "transactional"    # Bird's category for every SMS: campaigns need a second provider with "marketing"
 "#,
     is_listable: true,
+    stores_refusals: true,
     // The country is not among the workspace's destinations.
     is_account_limit: |error_code, text| {
         error_code == "E12020" || text.contains("SMSDestinationNotEnabled")
@@ -65,7 +65,7 @@ category = "transactional"    # Bird's category for every SMS: campaigns need a 
 /// `sms.accepted` arrives immediately.
 const fn capability(settle: Duration, retention: Duration, has_receipts: bool) -> Capability {
     Capability {
-        dedupe: Dedupe::Replay { window: WINDOW },
+        dedupe: Dedupe::None,
         look_up: Lookup::ByReference { settle, retention },
         receipts: receipts_by_reference(has_receipts),
     }
@@ -206,8 +206,6 @@ impl Adapter for Bird {
             (401..=403, _) => response.not_sent(NotSent::Account, &detail),
             (422, _) if concerns_sender => response.bad_sender(&detail),
             (400 | 422, _) if !code.is_empty() => response.refused(&detail),
-            // A server error releases the key, so a replay would be a new message. Only a lookup is safe.
-            (500.., _) => response.unknown(Doubt::ReplayedFailure, &detail),
             _ => response.undocumented(&detail),
         };
         outcome.with_error_code(&code)
