@@ -98,13 +98,18 @@ impl Original<'_> {
     }
 }
 
-/// Whether two equal texts are separate messages, because they are known to have been due more than a window apart.
+/// Whether a reservation applies to another message with its text. If both due times are known, they decide, however long
+/// a backlog has delayed either message. Otherwise it applies until it expires.
 #[must_use]
-pub fn are_separate(due_times: [Option<DateTime<Utc>>; 2], window: Duration) -> bool {
+pub fn reservation_applies(
+    due_times: [Option<DateTime<Utc>>; 2],
+    window: Duration,
+    has_expired: bool,
+) -> bool {
     let [Some(one), Some(other)] = due_times else {
-        return false;
+        return !has_expired;
     };
-    (one - other).abs().to_std().is_ok_and(|gap| gap > window)
+    (one - other).abs().to_std().is_ok_and(|gap| gap <= window)
 }
 
 #[cfg(test)]
@@ -208,16 +213,18 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_separate_only_if_both_times_are_known_and_over_a_window_apart() {
-        for (seconds, expected) in [
-            ([Some(0), Some(5)], false),
-            ([Some(0), Some(6)], true),
-            ([Some(6), Some(0)], true),
-            ([None, Some(60)], false),
-            ([Some(60), None], false),
+    fn due_times_decide_if_both_are_known_and_otherwise_the_expiry_does() {
+        for (seconds, before_and_after_expiry) in [
+            ([Some(0), Some(5)], [true, true]),
+            ([Some(0), Some(6)], [false, false]),
+            ([Some(6), Some(0)], [false, false]),
+            ([None, Some(60)], [true, false]),
+            ([Some(60), None], [true, false]),
         ] {
             let times = seconds.map(|it| DateTime::from_timestamp(it?, 0));
-            assert_eq!(are_separate(times, Duration::from_secs(5)), expected);
+            let applies = [false, true]
+                .map(|has_expired| reservation_applies(times, Duration::from_secs(5), has_expired));
+            assert_eq!(applies, before_and_after_expiry, "{seconds:?}");
         }
     }
 }

@@ -79,8 +79,20 @@ impl Ledger {
 
     /// Deletes expired counters, charges and texts. Sends do not: while a snapshot is open, each would pass over all
     /// the rows that were deleted since.
+    ///
+    /// A text stays while its channel has an open notification that was due before the text expired, and so may repeat it.
     pub async fn prune_quotas(&self) -> Result<(), LedgerError> {
         let cutoff = self.prune_cutoff(Duration::ZERO).await?;
+        let backlogs = sqlx::query!(
+            r#"select channel, (select min(greatest(accepted_at, send_at)) from entry
+                    where channel = expired.channel and due_at is not null) as since
+             from (select distinct channel from recent_text where until <= $1) expired"#,
+            cutoff,
+        );
+        let backlogs = self.fetch_all(backlogs).await?.into_iter();
+        let (channels, backlog_starts): (Vec<_>, Vec<_>) = backlogs
+            .filter_map(|row| Some((row.channel, row.since?)))
+            .unzip();
         delete_in_order(|from| {
             let query = sqlx::query_scalar!(
                 "with charges as (
@@ -96,6 +108,7 @@ impl Ledger {
                  ), texts as (
                     delete from recent_text where ctid = any(array(
                         select ctid from recent_text where until >= $1 and until <= $2
+                            and (until >= ($5::timestamptz[])[array_position($4::text[], channel)]) is not true
                         order by until limit $3 for update skip locked))
                     returning until
                  )
@@ -106,6 +119,8 @@ impl Ledger {
                 from,
                 cutoff,
                 PRUNE_BATCH,
+                &channels,
+                &backlog_starts,
             );
             self.fetch_one(query)
         })

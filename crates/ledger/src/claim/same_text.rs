@@ -4,6 +4,8 @@
 //! decide one at a time. Its further reservations are under hashes that begin with its keyed hash: those that were
 //! erased, those that a later message has displaced, and those that a repeat waits for.
 //!
+//! An expired reservation can still apply to a repeat from a backlog, so [`Ledger::prune_quotas`] keeps it for that long.
+//!
 //! An email with Content-IDs also reserves its `hash_with_ids`, the only one that releases up to 0.8.0 know.
 
 use std::collections::HashMap;
@@ -16,7 +18,7 @@ use super::content::{hash, hash_with_ids};
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, seconds};
 use nuncio_config::ChannelSettings;
-use nuncio_domain::gate::same_text::{Original, RepeatAction, are_separate};
+use nuncio_domain::gate::same_text::{Original, RepeatAction, reservation_applies};
 use nuncio_domain::message::notification::Notification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::stored_text::REPLACE_EVENT;
@@ -196,9 +198,12 @@ impl Ledger {
     ) -> Result<Reservations, LedgerError> {
         let query = sqlx::query!(
             r#"select r.notification_id as "id!", case when r.hash = $3 then r.until end as version,
+                r.until <= now() as "has_expired!",
                 n.key as "key?", n.phase as "phase?: Phase", n.doubt_since is not null as "in_doubt!",
                 (select known_due_time($6, $2)) as own_due_at, coalesce(r.due_at, known_due_time($6, n.id)) as due_at,
                 (r.is_replaced or n.expires_at <= now() or $7 and is_overtaken($1, $6, n.id, false)
+                    -- A repeat waits for a retry only until the reservation expires.
+                    or r.until <= now() and n.phase = 'queued' and n.doubt_since is null
                     or $8 and (select is_behind_stream(n.seq, n.id, s.seq, s.taken_by) from stream s
                         where s.channel = $1 and s.name = n.stream)) is true as "is_outdated!",
                 (select true from provider_request where notification_id = n.id limit 1) is true as "has_records!"
@@ -207,8 +212,7 @@ impl Ledger {
                 union all select * from recent_text where channel = $1 and hash between $4 and $5
                 offset 0) r
              left join lateral (select * from notification where id = r.notification_id offset 0) n on true
-             where r.until > now() and r.notification_id <> $2
-                and (r.awaited_by is null or r.awaited_by = $2 and n.id is not null)"#,
+             where r.notification_id <> $2 and (r.awaited_by is null or r.awaited_by = $2 and n.id is not null)"#,
             &*own.channel,              // $1
             own.id,                     // $2
             &hashes.plain[..],          // $3
@@ -221,7 +225,10 @@ impl Ledger {
         let mut rows = self.fetch_all(query).await?;
         let version = rows.iter().find_map(|row| row.version);
         let window = channel.same_text_within.unwrap_or_default();
-        rows.retain(|row| !are_separate([row.own_due_at, row.due_at], window));
+        rows.retain(|row| {
+            reservation_applies([row.own_due_at, row.due_at], window, row.has_expired)
+                && (row.phase.is_some() || !row.has_expired)
+        });
         let recorded = Vec::from_iter(rows.iter().filter(|row| row.has_records).map(|row| row.id));
         let requests = if recorded.is_empty() {
             HashMap::new()
@@ -248,7 +255,7 @@ impl Ledger {
         })
     }
 
-    /// Takes the current reservation if it is still as it was `found`, or without that, if no other applies.
+    /// Takes the current reservation if it is still as it was `found`, or without that, if there is no other.
     async fn take_reservation(
         &self,
         own: &Notification,
@@ -277,8 +284,7 @@ impl Ledger {
             -- Read the text's further reservations.
             further as materialized (
                 select hash, notification_id, awaited_by from arg, recent_text
-                -- `is true` keeps the planner from the index on `until`.
-                where channel = arg.own_channel and hash between arg.keyed_hash and arg.keyed_end and (until > now()) is true
+                where channel = arg.own_channel and hash between arg.keyed_hash and arg.keyed_end
             ),
             -- Take the current reservation by compare-and-set. Every later step runs only if this succeeds.
             taken as (
@@ -287,7 +293,7 @@ impl Ledger {
                 where arg.was_read or not exists (select from arg, further
                     where notification_id <> arg.own_id and coalesce(awaited_by, arg.own_id) = arg.own_id)
                 on conflict (channel, hash) do update set notification_id = excluded.notification_id, until = excluded.until
-                where r.notification_id = excluded.notification_id or r.until <= now() or r.until = (select version from arg)
+                where r.notification_id = excluded.notification_id or r.until = (select version from arg)
                 returning true
             ),
             -- Keep the previous holder as a further reservation, unless it is released.

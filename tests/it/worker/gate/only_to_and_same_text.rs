@@ -5,11 +5,12 @@ use std::time::Duration;
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::ledger::Ledger;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use crate::harness::wording::lines_with;
-use crate::harness::{Channel, Config, Publisher, Row, Supports, World, body};
+use crate::harness::{Channel, Config, Publisher, Row, Supports, World, body, execute};
 
 const ANN: &str = "+442079460018";
 const BOB: &str = "+442079460019";
@@ -145,6 +146,55 @@ async fn identical_texts_under_different_keys_are_sent_once_across_workers() {
         worker.stop().await;
     }
     world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paced_campaign_that_is_published_twice_arrives_once_and_can_be_sent_again_later() {
+    let world = World::new().await;
+    let config = config_with(&world, "rate = \"10/s\"\nsame_text_within = \"10s\"");
+    let publisher = world.publisher(&config).await;
+    let _worker = world.start(&config).await;
+    let start = Utc::now() + TimeDelta::hours(1);
+    for (campaign, seconds) in [("first", 0), ("repeat", 2), ("later", 1800)] {
+        for to in [ANN, BOB] {
+            let key = format!("{campaign}{to}");
+            let mut message = body("sms", &key);
+            message["to"] = json!(to);
+            message["text"] = json!("Spring sale");
+            message["send_at"] = json!(start + TimeDelta::seconds(seconds));
+            publisher.json("sms", &message).await;
+            world.wait_for_row("stored", "sms", &key, |_| true).await;
+        }
+    }
+    // The campaign began an hour ago. Each part waits for its turn below.
+    let backdate = "update entry set accepted_at = accepted_at - interval '2h', send_at = send_at - interval '2h'";
+    execute(&world, backdate).await;
+    let ledger = Ledger::open(world.database.url.as_str()).unwrap();
+    let pool = &world.database.pool;
+    for (campaign, phase, reservations) in [
+        ("first", Phase::Sent, 2),
+        ("later", Phase::Sent, 4),
+        ("repeat", Phase::Suppressed, 0),
+    ] {
+        let release = sqlx::query("update entry set due_at = now() where starts_with(key, $1)");
+        release.bind(campaign).execute(pool).await.unwrap();
+        for to in [ANN, BOB] {
+            let row = final_row(&world, &format!("{campaign}{to}")).await;
+            assert_eq!(row.phase, phase, "{campaign}");
+        }
+        execute(
+            &world,
+            "update recent_text set until = now() - interval '59 min'",
+        )
+        .await;
+        ledger.prune_quotas().await.unwrap();
+        let count = sqlx::query_scalar::<_, i64>("select count(*) from recent_text");
+        assert_eq!(
+            count.fetch_one(pool).await.unwrap(),
+            reservations,
+            "{campaign}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
