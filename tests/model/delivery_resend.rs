@@ -72,8 +72,8 @@ enum Response {
 enum Action {
     /// With the generation of its send key.
     Receipt(u32, Delivery, Option<FailureCause>),
-    /// A listing shows that the first request has failed.
-    Listing,
+    /// A listing shows that the first request has failed, with or without the cause.
+    Listing(Option<FailureCause>),
     Timer,
     Work(usize, Response),
     Kill(usize),
@@ -106,6 +106,7 @@ struct State {
     is_restored: bool,
     must_stop: bool,
     is_claimed_after_stop: bool,
+    is_logged_cause_ignored: bool,
 }
 
 impl State {
@@ -253,6 +254,7 @@ impl Model for DeliveryResend {
                 is_restored: false,
                 must_stop: false,
                 is_claimed_after_stop: false,
+                is_logged_cause_ignored: false,
             }
         };
         [(true, true), (true, false), (false, true)]
@@ -290,7 +292,9 @@ impl Model for DeliveryResend {
             }
         }
         actions.extend([Action::Timer, Action::Wait, Action::Cancel, Action::OptOut]);
-        actions.extend(state.reported[0].is_none().then_some(Action::Listing));
+        if state.reported[0].is_none() {
+            actions.extend([Some(Route), None].map(Action::Listing));
+        }
         actions.extend(state.is_account_refused.then_some(Action::Recover));
         actions.extend([true, false].map(Action::Restore));
     }
@@ -309,7 +313,7 @@ impl Model for DeliveryResend {
                 last.is_account_refused && matches!(last.workers[index], Worker::Leased(_))
             }
             Action::Wait => last.workers != [Worker::Idle, Worker::Idle],
-            Action::Listing
+            Action::Listing(_)
             | Action::Kill(_)
             | Action::Cancel
             | Action::OptOut
@@ -336,11 +340,23 @@ impl Model for DeliveryResend {
                 *reported = Some(delivery).max(*reported);
                 state.must_stop |= cause != Some(Route);
             }
-            Action::Listing => {
-                let logged = fixture::receipt(1, None, Undelivered, Some(Route));
+            Action::Listing(cause) => {
+                let mut logged = fixture::receipt(1, Some("A"), Undelivered, cause);
+                if !ledger.row.has_spare && cause.is_some() {
+                    logged.beyond = ReceiptScope::Account;
+                    state.is_account_refused = true;
+                    ledger.row.awaits_credit = self.0 != Some(Mutation::IgnoresAccount);
+                }
                 let found = ledger.record_receipt("first", &logged, ReportSource::BeforeWebhook);
                 ledger.row.delivery = ledger.row.delivery.max(found.delivery);
                 state.reported[0] = Some(Undelivered);
+                let is_queued = ledger
+                    .resend()
+                    .is_some_and(|it| it.due_at <= Some(ledger.now));
+                state.is_logged_cause_ignored |= cause.is_some()
+                    && !is_queued
+                    && !state.must_stop
+                    && last.ledger.resend().is_none();
             }
             Action::Timer => ledger.queue_late_resend(),
             Action::Work(index, response) => {
@@ -390,6 +406,9 @@ impl Model for DeliveryResend {
                 // After a restore, no request explains the receipts of a resend.
                 let is_unexplained = state.is_restored && state.reported[1].is_some();
                 lease.is_none() && (delivery == state.expected_delivery() || is_unexplained)
+            }),
+            Property::always("a logged cause queues the resend", |_, state: &State| {
+                !state.is_logged_cause_ignored
             }),
             Property::always(FUNDED, |_, state: &State| !state.is_claimed_without_credit),
             Property::always(FINAL, |_, state: &State| !state.is_claimed_after_failure),

@@ -38,6 +38,8 @@ pub struct VendorFacts {
     /// Whether a refusal with this code and text is for the limits of the account, such as a trial or a country that
     /// is not enabled. Never true for an opt-out, a fraud or spam guard, or an invalid recipient.
     pub is_account_limit: fn(&str, &str) -> bool,
+    /// Whether a logged failure with this code is the whole account's, as when credit has run out.
+    pub is_account_failure: fn(&str) -> bool,
     /// The error codes with which it throttles the whole account, and never a single sender.
     pub account_throttling_codes: &'static [&'static str],
     pub suppression: SuppressionScope,
@@ -67,6 +69,7 @@ impl VendorFacts {
         validity: None,
         expiry_codes: &[],
         is_account_limit: |_, _| false,
+        is_account_failure: |_| false,
         account_throttling_codes: &[],
         suppression: SuppressionScope::Unknown,
         inbound_texts: InboundTexts::Unsupported,

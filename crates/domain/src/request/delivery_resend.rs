@@ -5,8 +5,8 @@
 //!
 //! | step | outcome | `due_at` |
 //! |---|---|---|
-//! | reserved, because a log shows the failure before its receipt | pending | the end of the wait for that receipt |
-//! | queued, by a receipt or the timer | pending | now, or after a wait |
+//! | reserved, because a log shows the failure without its cause or id | pending | the end of the wait for that receipt |
+//! | queued, by a receipt, a log or the timer | pending | now, or after a wait |
 //! | leased, while a worker obtains its permits | pending | the end of the lease |
 //! | claimed and counted | unknown, then accepted | the end of the wait for its receipt |
 //! | closed | any but pending | none |
@@ -87,10 +87,13 @@ impl Requests {
     /// after which no resend could follow.
     pub(super) fn await_receipt(&mut self, index: usize) {
         let (request, reason) = (&self.list[index], ResendReason::Undelivered);
-        // Only the receipt says whether the account is to blame, and some logs, such as Resend's, give no cause.
+        // The receipt may yet blame the account, and some logs, such as Resend's, give no cause.
         let may_need_resend = self.row.has_spare || request.cause != Some(FailureCause::Unclear);
-        let is_recent = request.ended_at > Some(self.now - MAX_WAIT);
-        if may_need_resend && is_recent && !self.may_arrive() && self.can_queue(index, reason) {
+        if may_need_resend
+            && self.is_recent(index)
+            && !self.may_arrive()
+            && self.can_queue(index, reason)
+        {
             let end = self.now + RECEIPT_WAIT;
             self.list.push(ProviderRequest {
                 due_at: Some(self.row.expires_at.map_or(end, |expiry| expiry.min(end))),
@@ -98,6 +101,11 @@ impl Requests {
                 ..self.pending_resend(reason)
             });
         }
+    }
+
+    /// A log can show a failure long after the message has stopped being useful.
+    pub(super) fn is_recent(&self, index: usize) -> bool {
+        self.list[index].ended_at > Some(self.now - MAX_WAIT)
     }
 
     pub(super) fn awaits_receipt(&self) -> bool {
@@ -117,7 +125,7 @@ impl Requests {
         }
     }
 
-    fn needs_resend(&self, index: usize, reason: ResendReason) -> bool {
+    pub(super) fn needs_resend(&self, index: usize, reason: ResendReason) -> bool {
         let request = &self.list[index];
         match reason {
             ResendReason::Undelivered => {

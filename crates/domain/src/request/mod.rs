@@ -43,7 +43,7 @@ codes! {
 codes! {
     /// Why a [delivery resend](delivery_resend) was queued.
     ResendReason {
-        /// A receipt reported a failure that another provider may not have.
+        /// A receipt or a log reported a failure that another provider may not have.
         Undelivered = "undelivered",
         /// No final receipt came in time.
         Late = "late",
@@ -199,7 +199,8 @@ pub enum ReportSource {
     Webhook,
     /// A log or a late response. Its reference may be any key of the row, and it may be old, so it queues no resend.
     Evidence,
-    /// Evidence from a provider that posts receipts too, so that the same report may still arrive as one.
+    /// Evidence from a provider that posts receipts too. A failure queues the resend if it says all that its receipt
+    /// would, and otherwise reserves the resend for that receipt.
     BeforeWebhook,
 }
 
@@ -254,6 +255,7 @@ impl Requests {
         }
         if let Some(index) = index {
             let was_withheld = self.withholds_failure();
+            let has_id = id.is_some() && id == self.list[index].provider_id.as_deref();
             self.record_delivery(index, receipt);
             let is_current =
                 self.row.phase == Phase::Sent || self.list[index].sends == self.row.sends;
@@ -261,17 +263,22 @@ impl Requests {
                 && provider == self.row.provider
                 && receipt.beyond != ReceiptScope::Expired;
             let is_failure = receipt.delivery == Delivery::Undelivered;
-            match source {
-                ReportSource::Webhook if is_failure && self.awaits_receipt() => {
-                    self.end_receipt_wait(index, may_resend)
+            let is_conclusive = match source {
+                ReportSource::Webhook => true,
+                ReportSource::BeforeWebhook => {
+                    has_id
+                        && receipt.cause.is_some()
+                        && self.is_recent(index)
+                        && self.needs_resend(index, ResendReason::Undelivered)
                 }
-                ReportSource::Webhook if may_resend => {
-                    self.queue_resend(index, ResendReason::Undelivered)
-                }
-                ReportSource::BeforeWebhook if may_resend && is_failure => {
-                    self.await_receipt(index)
-                }
-                ReportSource::Webhook | ReportSource::Evidence | ReportSource::BeforeWebhook => {}
+                ReportSource::Evidence => false,
+            };
+            if is_conclusive && is_failure && self.awaits_receipt() {
+                self.end_receipt_wait(index, may_resend);
+            } else if is_conclusive && may_resend {
+                self.queue_resend(index, ResendReason::Undelivered);
+            } else if source == ReportSource::BeforeWebhook && may_resend && is_failure {
+                self.await_receipt(index);
             }
             self.close_needless_resend();
             if was_withheld {

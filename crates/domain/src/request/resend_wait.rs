@@ -25,7 +25,7 @@ codes! {
     ResendWait {
         /// A receipt blamed the account, and no spare is healthy.
         Credit = "credit",
-        /// A log has shown the failure, and only its receipt can start the resend.
+        /// A log has shown the failure, but too little of it to start the resend.
         Receipt = "receipt",
         Pause = "pause",
         Window = "window",

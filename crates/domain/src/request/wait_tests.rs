@@ -165,7 +165,7 @@ fn a_row_with_two_accepted_copies_is_undelivered_once_both_have_failed() {
     assert_eq!(all.released.unwrap().provider.as_deref(), Some("spare"));
 }
 
-/// The status that the row has after a failure in the first provider's log.
+/// The status that the row has after a failure without an id in the first provider's log.
 fn read_log(all: &mut Requests, cause: Option<FailureCause>) -> Option<Delivery> {
     let logged = receipt(1, None, Undelivered, cause);
     all.row.delivery = all
@@ -207,7 +207,7 @@ fn a_receipt_has_the_same_effect_after_a_log_has_shown_its_failure() {
 }
 
 #[test]
-fn a_logged_failure_without_a_receipt_is_reported_after_the_wait_and_not_resent() {
+fn a_logged_failure_without_an_id_or_a_receipt_is_reported_after_the_wait_and_not_resent() {
     let mut all = sent();
     assert_eq!(read_log(&mut all, Some(Route)), Some(Accepted));
     all.now += RECEIPT_WAIT;
@@ -217,4 +217,49 @@ fn a_logged_failure_without_a_receipt_is_reported_after_the_wait_and_not_resent(
     let mut old = sent();
     old.now += MAX_WAIT;
     assert_eq!(read_log(&mut old, Some(Route)), Some(Undelivered));
+}
+
+#[test]
+fn a_logged_failure_queues_the_resend_if_it_is_recent_and_has_the_id_and_a_cause_that_allows_one() {
+    use FailureCause::{Recipient, Unclear};
+    use ReceiptScope::{Account, Expired, Nothing};
+    type Change = fn(&mut Requests);
+
+    let same: Change = |_| {};
+    let alone: Change = |all| all.row.has_spare = false;
+    let old: Change = |all| all.now += MAX_WAIT;
+    let unnamed: Change = |all| all.list[0].provider_id = None;
+    let reserved: Change = |all| assert_eq!(read_log(all, None), Some(Accepted));
+    let cases = [
+        (same, Some(Route), Nothing, "queued"),
+        (same, Some(Unclear), Nothing, "queued"),
+        (reserved, Some(Route), Nothing, "queued"),
+        (alone, Some(Route), Account, "queued"),
+        (same, None, Nothing, "reserved"),
+        (unnamed, Some(Route), Nothing, "reserved"),
+        (alone, Some(Route), Nothing, "reserved"),
+        (same, Some(Recipient), Nothing, "none"),
+        (same, Some(Route), Expired, "none"),
+        (old, Some(Route), Nothing, "none"),
+    ];
+    for (index, (change, cause, scope, expected)) in cases.into_iter().enumerate() {
+        let mut logged = receipt(1, Some("A"), Undelivered, cause);
+        logged.beyond = scope;
+        let result = |source| {
+            let mut all = sent();
+            change(&mut all);
+            all.record_receipt("first", &logged, source);
+            match all.resend() {
+                Some(_) if all.awaits_receipt() => "reserved",
+                Some(_) => "queued",
+                None => "none",
+            }
+        };
+        assert_eq!(
+            result(ReportSource::BeforeWebhook),
+            expected,
+            "case {index}"
+        );
+        assert_ne!(result(ReportSource::Evidence), "queued", "case {index}");
+    }
 }

@@ -1,4 +1,4 @@
-//! Failures whose meaning depends on the message's channel, which an adapter does not know.
+//! Completes failures with what an adapter does not know, such as the message's channel, or a log's record does not keep.
 
 use std::borrow::Cow;
 
@@ -38,6 +38,7 @@ impl ReceiptRecorder {
             for (incoming, _) in own.filter(|(_, id)| **id == Some(row.id)) {
                 match Rule::find(channel, incoming) {
                     Some(Rule::Expired) => incoming.receipt.beyond = ReceiptScope::Expired,
+                    Some(Rule::AccountFailure) => incoming.receipt.beyond = ReceiptScope::Account,
                     Some(Rule::AccountLimit(index)) if is_stand_in(channel, index, &row) => {
                         incoming.receipt.cause = Some(FailureCause::Route);
                         incoming.receipt.beyond = ReceiptScope::Route;
@@ -53,6 +54,8 @@ impl ReceiptRecorder {
 enum Rule {
     /// A limit of the account of the channel's provider with this index.
     AccountLimit(usize),
+    /// A logged failure whose receipt would blame the account.
+    AccountFailure,
     /// The configured `validity` ran out.
     Expired,
 }
@@ -68,6 +71,13 @@ impl Rule {
             && (provider.facts.is_account_limit)(code, "")
         {
             return Some(Self::AccountLimit(index));
+        }
+        if provider.has_receipts
+            && receipt.beyond == ReceiptScope::Nothing
+            && receipt.cause == Some(FailureCause::Route)
+            && (provider.facts.is_account_failure)(code)
+        {
+            return Some(Self::AccountFailure);
         }
         let has_validity = provider.validity_on(&channel.overrides).is_some();
         (has_validity && provider.facts.expiry_codes.contains(&code)).then_some(Self::Expired)

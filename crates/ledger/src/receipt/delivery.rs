@@ -1,6 +1,6 @@
 //! Writes the delivery status of receipts to rows and to their requests.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection};
@@ -10,10 +10,10 @@ use super::IncomingReceipt;
 use crate::named_query::named_query;
 use crate::request::LockedRequests;
 use crate::{Ledger, LedgerError, count};
-use nuncio_domain::evidence::receipt::Delivery;
+use nuncio_domain::evidence::receipt::{Delivery, ReceiptScope};
 use nuncio_domain::message::identity::generation_of;
 use nuncio_domain::phase::Phase;
-use nuncio_domain::request::{ReceiptMatch, ReportSource};
+use nuncio_domain::request::{ReceiptMatch, ReportSource, RequestOutcome};
 
 /// A receipt's update to one row.
 #[derive(Clone, Debug)]
@@ -109,12 +109,24 @@ impl Ledger {
             let matched = self.run(async |connection| {
                 let mut transaction = connection.begin().await?;
                 let mut locked = LockedRequests::lock(&mut transaction, &others).await?;
+                let mut blamed = BTreeSet::new();
                 for ((incoming, id), found) in batch.iter().zip(&ids).zip(&mut matches) {
                     if let Some(requests) = id.and_then(|id| locked.edited.get_mut(&id)) {
                         let source = self.source_at(&incoming.provider, source);
                         *found =
                             requests.record_receipt(&incoming.provider, &incoming.receipt, source);
+                        if source == ReportSource::BeforeWebhook
+                            && incoming.receipt.beyond == ReceiptScope::Account
+                            && requests
+                                .resend()
+                                .is_some_and(|it| it.outcome == RequestOutcome::Pending)
+                        {
+                            blamed.insert(&*incoming.provider);
+                        }
                     }
+                }
+                for provider in blamed {
+                    hold_resends(&mut transaction, provider).await?;
                 }
                 let rows =
                     write_deliveries(&mut transaction, &updates(batch, &ids, &matches), true)
@@ -153,6 +165,17 @@ impl Ledger {
         self.run(async |connection| write_deliveries(connection, updates, false).await)
             .await
     }
+}
+
+/// Keeps delivery resends away from a provider whose log blames its account, until it delivers a later message. Unlike a
+/// receipt, the log may be hours old, so the provider stays available for other messages.
+async fn hold_resends(connection: &mut PgConnection, provider: &str) -> sqlx::Result<()> {
+    let query = sqlx::query!(
+        "insert into account_refusal (provider) values ($1) on conflict do nothing",
+        provider
+    );
+    query.execute(connection).await?;
+    Ok(())
 }
 
 /// One update per row: the receipt with the highest delivery status, preferably with an error code.

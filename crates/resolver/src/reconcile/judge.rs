@@ -221,7 +221,7 @@ fn receipt(
                 .record
                 .provider_id
                 .clone()
-                .filter(|_| row.provider_id.is_none()),
+                .filter(|id| row.provider_id.as_ref().is_none_or(|own| own == id)),
             opted_out_at,
             ..best.record.clone()
         };

@@ -59,6 +59,7 @@ category = "transactional"    # Bird's category for every SMS: campaigns need a 
     is_account_limit: |error_code, text| {
         error_code == "E12020" || text.contains("SMSDestinationNotEnabled")
     },
+    is_account_failure: |code| meaning(code).is_some_and(|it| it.scope == ReceiptScope::Account),
     ..VendorFacts::NONE
 };
 

@@ -71,6 +71,14 @@ api_key = "env:INFOBIP_API_KEY"
     dedupe_key: Some("dedupe_window"),
     // Status 18: a trial account may text only its verified numbers.
     is_account_limit: |error_code, _| error_code == "REJECTED_DESTINATION_NOT_REGISTERED",
+    // A record keeps only the name of its error, or else of its status.
+    is_account_failure: |code| {
+        code.ends_with("_NOT_ENOUGH_CREDITS")
+            || matches!(
+                code,
+                "REJECTED_PREPAID_PACKAGE_EXPIRED" | "EC_MONTHLY_LIMIT_REACHED"
+            )
+    },
     ..VendorFacts::NONE
 };
 

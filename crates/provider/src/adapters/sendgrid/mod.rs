@@ -61,6 +61,7 @@ const FACTS: VendorFacts = VendorFacts {
          ignore: look for \"=?\" in that header of a downloaded test email, and if it is there, give the channel another \
          provider",
     ),
+    is_account_failure: |code| code == receipts::OVER_QUOTA,
     ..VendorFacts::NONE
 };
 

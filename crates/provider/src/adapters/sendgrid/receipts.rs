@@ -6,6 +6,9 @@ use serde_json::Value;
 use super::base_id;
 use crate::adapters::prelude::*;
 
+/// The code of an email that is dropped because the account has used up its plan.
+pub(super) const OVER_QUOTA: &str = "recipient_list_over_package_quota";
+
 /// One event of a webhook batch. Custom arguments are top-level fields.
 #[derive(Deserialize)]
 pub(super) struct SendGridEvent {
@@ -43,9 +46,7 @@ impl SendGridEvent {
             (Delivery::Bounced, Some(to)) if self.reference.is_none() && id.is_empty() => {
                 ReceiptScope::Of(to)
             }
-            _ if status.error_code.as_deref() == Some("recipient_list_over_package_quota") => {
-                ReceiptScope::Account
-            }
+            _ if status.error_code.as_deref() == Some(OVER_QUOTA) => ReceiptScope::Account,
             _ => ReceiptScope::Nothing,
         };
         let receipt = Receipt {
@@ -81,7 +82,7 @@ pub(super) fn parse_status(event: &str, kind: &str, status: &str, reason: &str) 
             .unwrap_or(kind),
     };
     let cause = match code {
-        "recipient_list_over_package_quota" => Some(FailureCause::Route),
+        OVER_QUOTA => Some(FailureCause::Route),
         "bounced_address" | "invalid" => Some(FailureCause::Recipient),
         "unsubscribed_address" | "spam_reporting_address" | "spam_content" => {
             Some(FailureCause::Refused)

@@ -76,6 +76,9 @@ secret = "env:TWILIO_AUTH_TOKEN"
     is_account_limit: |error_code, _| {
         errors::meaning(error_code).is_some_and(|it| it.is_account_limit)
     },
+    is_account_failure: |code| {
+        errors::meaning(code).is_some_and(|it| it.scope == ReceiptScope::Account)
+    },
     account_throttling_codes: &["20429"],
     ..VendorFacts::NONE
 };
