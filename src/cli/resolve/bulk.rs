@@ -109,8 +109,8 @@ fn is_empty(plan: &BulkPlan) -> bool {
     !plan.has_effect() && plan.refused.is_empty() && plan.quarantined.shared.is_empty()
 }
 
-/// A plan without changes may still stop retries and resends, or drop messages from the quarantine. If nobody can
-/// confirm such a plan, it is skipped without an error.
+/// A plan without changes may still stop retries and resends, record opt-outs, or drop messages from the quarantine.
+/// If nobody can confirm such a plan, it is skipped without an error.
 fn should_apply(args: &SharedArgs, plan: &BulkPlan, terminal: &Terminal<'_>) -> bool {
     let may_confirm =
         args.expect.unwrap_or(0) == 0 && (args.yes || terminal.is_interactive(args.json));

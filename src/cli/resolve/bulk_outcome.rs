@@ -201,12 +201,14 @@ impl<'a> BulkOutcome<'a> {
                 text += &format!("{ended} of them had already ended, and cannot be resent.\n");
             }
         } else if plan.has_effect() && !self.args.shared.dry_run && self.cancelled_keys.is_none() {
-            let what = if plan.quarantined.ids.is_empty() && plan.unknown_keys.is_empty() {
-                "those resends"
+            let what = if plan.opt_outs() > 0 {
+                "record the opt-outs"
+            } else if plan.quarantined.ids.is_empty() && plan.unknown_keys.is_empty() {
+                "stop those resends"
             } else {
-                "them"
+                "stop them"
             };
-            text += &format!("Nothing was changed. To stop {what}, give --yes --expect 0.\n");
+            text += &format!("Nothing was changed. To {what}, give --yes --expect 0.\n");
         }
         if let Some(keys) = &self.cancelled_keys {
             text += &keys.render();

@@ -346,6 +346,36 @@ async fn an_opt_out_in_an_export_stops_the_resend_of_another_text_to_that_person
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn resolve_records_the_opt_outs_of_notifications_that_it_does_not_decide() {
+    let people = [1, 2, 3, 4, 5].map(|n| format!("+44207946001{n}"));
+    let people @ [sent, closed, unclear, later, stranger] = people.each_ref().map(String::as_str);
+    let (page, export) = twilio_log(&[
+        (sent, "Hello", "failed", 21610, 0),
+        (closed, "Hello", "failed", 21610, 0),
+        (unclear, "Reworded", "failed", 21610, 0),
+        (unclear, "Rewritten", "delivered", 0, 0),
+        (later, "Hello", "failed", 21610, -600),
+        (stranger, "Hello", "failed", 21610, 0),
+    ]);
+    let account = Account::open("sms", TWILIO, page).await;
+    for to in &people[..4] {
+        let id = (*to == sent).then_some("SM00000000");
+        account.insert(Uuid::new_v4(), to, "Hello", id).await;
+    }
+    let close = "resolve --channel c --close --reason test --yes --expect 1 --to";
+    let close = Vec::from_iter(close.split(' ').chain([closed]));
+    let exit = account.world.nuncio(&account.config, &close).await;
+    assert_eq!(exit.code, Some(0), "{exit:?}");
+    for (options, reason) in [("--dry-run", None), ("--yes --expect 0", Some("opted_out"))] {
+        let output = account.resolve(&export, options).await;
+        let counts = json!([output["fit"], output["file"]["other_opt_outs"]]);
+        assert_eq!(counts, json!([0, 2]), "{output}");
+        let expected = json!([reason, reason, reason, null, null]);
+        assert_eq!(account.suppressed(&people).await, expected, "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sendgrids_export_is_matched_by_id_and_has_its_events() {
     let day = noon().format("%F").to_string();
     let export = include_str!("../ops/exports/sendgrid-sparse-first-lines.csv");

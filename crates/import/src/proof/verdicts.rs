@@ -220,6 +220,35 @@ pub fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -> Expor
     found
 }
 
+impl ProofFile {
+    /// The numbers of the lines that report an opt-out. Each has the notification that it names, or else those that were
+    /// requested for its recipient at its time, in any phase. An opt-out concerns the recipient, whatever the text.
+    pub fn opt_outs(&self, others: &LedgerContext) -> BTreeMap<u64, Vec<Uuid>> {
+        let exists = |id: &Uuid| others.compared.contains_key(id) || others.phases.contains_key(id);
+        let mut owners = BTreeMap::new();
+        let mut unnamed: HashMap<&str, Vec<_>> = HashMap::new();
+        let is_opt_out = |line: &&ExportLine| line.failure.as_ref().is_some_and(|it| it.opted_out);
+        for line in self.lines.iter().filter(is_opt_out) {
+            let by_id = || line.ids.iter().find_map(|id| others.by_provider_id.get(id));
+            let named = identify(line.key, exists, || by_id().copied());
+            owners.insert(line.number, Vec::from_iter(named));
+            if let (None, None, Some(to), Some(at)) = (named, line.key, &line.to, line.at) {
+                unnamed.entry(to).or_default().push((line.number, at));
+            }
+        }
+        for sent in &others.sent {
+            let (first, last) = sent.between;
+            let times = first - self.tolerance..=last + late(self) + self.queue_wait;
+            for (line, at) in unnamed.get(&*sent.to).into_iter().flatten() {
+                if times.contains(at) {
+                    owners.entry(*line).or_default().push(sent.id);
+                }
+            }
+        }
+        owners
+    }
+}
+
 /// Whether a line is about the generation in doubt. An undelivered notification is resent under its next key, and the
 /// provider lists both. `None` if unknown.
 fn is_current_generation(

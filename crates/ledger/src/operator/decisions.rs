@@ -1,6 +1,6 @@
 //! Bulk decisions: stored exactly as they were shown to the operator, then applied page by page.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -201,6 +201,45 @@ impl Ledger {
             select id from written"#
         );
         Ok(self.fetch_one(query).await?.id)
+    }
+
+    /// Adds the opt-outs of a proof file to its decision. They are stored as processed, so no count includes them, and
+    /// earlier releases skip them.
+    pub async fn store_opt_outs(
+        &self,
+        id: i64,
+        opt_outs: &BTreeMap<Uuid, LogRecord>,
+    ) -> Result<(), LedgerError> {
+        let failures = opt_outs.values().map(|it| serde_json::to_string(it).ok());
+        let query = sqlx::query!(
+            "insert into decided (decision_id, place, notification_id, phase, attempt, sends, action, outcome, logged_failure)
+             select $1, 0, id, '', 0, 0, 'opt_out', 'done', failure from unnest($2::uuid[], $3::text[]) as u(id, failure)",
+            id,
+            &Vec::from_iter(opt_outs.keys().copied()),
+            &Vec::from_iter(failures) as _,
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// The notifications of a decision whose recipients have opted out, and when they did.
+    pub async fn decision_opt_outs(
+        &self,
+        id: i64,
+    ) -> Result<Vec<(Uuid, DateTime<Utc>)>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select distinct notification_id, logged_failure as "failure!" from decided
+               where decision_id = $1 and logged_failure is not null"#,
+            id,
+        );
+        let rows = self.fetch_all(query).await?.into_iter();
+        let opt_outs = rows.filter_map(|row| {
+            let failure: LogRecord = serde_json::from_str(&row.failure).ok()?;
+            failure
+                .opted_out
+                .then_some((row.notification_id, failure.at))
+        });
+        Ok(opt_outs.collect())
     }
 
     /// Adds the sent notifications that a cancel's search has found to its items. Only the first call has an effect.

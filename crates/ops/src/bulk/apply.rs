@@ -65,7 +65,11 @@ pub async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsError> {
             .as_ref()
             .map(|it| serde_json::json!(it).to_string()),
     };
-    Ok(ledger.store_decision(&decision).await?)
+    let id = ledger.store_decision(&decision).await?;
+    if let Some(file) = &plan.file {
+        ledger.store_opt_outs(id, &file.opt_outs).await?;
+    }
+    Ok(id)
 }
 
 /// Confirms a stored decision and changes each of its notifications that is still as it was shown. Completed items are
@@ -101,6 +105,8 @@ pub async fn apply(
         )
         .await?;
     }
+    // Opt-outs come first, so that they also stop the resends of other messages to the same people.
+    failures::record_opt_outs(ledger, &applier.provider, id).await?;
     applier.apply_pending(&stored, progress).await?;
     if let Some(search) = &stored.resend_search {
         Box::pin(resends::extend_decision(ledger, id, search)).await?;
@@ -135,7 +141,6 @@ impl Applier<'_> {
             if page.is_empty() {
                 return Ok(());
             }
-            failures::record_opt_outs(self.ledger, &self.provider, &page).await?;
             let results = self.apply_page(&page).await?;
             let applied = results.iter().filter(|it| it.1 == ItemResult::Done);
             let applied: HashSet<u32> = applied.map(|it| it.0).collect();

@@ -1,10 +1,11 @@
 //! The failures in a provider's export or listing: what they allow, and how a decision records them.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::RestAction;
-use super::proof_plan::FileEvidence;
+use super::apply::PAGE_SIZE;
+use super::proof_plan::{FileEvidence, ProofReport};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::log_record::{LogRecord, RecordMeaning};
 use nuncio_domain::evidence::receipt::FailureCause;
@@ -41,6 +42,35 @@ impl FileEvidence<'_> {
             failure.cause = None;
         }
         Some(failure)
+    }
+
+    /// Adds the latest opt-out of each notification that a line matches, whether or not the file decides it.
+    pub(super) async fn add_opt_outs(
+        &self,
+        ledger: &Ledger,
+        report: &mut ProofReport,
+    ) -> Result<(), LedgerError> {
+        let lines = self.file.opt_outs(self.context);
+        let mut ids = Vec::from_iter(lines.values().flatten().copied());
+        // Only the provider that reported an opt-out can lift it, so that provider must be known.
+        ids.retain(|_| !self.context.provider.is_empty());
+        let mut rows = HashMap::new();
+        for page in ids.chunks(PAGE_SIZE as usize) {
+            let found = ledger.rows_by_id(page.to_vec()).await?;
+            rows.extend(found.into_iter().map(|row| (row.id, row)));
+        }
+        for (line, owners) in lines {
+            let mut is_recorded = false;
+            for row in owners.iter().filter_map(|id| rows.get(id)) {
+                if let Some(failure) = self.failure(row, line).filter(|it| it.opted_out) {
+                    let at = failure.at;
+                    let latest = report.opt_outs.entry(row.id).or_insert(failure);
+                    (latest.at, is_recorded) = (latest.at.max(at), true);
+                }
+            }
+            report.other_opt_outs += usize::from(!is_recorded);
+        }
+        Ok(())
     }
 
     /// What a failure itself decides. `None` if the operator's action for the rest applies.
@@ -83,22 +113,26 @@ pub(super) fn own_senders(
         .collect()
 }
 
-/// Suppresses the recipients who have opted out, whatever becomes of their items. Idempotent.
+/// Suppresses the recipients whose opt-outs a decision's proof file reports. Idempotent.
 pub(super) async fn record_opt_outs(
     ledger: &Ledger,
     provider: &str,
-    items: &[DecisionItem],
+    decision: i64,
 ) -> Result<(), LedgerError> {
-    let opt_outs = Vec::from_iter(items.iter().filter_map(|item| {
-        Some(ReceiptSuppression {
-            notification: item.id,
+    for page in ledger
+        .decision_opt_outs(decision)
+        .await?
+        .chunks(PAGE_SIZE as usize)
+    {
+        let opt_outs = page.iter().map(|&(notification, at)| ReceiptSuppression {
+            notification,
             reason: SuppressionReason::OptedOut,
             provider,
-            at: Some(item.failure.as_ref().filter(|it| it.opted_out)?.at),
-        })
-    }));
-    if !opt_outs.is_empty() {
-        ledger.suppress_recipients(&opt_outs).await?;
+            at: Some(at),
+        });
+        ledger
+            .suppress_recipients(&Vec::from_iter(opt_outs))
+            .await?;
     }
     Ok(())
 }

@@ -114,7 +114,12 @@ impl BulkPlan {
 
     /// Whether a stored decision would change anything.
     pub fn needs_decision(&self) -> bool {
-        self.items().next().is_some() || !self.quarantined.ids.is_empty()
+        self.items().next().is_some() || !self.quarantined.ids.is_empty() || self.opt_outs() > 0
+    }
+
+    /// The number of notifications whose recipients a proof file suppresses. `--expect` does not count them.
+    pub fn opt_outs(&self) -> usize {
+        self.file.as_ref().map_or(0, |file| file.opt_outs.len())
     }
 
     /// Whether any failed or suppressed notification is resent.

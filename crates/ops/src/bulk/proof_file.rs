@@ -174,6 +174,7 @@ pub(super) async fn plan_by_file(
         may_be_queued,
     };
     let mut planned = FilePlan::new(&evidence, rows, in_doubt, export.rest);
+    evidence.add_opt_outs(ledger, &mut planned.report).await?;
     if export.rest != RestAction::Leave {
         let ids = planned.absent_ids();
         let in_gap = ledger.in_gap(&ids).await?;
@@ -211,17 +212,7 @@ pub(super) async fn plan_by_file(
             Err(why) => *plan.refused.entry(Declined::new(why, &[])).or_default() += 1,
         }
     }
-    // Opt-outs come first, so that they also stop the resends of other messages to the same people.
-    let failures = &planned.report.failures;
-    let has_opt_out = |row: &Row| failures.get(&row.id).is_some_and(|it| it.opted_out);
-    plan.changes.sort_by_key(|it| !has_opt_out(&it.row));
-    let recorded = plan.changes.partition_point(|it| has_opt_out(&it.row));
-    let listed = file
-        .lines
-        .iter()
-        .filter(|line| line.failure.as_ref().is_some_and(|it| it.opted_out));
     plan.file = Some(ProofReport {
-        other_opt_outs: listed.count().saturating_sub(recorded),
         provider,
         ..planned.report
     });

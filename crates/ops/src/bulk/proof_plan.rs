@@ -334,7 +334,10 @@ pub struct ProofReport {
     pub blocked: usize,
     /// Marked as sent, with a failed delivery.
     pub undelivered: usize,
-    /// Failed lines with an opt-out that the decision does not record.
+    /// The opt-outs that the decision records, by notification.
+    #[serde(skip)]
+    pub opt_outs: BTreeMap<Uuid, LogRecord>,
+    /// Lines with an opt-out that match no notification, or whose sender is unknown. The decision does not record those.
     pub other_opt_outs: usize,
     /// What the decision records besides the phase.
     #[serde(skip)]

@@ -260,6 +260,7 @@ impl BulkPlan {
             count(Action::Close).map(|count| format!("close {}", plural(count, "notification"))),
             count(Action::Cancel).map(|count| format!("cancel {}", plural(count, "notification"))),
             count(Action::LiftBounces).map(|count| format!("lift {}", plural(count, "bounce"))),
+            (self.opt_outs() > 0).then(|| format!("record {}", plural(self.opt_outs(), "opt-out"))),
             (!self.in_flight.is_empty())
                 .then(|| format!("stop the retries of {} in flight", self.in_flight.len())),
             (!self.future_resends.is_empty()).then(|| {
@@ -337,10 +338,14 @@ impl ProofReport {
                  skips them, and the channel's `resend` setting applies.\n"
             );
         }
+        if let count @ 1.. = self.opt_outs.len() {
+            text += &format!(
+                "The recipients of {count} have opted out, and are put on the suppression list.\n"
+            );
+        }
         if let count @ 1.. = self.other_opt_outs {
             text += &format!(
-                "It has {count} opt-outs that this decision does not record. Before you resend or resume, compare the \
-                 same log with `nuncio reconcile --full`, which records those of all your messages.\n"
+                "It has {count} opt-outs that are not recorded, because they match no notification or sender of yours.\n"
             );
         }
         if !self.sent_twice.is_empty() {
