@@ -376,6 +376,34 @@ async fn resolve_records_the_opt_outs_of_notifications_that_it_does_not_decide()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_inferred_match_does_not_make_its_senders_redacted_records_proof() {
+    let [ours, same_text, redacted] = ["+442079460011", "+442079460012", "+442079460013"];
+    let (page, mut export) = twilio_log(&[
+        (ours, "Hello", "delivered", 0, 0),
+        (same_text, "Hello", "delivered", 0, 0),
+        (redacted, "", "delivered", 0, 0),
+    ]);
+    for to in [same_text, redacted] {
+        export = export.replace(
+            &format!("{OUR_NUMBER},{to}"),
+            &format!("+442079460001,{to}"),
+        );
+    }
+    let account = Account::open("sms", TWILIO, page).await;
+    for to in [ours, same_text, redacted] {
+        let id = (to == ours).then_some("SM00000000");
+        account.insert(Uuid::new_v4(), to, "Hello", id).await;
+    }
+    // The second time, the ledger has the id of the inferred match.
+    for fit in [1, 0] {
+        let plan = account.resolve(&export, "--dry-run").await;
+        assert_eq!(plan["fit"], fit, "{plan}");
+        account.reconcile(Some(&export), &[]).await;
+        assert_eq!(account.world.row("c", redacted).await.phase, Phase::Parked);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sendgrids_export_is_matched_by_id_and_has_its_events() {
     let day = noon().format("%F").to_string();
     let export = include_str!("../ops/exports/sendgrid-sparse-first-lines.csv");

@@ -123,7 +123,15 @@ fn rules(
     others: &LedgerContext,
     named: &BTreeMap<Uuid, ExportedMessage<'_>>,
 ) -> MatchRules {
-    let named = named.values().filter_map(|it| it.outcome().from.as_deref());
+    let controls = others.sent.iter().filter(|it| it.is_control);
+    let controls: HashSet<Uuid> = controls.map(|it| it.id).collect();
+    // Any other id may come from an earlier match by recipient.
+    let named = named
+        .iter()
+        .filter(|(id, it)| {
+            it.outcome().key.is_some() || controls.contains(id) && it.each.len() == 1
+        })
+        .filter_map(|(_, it)| it.outcome().from.as_deref());
     let requested = others
         .compared
         .values()

@@ -90,16 +90,17 @@ impl FileEvidence<'_> {
     }
 }
 
-/// The [keys](sender_key) of the provider's configured senders, and of those on lines with a known id.
-pub(super) fn own_senders(
-    names: &ConfiguredNames,
-    file: &ProofFile,
-    context: &LedgerContext,
-) -> HashSet<String> {
+/// The [keys](sender_key) of the provider's configured senders.
+pub(super) fn configured_senders(names: &ConfiguredNames, provider: &str) -> HashSet<String> {
     let configured = names.channels.values().filter_map(|channel| {
-        let provider = names.providers.get(&context.provider)?;
+        let provider = names.providers.get(provider)?;
         provider.default_sender(&channel.overrides, channel.from.as_deref())
     });
+    configured.map(sender_key).collect()
+}
+
+/// The keys of the senders on lines with a known id.
+pub(super) fn matched_senders(file: &ProofFile, context: &LedgerContext) -> HashSet<String> {
     file.lines
         .iter()
         .filter(|line| {
@@ -108,7 +109,6 @@ pub(super) fn own_senders(
                 .any(|id| context.by_provider_id.contains_key(id))
         })
         .filter_map(|line| line.from.as_deref())
-        .chain(configured)
         .map(sender_key)
         .collect()
 }

@@ -6,13 +6,14 @@ use std::io::BufRead;
 use chrono::TimeDelta;
 
 use super::evidence::{earlier_providers, gather, moved, settled};
-use super::failures::own_senders;
+use super::failures::{configured_senders, matched_senders};
 use super::proof_plan::{FileEvidence, FilePlan, ProofReport, RestAction};
 use super::{BulkPlan, BulkRequest, ProviderLogs};
 use crate::OpsError;
 use crate::decision::Declined;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::matching::Senders;
+use nuncio_domain::recipient::mailbox::sender_key;
 use nuncio_import::proof::{NOT_A_RELAY, ProofFile, ProofOptions, request_period};
 use nuncio_import::region::Regions;
 use nuncio_ledger::Ledger;
@@ -151,9 +152,15 @@ pub(super) async fn plan_by_file(
     }
     let period = file.period().or(requests);
     let mut others = gather(ledger, &provider, &file, period, &rows).await?;
-    let own_senders = own_senders(names, &file, &others);
-    let other_senders = settings.map_or(&[][..], |it| &it.other_senders[..]);
-    others.senders = Senders::new(own_senders.clone(), other_senders);
+    let mut own_senders = configured_senders(names, &provider);
+    let matched = matched_senders(&file, &others);
+    let mut other_senders = settings.map_or(Vec::new(), |it| it.other_senders.to_vec());
+    other_senders.retain(|sender| !matched.contains(&sender_key(sender)));
+    others.senders = Senders::new(own_senders.clone(), &other_senders);
+    for sender in matched {
+        others.senders.infer_own(Some(&sender));
+        own_senders.insert(sender);
+    }
     file.resolve_recipients(&others.sent);
     file.add_open_lines(&others);
     let may_be_queued = match &listed {

@@ -44,7 +44,7 @@ pub(super) struct FileEvidence<'e> {
     pub file: &'e ProofFile,
     pub hints: &'e ProofOptions,
     pub context: &'e LedgerContext,
-    /// See [`super::failures::own_senders`].
+    /// The keys of the configured senders, and of those on lines with a known id.
     pub own_senders: HashSet<String>,
     /// The notifications that may be in the provider's queue, which its listing omits.
     pub may_be_queued: HashSet<Uuid>,

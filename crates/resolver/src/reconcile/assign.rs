@@ -269,20 +269,32 @@ impl<'p> Assignment<'p> {
 
     /// The rules for this page, once its named records are linked.
     fn rules(&self, scope: &Scope, page: &StagedPage) -> MatchRules {
-        let named = self
-            .rows
-            .iter()
-            .flat_map(|row| &row.links)
-            .filter_map(|it| it.record.sender.as_deref());
+        let mut senders = Senders::new(scope.own_senders.clone(), &scope.other_senders);
+        for sender in &scope.matched_senders {
+            senders.infer_own(Some(sender));
+        }
+        let mut named = Vec::new();
+        for Assigned { row, links, .. } in &self.rows {
+            for Link { record, .. } in links {
+                // Any other id may come from an earlier match by recipient.
+                if record.reference.is_some()
+                    || row.is_answered && record.provider_id == row.provider_id
+                {
+                    named.extend(record.sender.as_deref());
+                } else {
+                    senders.infer_own(record.sender.as_deref());
+                }
+            }
+        }
         let requested = page
             .rows
             .iter()
             .filter(|row| row.provider == scope.provider);
-        let used = named.chain(requested.map(|row| &*row.sender));
+        let used = named.into_iter().chain(requested.map(|row| &*row.sender));
         let rules = MatchRules {
             tolerance: scope.tolerance,
             queue_wait: scope.queue_wait,
-            senders: Senders::new(scope.own_senders.clone(), &scope.other_senders),
+            senders,
             is_lenient: scope.from_file,
         };
         rules.with_senders(

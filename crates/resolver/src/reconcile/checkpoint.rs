@@ -145,6 +145,7 @@ impl Checkpoint {
             channels_with_spare: Default::default(),
             uncovered: partial_export.map(|export| export.explain(&self.period)),
             own_senders: Default::default(),
+            matched_senders: Default::default(),
             other_senders: Vec::new(),
             shared_senders: provider.shared_senders.to_vec(),
             test_messages: Vec::new(),

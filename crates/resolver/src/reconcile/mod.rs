@@ -350,14 +350,14 @@ impl Run<'_> {
         gaps.retain(|gap| !gap.nothing_lost);
         let mut other_senders = self.provider.other_senders.to_vec();
         // Declaring one of our own senders would hide the traffic of a leaked key.
-        let mut own_senders = self.matched_senders().await?;
-        other_senders.retain(|sender| !own_senders.contains(&sender_key(sender)));
-        own_senders.extend(self.reconciler.channels.iter().filter_map(|channel| {
+        let matched_senders = self.matched_senders().await?;
+        other_senders.retain(|sender| !matched_senders.contains(&sender_key(sender)));
+        let own_senders = self.reconciler.channels.iter().filter_map(|channel| {
             ledger
                 .consent()
                 .default_sender(&channel.name, &self.provider.name)
                 .map(sender_key)
-        }));
+        });
         let skipped = state.keyword_limitation(&other_senders);
         report.not_compared.extend(skipped);
         let channels_with_spare = self.reconciler.channels.iter().filter(|channel| {
@@ -366,7 +366,8 @@ impl Run<'_> {
         });
         let scope = Scope {
             channels_with_spare: channels_with_spare.map(|it| it.name.to_string()).collect(),
-            own_senders,
+            own_senders: own_senders.collect(),
+            matched_senders,
             other_senders,
             test_messages: ledger.test_messages(&state.listed).await?,
             pruned_before: ledger.pruned_before().await?,

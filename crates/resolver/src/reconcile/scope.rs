@@ -54,8 +54,10 @@ pub(super) struct Scope {
     pub(super) failure: Option<String>,
     /// Why an export covers less than the period.
     pub(super) uncovered: Option<String>,
-    /// The configured senders, and those of the records that name a notification, as [`mailbox::sender_key`] has them.
+    /// The configured senders, as [`mailbox::sender_key`] has them.
     pub(super) own_senders: HashSet<String>,
+    /// Likewise, the senders of the records that name a notification.
+    pub(super) matched_senders: HashSet<String>,
     /// The senders of other applications on the account.
     pub(super) other_senders: Vec<String>,
     /// The senders that both nuncio and another application use.
@@ -144,7 +146,10 @@ impl Scope {
 
     /// Whether the record has a send key, one of our senders, or no sender.
     pub(super) fn has_own_sender(&self, record: &StagedRecord) -> bool {
-        let is_own = |sender| self.own_senders.contains(&mailbox::sender_key(sender));
+        let is_own = |sender| {
+            let key = mailbox::sender_key(sender);
+            self.own_senders.contains(&key) || self.matched_senders.contains(&key)
+        };
         record.reference.is_some() || record.sender.as_deref().is_none_or(is_own)
     }
 

@@ -469,6 +469,36 @@ fn a_message_that_may_be_a_copy_of_an_erased_one_is_never_foreign() {
 }
 
 #[test]
+fn a_redacted_record_proves_a_send_only_if_its_sender_is_ours_without_inference() {
+    let mut scope = scope();
+    scope.matched_senders.insert("pool".into());
+    let inferred = ComparedRow {
+        is_answered: false,
+        ..row("a", Phase::Sent)
+    };
+    let mut other = row("b", Phase::Parked);
+    other.recipient = "+33612345679".into();
+    let redacted = StagedRecord {
+        recipient: Some(other.recipient.clone()),
+        content: None,
+        ..sent_by("Pool", "b")
+    };
+    let records = [sent_by("Pool", "a"), redacted];
+    for (first, scope, is_proof) in [
+        (row("a", Phase::Sent), &scope, true),
+        // The text matches in this listing, or has matched in an earlier one.
+        (row("a", Phase::Parked), &self::scope(), false),
+        (inferred, &scope, false),
+    ] {
+        let page = page(&[first, other.clone()], &records);
+        let rows = assign(scope, &page).rows;
+        assert_eq!(rows[0].links.len(), 1);
+        let found = (rows[1].links.len(), rows[1].is_ambiguous);
+        assert_eq!(found, (usize::from(is_proof), !is_proof));
+    }
+}
+
+#[test]
 fn other_senders_are_counted_but_hide_no_copy_of_ours() {
     let mut scope = scope();
     scope.other_senders = vec!["+15005550006".into(), "Billing@example.com".into()];

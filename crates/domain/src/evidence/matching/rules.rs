@@ -71,7 +71,9 @@ impl MatchRules {
             (_, TextMatch::Exact) => Ownership::Matches,
             (_, TextMatch::Different) if is_late => Ownership::Unrelated,
             _ if is_late => Ownership::Possible,
-            (SenderMatch::Own, TextMatch::Unknown) => Ownership::Matches,
+            (SenderMatch::Own, TextMatch::Unknown) if self.senders.is_certain(record.from) => {
+                Ownership::Matches
+            }
             (SenderMatch::Own, TextMatch::Similar) if self.is_lenient => Ownership::Matches,
             // An opt-out concerns the recipient, whatever the text.
             (SenderMatch::Own, _) if record.is_opt_out => Ownership::Matches,
@@ -86,7 +88,7 @@ impl MatchRules {
         (first - self.tolerance.0, last + self.tolerance.1 + wait)
     }
 
-    /// Adds the senders that notifications have `used`, and takes account of all that are `logged`.
+    /// Adds the senders that notifications have certainly `used`, and takes account of all that are `logged`.
     #[must_use]
     pub fn with_senders<'a>(
         mut self,
@@ -96,10 +98,13 @@ impl MatchRules {
         let senders = &mut self.senders;
         for key in used.into_iter().filter(|it| !it.is_empty()).map(sender_key) {
             senders.other.remove(&key);
+            senders.certain.insert(key.clone());
             senders.own.insert(key);
         }
         let logged: HashSet<String> = logged.into_iter().map(sender_key).collect();
-        if logged.len() == 1 && (self.is_lenient || senders.own.is_empty()) {
+        let knows_no_other = senders.certain.is_empty() && senders.own.is_subset(&logged);
+        if logged.len() == 1 && (self.is_lenient || knows_no_other) {
+            senders.certain.extend(logged.iter().cloned());
             senders.own.extend(logged.iter().cloned());
         }
         senders.is_own_logged = !senders.own.is_disjoint(&logged);
@@ -118,6 +123,9 @@ impl UnnamedRecord<'_> {
 #[derive(Clone, Debug, Default)]
 pub struct Senders {
     own: HashSet<String>,
+    /// Those of `own` that do not rest on an inferred match. Another application may have sent the same text, so one such
+    /// match must not turn the sender's redacted records into proof.
+    certain: HashSet<String>,
     other: HashSet<String>,
     is_own_logged: bool,
 }
@@ -136,11 +144,12 @@ pub enum SenderMatch {
 }
 
 impl Senders {
-    /// From the keys of our senders, and the setting `other_senders`.
+    /// From the keys of the configured senders, and the setting `other_senders`.
     #[must_use]
     pub fn new(own: HashSet<String>, other: &[String]) -> Self {
         let other = other.iter().map(|sender| sender_key(sender)).collect();
         Self {
+            certain: own.clone(),
             own,
             other,
             is_own_logged: false,
@@ -158,8 +167,13 @@ impl Senders {
         }
     }
 
-    /// Adds the sender of a record with a notification's text, unless it is declared as another application's.
-    pub(super) fn infer_own(&mut self, sender: Option<&str>) {
+    fn is_certain(&self, sender: Option<&str>) -> bool {
+        sender.is_none_or(|it| self.certain.contains(&sender_key(it)))
+    }
+
+    /// Adds the sender of a record with a notification's text, or with an id that such a match may have stored, unless it
+    /// is declared as another application's.
+    pub fn infer_own(&mut self, sender: Option<&str>) {
         if let Some(key) = sender
             .map(sender_key)
             .filter(|key| !self.other.contains(key))
