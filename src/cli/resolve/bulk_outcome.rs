@@ -15,6 +15,7 @@ use nuncio_ops::cancel::Remaining;
 use nuncio_ops::cancel_in_advance::CancelledKeys;
 use nuncio_ops::decision::{FAILED_RESEND_WARNING, Remedy};
 use nuncio_ops::resend::LIST_UNREAD;
+use nuncio_output::plural;
 
 /// A plan, compared with the decision that applied it.
 pub(super) struct BulkOutcome<'a> {
@@ -60,6 +61,9 @@ pub(super) struct BulkReport<'a> {
     dropped_from_quarantine: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     quarantined_for_others: Option<usize>,
+    /// With a proof: the notifications whose recipients it puts on the suppression list. No other field counts them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    opt_outs: Option<usize>,
     /// With `--in-advance`: the keys that the ledger did not know, and the result once they are cancelled.
     #[serde(skip_serializing_if = "Option::is_none")]
     unknown_keys: Option<usize>,
@@ -171,6 +175,7 @@ impl<'a> BulkOutcome<'a> {
             quarantined: is_cancel.then_some(&plan.quarantined.ids[..]),
             dropped_from_quarantine: is_cancel.then_some(self.dropped),
             quarantined_for_others: is_cancel.then_some(plan.quarantined.shared.len()),
+            opt_outs: plan.file.as_ref().map(|_| plan.opt_outs()),
             unknown_keys: self.args.in_advance.then_some(plan.unknown_keys.len()),
             cancelled_keys: self.cancelled_keys.as_ref(),
             closed_keys: self.closed_keys,
@@ -199,6 +204,9 @@ impl<'a> BulkOutcome<'a> {
             }
             if let ended @ 1.. = self.already_ended {
                 text += &format!("{ended} of them had already ended, and cannot be resent.\n");
+            }
+            if let count @ 1.. = plan.opt_outs() {
+                text += &format!("Recorded {}.\n", plural(count, "opt-out"));
             }
         } else if plan.has_effect() && !self.args.shared.dry_run && self.cancelled_keys.is_none() {
             let what = if plan.opt_outs() > 0 {

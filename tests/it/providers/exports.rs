@@ -368,8 +368,12 @@ async fn resolve_records_the_opt_outs_of_notifications_that_it_does_not_decide()
     assert_eq!(exit.code, Some(0), "{exit:?}");
     for (options, reason) in [("--dry-run", None), ("--yes --expect 0", Some("opted_out"))] {
         let output = account.resolve(&export, options).await;
-        let counts = json!([output["fit"], output["file"]["other_opt_outs"]]);
-        assert_eq!(counts, json!([0, 2]), "{output}");
+        let counts = json!([
+            output["fit"],
+            output["opt_outs"],
+            output["file"]["other_opt_outs"]
+        ]);
+        assert_eq!(counts, json!([0, 3, 2]), "{output}");
         let expected = json!([reason, reason, reason, null, null]);
         assert_eq!(account.suppressed(&people).await, expected, "{output}");
     }

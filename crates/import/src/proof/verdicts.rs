@@ -221,8 +221,8 @@ pub fn verdicts(file: &ProofFile, rows: &[Row], others: &LedgerContext) -> Expor
 }
 
 impl ProofFile {
-    /// The numbers of the lines that report an opt-out. Each has the notification that it names, or else those that were
-    /// requested for its recipient at its time, in any phase. An opt-out concerns the recipient, whatever the text.
+    /// The numbers of the lines that report an opt-out. Each has the notification that it names, or else those that may
+    /// have been sent to its recipient at its time. An opt-out concerns the recipient, whatever the text.
     pub fn opt_outs(&self, others: &LedgerContext) -> BTreeMap<u64, Vec<Uuid>> {
         let exists = |id: &Uuid| others.compared.contains_key(id) || others.phases.contains_key(id);
         let mut owners = BTreeMap::new();

@@ -83,6 +83,10 @@ pub async fn apply(
     progress: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<Option<BulkDecision>, OpsError> {
     require_recorded(ledger).await?;
+    // Opt-outs come first, so that they also stop the resends of other messages to the same people. Confirming ends a
+    // decision that has no items, so they cannot wait until after that.
+    let provider = ledger.decision_provider(id).await?.unwrap_or_default();
+    failures::record_opt_outs(ledger, &provider, id).await?;
     ledger.confirm_decision(id).await?;
     let Some(stored) = ledger.decisions(Some(id), 1).await?.pop() else {
         return Ok(None);
@@ -92,7 +96,7 @@ pub async fn apply(
         names,
         decision: &stored,
         reason: stored.tag(),
-        provider: ledger.decision_provider(id).await?.unwrap_or_default(),
+        provider,
     };
     let (by, stop) = (&*stored.by, CancellationToken::new());
     if !stored.quarantine_ids.is_empty() {
@@ -105,8 +109,6 @@ pub async fn apply(
         )
         .await?;
     }
-    // Opt-outs come first, so that they also stop the resends of other messages to the same people.
-    failures::record_opt_outs(ledger, &applier.provider, id).await?;
     applier.apply_pending(&stored, progress).await?;
     if let Some(search) = &stored.resend_search {
         Box::pin(resends::extend_decision(ledger, id, search)).await?;

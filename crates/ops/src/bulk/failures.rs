@@ -49,11 +49,12 @@ impl FileEvidence<'_> {
         &self,
         ledger: &Ledger,
         report: &mut ProofReport,
+        is_provider_known: bool,
     ) -> Result<(), LedgerError> {
         let lines = self.file.opt_outs(self.context);
         let mut ids = Vec::from_iter(lines.values().flatten().copied());
         // Only the provider that reported an opt-out can lift it, so that provider must be known.
-        ids.retain(|_| !self.context.provider.is_empty());
+        ids.retain(|_| is_provider_known);
         let mut rows = HashMap::new();
         for page in ids.chunks(PAGE_SIZE as usize) {
             let found = ledger.rows_by_id(page.to_vec()).await?;

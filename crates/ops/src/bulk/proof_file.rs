@@ -181,7 +181,13 @@ pub(super) async fn plan_by_file(
         may_be_queued,
     };
     let mut planned = FilePlan::new(&evidence, rows, in_doubt, export.rest);
-    evidence.add_opt_outs(ledger, &mut planned.report).await?;
+    // With nothing in doubt, a channel's first provider is only a guess if it has a spare.
+    let channel = request.filter.channel.as_deref().unwrap_or_default();
+    let is_provider_known =
+        in_doubt > 0 || request.filter.provider.is_some() || names.providers_of(channel).len() == 1;
+    evidence
+        .add_opt_outs(ledger, &mut planned.report, is_provider_known)
+        .await?;
     if export.rest != RestAction::Leave {
         let ids = planned.absent_ids();
         let in_gap = ledger.in_gap(&ids).await?;

@@ -337,7 +337,8 @@ pub struct ProofReport {
     /// The opt-outs that the decision records, by notification.
     #[serde(skip)]
     pub opt_outs: BTreeMap<Uuid, LogRecord>,
-    /// Lines with an opt-out that match no notification, or whose sender is unknown. The decision does not record those.
+    /// Lines with an opt-out that match no notification, or whose sender or provider is unknown. The decision does not
+    /// record those.
     pub other_opt_outs: usize,
     /// What the decision records besides the phase.
     #[serde(skip)]

@@ -345,7 +345,8 @@ impl ProofReport {
         }
         if let count @ 1.. = self.other_opt_outs {
             text += &format!(
-                "It has {count} opt-outs that are not recorded, because they match no notification or sender of yours.\n"
+                "It has {count} opt-outs that are not recorded, because they match no notification or sender of yours, or because \
+                 the file's provider is unknown: name it with --provider\n"
             );
         }
         if !self.sent_twice.is_empty() {
