@@ -111,7 +111,8 @@ fn request(channel: &Channel, answer: &Response) -> &'static str {
             "accepted"
         }
         Outcome::Accepted { already: true, .. } => {
-            let dedupes = adapter.capability().dedupe.window().is_some();
+            let dedupes = adapter.capability().dedupe.window().is_some()
+                || channel.providers[0].facts.stores_responses;
             assert!(dedupes, "{} does not deduplicate", channel.name);
             "already"
         }

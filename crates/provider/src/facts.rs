@@ -25,8 +25,8 @@ pub struct VendorFacts {
     pub has_settle_key: bool,
     /// The key that turns on deduplication, if that is optional.
     pub dedupe_key: Option<&'static str>,
-    /// It repeats any 4xx for the same send key, even after the cause has ended.
-    pub stores_refusals: bool,
+    /// It repeats a finished 2xx or 4xx for the same send key, and a 4xx even after the cause has ended.
+    pub stores_responses: bool,
     /// It takes MIME with a separate envelope, and so has every [`super::email::EmailFeature`].
     pub sends_mime: bool,
     /// Why one-click unsubscribe links may not work, and the remedy.
@@ -63,7 +63,7 @@ impl VendorFacts {
         max_queue_wait: Duration::ZERO,
         has_settle_key: true,
         dedupe_key: None,
-        stores_refusals: false,
+        stores_responses: false,
         sends_mime: false,
         one_click_caveat: None,
         validity: None,

@@ -183,7 +183,8 @@ fn another_text_or_sender_proves_nothing() {
         for (file, options, unclear) in [
             (file, "", 0),
             (&file.replace("0009", "0006"), "", 1),
-            (file, "--proof-column text=none", 1),
+            // Only the earlier matches tie the sender to us, so without a text its third line is unclear too.
+            (file, "--proof-column text=none", 2),
         ] {
             let report = apply(&h, file, options).await;
             assert_eq!(report["unclear"].as_array().unwrap().len(), unclear);

@@ -164,7 +164,7 @@ fn decide(
     let facts = lane.channel.providers[index].facts;
     // An account with optional deduplication may accept a repeat of a rejected request, and drop it afterwards.
     let spends_key =
-        |cause| facts.stores_refusals || facts.dedupe_key.is_some() && cause != NotSent::Throttled;
+        |cause| facts.stores_responses || facts.dedupe_key.is_some() && cause != NotSent::Throttled;
     decided.new_key |= decided.to == Phase::Queued
         && !claim.in_doubt
         && claim.attempt <= MAX_KEY_ROTATIONS

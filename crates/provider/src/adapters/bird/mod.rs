@@ -54,7 +54,7 @@ api_key = "env:BIRD_API_KEY"
 category = "transactional"    # Bird's category for every SMS: campaigns need a second provider with "marketing"
 "#,
     is_listable: true,
-    stores_refusals: true,
+    stores_responses: true,
     // The country is not among the workspace's destinations.
     is_account_limit: |error_code, text| {
         error_code == "E12020" || text.contains("SMSDestinationNotEnabled")
