@@ -58,7 +58,7 @@ These changes made during the gap are not recovered automatically:
 - Opt-outs. Export them from your providers, and add them:
   nuncio suppress add --file optouts.csv --reason \"opted out since the backup\"
 - Cancellations and other decisions. Repeat them now, if possible before any worker starts:
-  nuncio resolve KEY --channel NAME --cancel --reason \"...\"
+  nuncio cancel KEY --channel NAME --in-advance --reason \"...\"
 - Messages that were accepted but not sent. Have their producers republish that period. Messages that
   carry their event time are marked as in doubt instead of being treated as new.
 Then, if no producer uses `reschedule` in the gap or the hour after it, release what is scheduled for later:

@@ -81,14 +81,14 @@ pub(super) async fn cancel_key(
         question: &format!("No notification has this key. Cancel {plan}?"),
         remedy: "give --yes",
     };
-    let (mut cancelled, mut dropped) = (CancelledKeys::default(), 0);
+    let (mut cancelled, mut dropped) = (None, 0);
     let (message, code) = if dry_run {
         (
             format!("No notification has this key. Would cancel {plan}.\n"),
             DONE,
         )
     } else if terminal.confirm(&confirmation)? {
-        cancelled = apply(ledger, names, &[key.to_owned()], args).await?;
+        let cancelled = cancelled.insert(apply(ledger, names, &[key.to_owned()], args).await?);
         if !quarantined.is_empty() {
             let (by, stop) = (
                 (&*args.operator.by, &*args.reason),
@@ -108,6 +108,7 @@ pub(super) async fn cancel_key(
         "id": notification_id(channel, key), "channel": channel, "key": key, "changed": code == DONE && !dry_run,
         "message": message.trim_end(), "quarantined": quarantined, "dropped_from_quarantine": dropped, "unknown_keys": 1,
     });
+    // As with `--keys`, only a cancel that was made has a result.
     if let (Some(report), serde_json::Value::Object(fields)) =
         (report.as_object_mut(), json!(cancelled))
     {

@@ -113,7 +113,7 @@ fn an_unknown_key_is_cancelled_only_with_in_advance() {
             );
         }
         for (flag, expected) in [
-            ("--dry-run", json!([0, false, 0])),
+            ("--dry-run", json!([0, false, null])),
             ("--yes", json!([0, true, 1])),
             ("--yes", json!([3, false, null])),
         ] {

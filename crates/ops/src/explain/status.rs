@@ -364,8 +364,8 @@ pub fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
              that has changed (`nuncio suppress remove`), publish it under a new key.",
         )],
         Phase::Cancelled if row.may_be_marker() => vec![advice(
-            "It is closed, and has no recipient. Email that arrived earlier over SMTP under this key may have been \
-             sent: `nuncio explain KEY` lists it.",
+            "It is closed, and has no recipient. Nothing that arrives under this key is sent. If email \
+             arrived under it over SMTP before the cancel, that may have been sent, and `nuncio explain KEY` lists it.",
         )],
         Phase::Failed | Phase::Expired | Phase::Superseded | Phase::Cancelled => {
             vec![advice(
