@@ -7,12 +7,16 @@ use std::io::{self, BufRead};
 
 use uuid::Uuid;
 
+use super::memory::file_budget;
 use super::sheet::columns::ColumnSet;
 use super::sheet::lines::{Lines, TextLine};
 use super::sheet::rows::{RowReader, SheetRow, possible_cells, unescape};
 
 /// The whole file is held in memory.
 const MAX_LINES: usize = 1_000_000;
+
+/// The bytes that a line takes besides its text: its key in several sets, and its notification's row.
+const LINE_OVERHEAD: usize = 900;
 
 /// Lines that are looked up to find the key column.
 const SAMPLE: usize = 200;
@@ -27,16 +31,29 @@ pub type KnownKeys = HashMap<String, Vec<Uuid>>;
 pub struct KeyFile(Vec<TextLine>);
 
 impl KeyFile {
+    /// Fails if the file has too many lines, or does not fit into this process's memory.
     pub fn read(file: Box<dyn BufRead + '_>) -> io::Result<Self> {
-        let (mut lines, mut all) = (Lines::new(file, None)?, Vec::new());
+        Self::read_within(file, file_budget())
+    }
+
+    fn read_within(file: Box<dyn BufRead + '_>, max_memory: usize) -> io::Result<Self> {
+        let (mut lines, mut all, mut memory) = (Lines::new(file, None)?, Vec::new(), 0);
         while let Some(line) = lines.next()? {
             if all.len() == MAX_LINES {
                 let error = format!("has more than {MAX_LINES} lines: split it");
                 return Err(io::Error::other(error));
             }
-            if !line.text.trim().is_empty() {
-                all.push(line);
+            if line.text.trim().is_empty() {
+                continue;
             }
+            memory += LINE_OVERHEAD + line.text.len();
+            if memory > max_memory {
+                return Err(io::Error::other(format!(
+                    "is too large for this process's memory limit after {} lines: split it, or raise the limit",
+                    all.len()
+                )));
+            }
+            all.push(line);
         }
         match all.is_empty() {
             true => Err(io::Error::other("has no keys")),
@@ -55,55 +72,62 @@ impl KeyFile {
     /// # Errors
     /// If two columns have keys of different notifications.
     pub fn keys(self, known: &KnownKeys) -> io::Result<Vec<(u64, String)>> {
-        let rows = self.rows(|cell| known.contains_key(cell) || is_heading(cell))?;
-        let column = key_column(&rows, known).map_err(io::Error::other)?;
-        let key = |row: SheetRow| {
-            (
+        let mut rows = self.rows(|cell| known.contains_key(cell) || is_heading(cell))?;
+        let sample = rows.sample(SAMPLE)?;
+        let column = key_column(&sample, known).map_err(io::Error::other)?;
+        rows.push_back(sample);
+        // One row at a time, because the other columns would take most of the memory.
+        let mut keys = Vec::new();
+        while let Some(row) = rows.next()? {
+            keys.push((
                 row.line,
                 row.cells.into_iter().nth(column).unwrap_or_default(),
-            )
-        };
-        Ok(rows.into_iter().map(key).collect())
+            ));
+        }
+        Ok(keys)
     }
 
     /// Every possible key, for messages that are not in the ledger: the cells under a heading "key", or else all cells.
     pub fn possible_keys(self) -> io::Result<HashSet<String>> {
-        let cells: Vec<String> = if possible_cells(&self.0[0].text)
+        let mut keys = HashSet::new();
+        let mut add = |cell: &str| {
+            let spellings = spellings(cell).into_iter().filter(|key| !key.is_empty());
+            keys.extend(spellings.map(str::to_owned));
+        };
+        if possible_cells(&self.0[0].text)
             .iter()
             .any(|cell| is_heading(cell))
         {
-            let rows = self.rows(is_heading)?;
-            let column = ColumnSet::new(&rows[0].cells, &rows)
-                .named(HEADING)
-                .next()
-                .map(|column| column.index);
-            let rows = rows.into_iter().skip(1);
-            rows.filter_map(|row| row.cells.into_iter().nth(column?))
-                .collect()
+            for (_, cell) in self.keys(&KnownKeys::new())?.iter().skip(1) {
+                add(cell);
+            }
         } else {
-            self.0
-                .iter()
+            for cell in self
+                .0
+                .into_iter()
                 .flat_map(|line| possible_cells(&line.text))
-                .collect()
-        };
-        let keys = cells.iter().flat_map(|cell| spellings(cell));
-        Ok(keys
-            .filter(|key| !key.is_empty())
-            .map(str::to_owned)
-            .collect())
+            {
+                add(&cell);
+            }
+        }
+        Ok(keys)
     }
 
-    fn rows(self, is_key: impl Fn(&str) -> bool + Copy) -> io::Result<Vec<SheetRow>> {
+    fn rows<'a>(self, is_key: impl Fn(&str) -> bool + Copy + 'a) -> io::Result<RowReader<'a>> {
         let mut lines = Lines::new(Box::new(io::empty()), None)?;
         lines.push_back(self.0.into_iter());
-        let mut rows = RowReader::new(lines, &is_key, is_key)?;
-        std::iter::from_fn(|| rows.next().transpose()).collect()
+        RowReader::new(lines, &is_key, is_key)
     }
 }
 
 /// Whether the cell marks the key column.
 pub fn is_heading(cell: &str) -> bool {
     cell.trim().eq_ignore_ascii_case(HEADING)
+}
+
+/// Whether a first row may be a heading. Keys nearly always contain a digit, and so does a spreadsheet's "Column1".
+pub fn may_be_heading(cell: &str) -> bool {
+    !cell.contains(|c: char| c.is_ascii_digit()) || cell.to_lowercase().starts_with("column")
 }
 
 /// The keys that a cell may stand for, the likeliest first. Whitespace can be part of a key, or only of the file.
@@ -129,5 +153,20 @@ fn key_column(rows: &[SheetRow], known: &KnownKeys) -> Result<usize, String> {
             best.max(other) + 1,
         )),
         None => Ok(best),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_beyond_the_memory_budget_is_refused_with_a_remedy() {
+        let read = |text: &'static str| {
+            KeyFile::read_within(Box::new(text.as_bytes()), 2 * (LINE_OVERHEAD + 3))
+        };
+        assert!(read("a/1\n\na/2\n").is_ok());
+        let error = read("a/1\na/2\na/3\n").err().expect("refused").to_string();
+        assert!(error.contains("after 2 lines: split it"), "{error}");
     }
 }

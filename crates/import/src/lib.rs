@@ -6,6 +6,7 @@
 //! It may depend on `nuncio-ledger` and the crates below it. Start with `keys`, the simplest reader.
 
 pub mod keys;
+pub mod memory;
 pub mod postfix;
 pub mod proof;
 pub mod recipients;

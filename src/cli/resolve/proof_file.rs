@@ -11,6 +11,7 @@ use encoding_rs::Encoding;
 use rlibphonenumber::Region;
 
 use crate::cli::terminal::Terminal;
+use nuncio_import::memory::file_budget;
 use nuncio_import::proof::{
     ColumnRole, DateOrder, ExportStatus, ProofOptions, Zone, parse_status_definition, role, zone,
 };
@@ -25,7 +26,7 @@ use nuncio_output::format;
 use nuncio_runtime::lock::Mutex;
 
 /// Standard input is read into memory, and no list of messages in doubt is larger.
-const MAX_FILE_BYTES: u64 = 256 << 20;
+const MAX_FILE_BYTES: usize = 256 << 20;
 
 // Clap waives `requires` for an argument that another excludes, so --proof-listing takes these flags too.
 #[derive(Clone, Debug, Default, Args)]
@@ -134,15 +135,19 @@ fn content(path: &Path, terminal: &mut Terminal<'_>) -> io::Result<ProofContent>
     if path.as_os_str() != "-" {
         return Ok(Box::new(io::BufReader::new(File::open(path)?)));
     }
+    // The lines that are read from it need most of the budget.
+    let max_bytes = MAX_FILE_BYTES.min(file_budget() / 4);
     let mut content = Vec::new();
     terminal
         .file(path)?
-        .take(MAX_FILE_BYTES + 1)
+        .take(max_bytes as u64 + 1)
         .read_to_end(&mut content)?;
-    match content.len() as u64 > MAX_FILE_BYTES {
-        true => Err(io::Error::other(
-            "has more than 256 MB: name the file instead",
-        )),
-        false => Ok(Box::new(io::Cursor::new(content))),
+    if content.len() > max_bytes {
+        let error = format!(
+            "has more than {} MB: name the file instead",
+            max_bytes >> 20
+        );
+        return Err(io::Error::other(error));
     }
+    Ok(Box::new(io::Cursor::new(content)))
 }

@@ -48,6 +48,7 @@ pub use self::times::{DateOrder, Zone, zone};
 pub use self::verdicts::{
     ExportVerdict, ExportVerdicts, LedgerContext, RequestedNotification, request_period, verdicts,
 };
+use crate::memory::file_budget;
 use crate::postfix::{self, Detected};
 pub use coverage::{Coverage, Covers};
 use nuncio_domain::evidence::log_record::{LogRecord, RecordMeaning};
@@ -63,7 +64,7 @@ pub use recipients::normalize_recipient;
 /// Why a Postfix log is refused for a provider.
 pub const NOT_A_RELAY: &str = "is a Postfix log, which is evidence only for a provider of kind smtp: select one with --provider";
 
-/// The memory for a decision about an export, in bytes: about two million lines.
+/// The memory for a decision about an export, in bytes, if the process has that much: about two million lines.
 const MAX_MEMORY: usize = 1 << 30;
 
 /// The bytes that a line takes besides its cells, including those for matching it.
@@ -227,6 +228,11 @@ impl ProofFile {
 
     fn read_export(mut reader: ExportReader<'_>) -> Result<Self, String> {
         let (mut file, mut stamps, mut memory) = (Self::default(), Vec::new(), 0);
+        let max_memory = reader
+            .hints
+            .max_memory
+            .unwrap_or(MAX_MEMORY)
+            .min(file_budget());
         while reader.next_page()? {
             file.inbound += reader.table.inbound.len();
             for (row, parsed) in reader.parse_page()? {
@@ -262,7 +268,7 @@ impl ProofFile {
                 file.lines.push(line);
                 stamps.push(reader.stamp(row));
             }
-            if memory > reader.hints.max_memory.unwrap_or(MAX_MEMORY) {
+            if memory > max_memory {
                 return Err(format!(
                     "is too large for one decision after {} lines. Export a shorter period, or compare it with \
                      `nuncio reconcile --full --file`, which takes any length",
