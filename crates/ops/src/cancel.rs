@@ -17,8 +17,8 @@ use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::query::row::Row;
-use nuncio_output::format;
 use nuncio_output::terminal::shell_quote;
+use nuncio_output::{agree, format};
 
 /// Shown with the plan of a bulk cancel without a keys file. Counting these notifications would delay it.
 pub const SKIPS_ENDED: &str = "A filter skips notifications that have ended, so an operator can still resend those that are failed, suppressed or undelivered. To prevent that, cancel each by its key.";
@@ -89,7 +89,8 @@ impl QuarantinedMatches {
     pub fn describe(&self) -> Vec<String> {
         let dropped = (!self.ids.is_empty()).then(|| {
             let count = quarantine::messages(self.ids.len());
-            format!("{count} in quarantine will be dropped, so that no release sends them.")
+            let them = agree(self.ids.len(), "it", "them");
+            format!("{count} in quarantine will be dropped, so that no release sends {them}.")
         });
         let kept = self.shared.first().map(|id| {
             let count = quarantine::messages(self.shared.len());
@@ -165,6 +166,9 @@ pub struct Remaining {
     unpaused: Vec<String>,
     /// Paused channels whose queue still has a consumer, which may hold such deliveries too.
     still_consumed: Vec<String>,
+    /// The cancel has named a channel, or has found a match or a backlog on one.
+    #[serde(skip)]
+    has_affected_channel: bool,
     /// To be run before the cancel is repeated.
     commands: Vec<String>,
     /// To be run after that.
@@ -173,6 +177,7 @@ pub struct Remaining {
 
 /// What a bulk cancel has found in the ledger.
 pub struct CancelSelection<'a> {
+    /// The channel that it names, and those on which it has found notifications.
     pub channels: HashSet<&'a str>,
     /// What a dry run would cancel.
     pub planned: HashSet<Uuid>,
@@ -223,10 +228,10 @@ impl Remaining {
             phases,
             ..filter.clone()
         };
-        for row in ledger.rows(&open, bulk::MAX_NOTIFICATIONS).await? {
-            if !selection.planned.contains(&row.id) {
-                *remaining.in_ledger.entry(row.channel).or_default() += 1;
-            }
+        let mut ids = ledger.row_ids(&open, bulk::MAX_NOTIFICATIONS).await?;
+        ids.retain(|id| !selection.planned.contains(id));
+        for channel in ledger.channels_of(&ids).await?.into_values() {
+            *remaining.in_ledger.entry(channel).or_default() += 1;
         }
         if selection.is_in_advance {
             return Ok(remaining);
@@ -244,18 +249,13 @@ impl Remaining {
     /// Whether a pause could help. A cancel without `--channel` must not advise stopping unrelated login codes.
     fn may_have_more(&self, channel: &str, matched: &HashSet<&str>) -> bool {
         let left = &self.unsearched;
-        let is_unknown = matched.is_empty()
-            || left.broker_error.is_some()
-            || !self.in_outbox.is_empty()
-            || !self.outbox_errors.is_empty();
-        is_unknown
-            || matched.contains(channel)
+        matched.contains(channel)
             || self.in_ledger.contains_key(channel)
             || left.in_queue.contains_key(channel)
             || left.in_dead_letters.contains_key(channel)
     }
 
-    /// `matched`: the channels on which the cancel found notifications.
+    /// `matched`: see [`CancelSelection::channels`].
     fn add_commands(
         &mut self,
         channel: &str,
@@ -268,7 +268,11 @@ impl Remaining {
             self.unpaused.push(channel.to_owned());
             self.still_consumed.retain(|consumed| consumed != channel);
         }
-        if !is_paused && self.may_have_more(channel, matched) {
+        if !self.may_have_more(channel, matched) {
+            return;
+        }
+        self.has_affected_channel = true;
+        if !is_paused {
             self.commands
                 .push(format!("nuncio pause --channel {name} --reason cancelling"));
             self.resume_commands
@@ -292,18 +296,28 @@ impl Remaining {
         let mut text = String::new();
         for (channel, count) in &self.in_ledger {
             let channel = format::name(channel);
-            text += &format!(
-                "Not stopped: {count} on {channel} that match are being sent, or have just arrived.\n"
+            let state = agree(
+                count,
+                "matches is being sent, or has",
+                "match are being sent, or have",
             );
+            text += &format!("Not stopped: {count} on {channel} that {state} just arrived.\n");
         }
         for (channel, count) in &self.unsearched.in_queue {
+            let (are, any) = (agree(count, "is", "are"), agree(count, "it", "any of them"));
             text += &format!(
-                "Not stopped: {count} on {channel} are still in RabbitMQ, and any of them may match.\n"
+                "Not stopped: {count} on {channel} {are} still in RabbitMQ, and {any} may match.\n"
             );
         }
         for (channel, count) in &self.unsearched.in_dead_letters {
+            let letters = agree(
+                count,
+                "is a dead letter, and it",
+                "are dead letters, and any of them",
+            );
+            let them = agree(count, "it", "them");
             text += &format!(
-                "Not stopped: {count} on {channel} are dead letters, and any of them may match. A redrive would send them.\n"
+                "Not stopped: {count} on {channel} {letters} may match. A redrive would send {them}.\n"
             );
         }
         for channel in &self.still_consumed {
@@ -318,9 +332,11 @@ impl Remaining {
             );
         }
         for (outbox, count) in &self.in_outbox {
+            let (are, any) = (agree(count, "is", "are"), agree(count, "it", "any of them"));
+            let them = agree(count, "it", "them");
             text += &format!(
-                "Not stopped: {count} are still in the outbox {outbox}, and any of them may match. Let a relay move \
-                 them to the ledger while the channel is paused.\n"
+                "Not stopped: {count} {are} still in the outbox {outbox}, and {any} may match. Let a relay move \
+                 {them} to the ledger while the channel is paused.\n"
             );
         }
         for (outbox, error) in &self.outbox_errors {
@@ -328,7 +344,9 @@ impl Remaining {
                 "Not stopped: rows that are still in the outbox {outbox}. They cannot be counted: {error}\n"
             );
         }
-        if !text.is_empty() {
+        if !text.is_empty() && !self.has_affected_channel {
+            text += "For the commands that stop them, repeat this cancel with --channel NAME.\n";
+        } else if !text.is_empty() {
             // Two blocks: pasted as one, the channel would resume before the cancel is repeated.
             for (heading, commands) in [
                 ("To stop them, first run", &self.commands),
@@ -376,6 +394,30 @@ mod tests {
         });
         assert_eq!(Vec::from_iter(paused), ["news", "offers", "orders"]);
         assert_eq!(remaining.unpaused.len(), 4);
+    }
+
+    #[test]
+    fn an_unchecked_queue_gets_commands_only_for_a_named_or_matched_channel() {
+        for matched in [&["offers"][..], &[]] {
+            let mut remaining = Remaining::default();
+            remaining.unsearched.broker_error = Some("connection refused".into());
+            for channel in ["codes", "offers"] {
+                remaining.add_commands(channel, false, &matched.iter().copied().collect(), "");
+            }
+            let text = remaining.render();
+            assert!(
+                text.contains("cannot be counted") && !text.contains("codes"),
+                "{text}"
+            );
+            for command in ["pause --channel offers", "take --channel offers"] {
+                assert_eq!(text.contains(command), !matched.is_empty(), "{text}");
+            }
+            assert_eq!(
+                text.contains("with --channel NAME"),
+                matched.is_empty(),
+                "{text}"
+            );
+        }
     }
 
     #[test]

@@ -11,12 +11,16 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::phase::Phase;
 use nuncio_engine::intake::decode::MAX_NAME_BYTES;
-use nuncio_import::keys::{is_heading, spellings};
+use nuncio_import::keys::{is_heading, may_be_heading, spellings};
 use nuncio_import::sheet::rows::is_rounded;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::claim::cancel::{CancelSource, Cancellation};
 use nuncio_ledger::operator::bulk_action::{BulkAction, BulkKind};
+use nuncio_ledger::operator::decisions::NewDecision;
 use nuncio_output::{format, plural};
+
+/// For the preview, if [`Ledger::may_lack_rows`].
+pub const GAP_WARNING: &str = "The ledger has a gap in which a message may already have been sent, so an unknown key ends as unconfirmed instead of cancelled.\n";
 
 /// The result of [`apply`].
 #[derive(Default, Serialize)]
@@ -39,7 +43,20 @@ pub async fn apply(
     reason: &str,
 ) -> Result<CancelledKeys, OpsError> {
     let provider = first_provider(names, channel)?;
-    let action = BulkAction::new(BulkKind::CancelInAdvance, by, reason).on_channel(channel);
+    // It has no items, because it cannot be resumed without the keys.
+    let decision = NewDecision {
+        by,
+        reason,
+        about: &format!(
+            "channel {}, unknown keys: cancel in advance",
+            format::name(channel)
+        ),
+        ..NewDecision::default()
+    };
+    let decision_id = ledger.store_decision(&decision).await?;
+    let action = BulkAction::new(BulkKind::CancelInAdvance, by, reason)
+        .on_channel(channel)
+        .of_decision(decision_id);
     let mut result = CancelledKeys::default();
     for page in keys.chunks(PAGE_SIZE as usize) {
         let cancellations: Vec<_> = page
@@ -56,6 +73,9 @@ pub async fn apply(
             .await?;
         ledger
             .record_bulk_action(&action, page.len() as u64)
+            .await?;
+        ledger
+            .record_decision_changes(decision_id, page.len())
             .await?;
         result.cancelled_in_advance += page.len();
         let ids = page
@@ -84,17 +104,22 @@ pub fn first_provider<'n>(names: &'n ConfiguredNames, channel: &str) -> Result<&
     })
 }
 
-/// The distinct keys in the unmatched rows of a keys file.
+/// The distinct keys in the unmatched rows of a keys file, whose first row is on `first_line`.
 ///
 /// No notification confirms that the file was read correctly, and a misread key would let its message go out. So one
 /// suspicious row fails the whole file.
-pub fn keys_of(unmatched: &[(u64, String)]) -> Result<Vec<String>, OpsError> {
+pub fn keys_of(unmatched: &[(u64, String)], first_line: u64) -> Result<Vec<String>, OpsError> {
     let has_heading = unmatched.first().is_some_and(|(_, cell)| is_heading(cell));
     let mut keys = BTreeSet::new();
-    for (line, cell) in unmatched.iter().skip(usize::from(has_heading)) {
+    // Concatenated files repeat the heading.
+    for (line, cell) in unmatched.iter().filter(|(_, cell)| !is_heading(cell)) {
         let [.., key] = spellings(cell);
         let problem = if !has_heading && key.contains([',', ';', '\t', '|']) {
             Some("may have several columns: write \"key\" above the keys")
+        } else if *line == first_line && may_be_heading(key) {
+            Some(
+                "may be a heading or a key: replace a heading with \"key\", or write \"key\" above the first key",
+            )
         } else if is_rounded(key) {
             Some("has a number that a spreadsheet has rounded: export the column as text")
         } else {
@@ -146,20 +171,32 @@ mod tests {
 
     fn keys(cells: &[&str]) -> Result<Vec<String>, OpsError> {
         let cells = cells.iter().map(|&cell| cell.to_owned());
-        keys_of(&(1..).zip(cells).collect::<Vec<_>>())
+        keys_of(&(1..).zip(cells).collect::<Vec<_>>(), 1)
     }
 
     #[test]
     fn every_unmatched_row_but_the_heading_is_a_key() {
         let random = "3f2b8c1e-7a4d-4e9b-8c55-0d1f2a3b4c5d";
         for (cells, expected) in [
-            (&["welcome/ann", "a/1"][..], &["a/1", "welcome/ann"][..]),
+            (&["a/1", "welcome/ann"][..], &["a/1", "welcome/ann"][..]),
+            (&["key", "welcome/ann", "key"], &["welcome/ann"]),
             (&["Key", "a,1"], &["a,1"]),
             (&[" a/1 ", "a/1", "'007"], &["007", "a/1"]),
             (&[random], &[random]),
             (&["key"], &[]),
         ] {
             assert_eq!(keys(cells).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn an_unknown_first_row_that_may_be_another_heading_fails_the_file() {
+        for first in ["reminder_id", "Message key", "Column1", "welcome/ann"] {
+            let error = keys(&[first, "a/1"]).unwrap_err().to_string();
+            assert!(
+                error.contains("line 1 may be a heading"),
+                "{first}: {error}"
+            );
         }
     }
 

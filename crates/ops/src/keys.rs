@@ -7,13 +7,13 @@ use uuid::Uuid;
 use super::OpsError;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::identity::{notification_id, notification_of};
-use nuncio_import::keys::{KeyFile, KnownKeys, spellings};
+use nuncio_import::keys::{KeyFile, KnownKeys, may_be_heading, spellings};
 use nuncio_import::sheet::rows::is_rounded;
 use nuncio_ledger::{Ledger, LedgerError};
-use nuncio_output::format;
+use nuncio_output::{agree, format, plural};
 
 /// Cells per query.
-const BATCH_SIZE: usize = 10_000;
+pub const BATCH_SIZE: usize = 10_000;
 
 /// Unmatched lines listed in the warning.
 const MAX_LISTED_LINES: usize = 5;
@@ -26,6 +26,8 @@ pub struct KeyMatches {
     pub keys: HashSet<String>,
     /// The line number and cell of each row that matches nothing, including a heading.
     pub unmatched: Vec<(u64, String)>,
+    /// The line number of its first row.
+    pub first_line: u64,
     /// The ids of the emails from SMTP that it names by key, and that can still get recipients.
     pub envelopes: BTreeSet<Uuid>,
     /// About lines that match nothing, and copies that are left out.
@@ -57,12 +59,12 @@ pub async fn find_ids(
         channels,
         with_copies,
     };
-    let (known, _) = index.look_up(&file.sample()).await?;
+    let (known, _) = index.look_up(&Vec::from_iter(&file.sample())).await?;
     let keys = file
         .keys(&known)
         .map_err(|error| OpsError::Usage(format!("{name}: {error}")))?;
     let (known, envelopes) = index
-        .look_up(&keys.iter().map(|(_, key)| key.clone()).collect())
+        .look_up(&Vec::from_iter(keys.iter().map(|(_, key)| key)))
         .await?;
     let mut found = BTreeSet::new();
     let mut unknown = Vec::new();
@@ -87,6 +89,7 @@ pub async fn find_ids(
     let warning = (!warnings.is_empty()).then(|| warnings.join(". "));
     Ok(KeyMatches {
         ids,
+        first_line: keys.first().map_or(0, |(line, _)| *line),
         keys: keys
             .iter()
             .flat_map(|(_, cell)| spellings(cell))
@@ -101,11 +104,6 @@ pub async fn find_ids(
     })
 }
 
-/// Keys nearly always contain a digit.
-fn may_be_heading(cell: &str) -> bool {
-    !cell.chars().any(|c| c.is_ascii_digit())
-}
-
 /// Looks up keys on these channels.
 struct KeyLookup<'l> {
     ledger: &'l Ledger,
@@ -115,11 +113,7 @@ struct KeyLookup<'l> {
 
 impl KeyLookup<'_> {
     /// Also returns [`KeyMatches::envelopes`].
-    async fn look_up(
-        &self,
-        texts: &HashSet<String>,
-    ) -> Result<(KnownKeys, BTreeSet<Uuid>), LedgerError> {
-        let texts: Vec<&String> = texts.iter().collect();
+    async fn look_up(&self, texts: &[&String]) -> Result<(KnownKeys, BTreeSet<Uuid>), LedgerError> {
         let (mut known, mut envelopes) = (KnownKeys::new(), BTreeSet::new());
         for some in texts.chunks(BATCH_SIZE) {
             let ids = some.iter().flat_map(|text| self.candidates(text)).flatten();
@@ -195,7 +189,11 @@ fn describe_unknown(
             format!("{count} lines match no notification{on}: {lines}{more}")
         }
     };
-    warning += &format!("; {found} notifications match the other lines");
+    let (found, verb) = (
+        plural(found, "notification"),
+        agree(found, "matches", "match"),
+    );
+    warning += &format!("; {found} {verb} the other lines");
     if unknown.iter().any(|(_, cell)| is_rounded(cell.trim())) {
         warning += ". A spreadsheet has rounded some (4.42E+11): export the column as text, or use the original";
     }

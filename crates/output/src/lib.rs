@@ -16,3 +16,12 @@ pub fn plural(count: impl std::fmt::Display, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
+
+/// The form of a verb or pronoun that agrees with a count: `agree(1, "is", "are")` is "is".
+pub fn agree<'a>(count: impl std::fmt::Display, singular: &'a str, plural: &'a str) -> &'a str {
+    if count.to_string() == "1" {
+        singular
+    } else {
+        plural
+    }
+}

@@ -11,10 +11,11 @@ use nuncio_ledger::Ledger;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProviderLogs};
 use nuncio_ops::cancel::{CancelSelection, Remaining, SKIPS_ENDED};
-use nuncio_ops::keys::KeyMatches;
+use nuncio_ops::keys::{self, KeyMatches};
 use nuncio_ops::status::queues::BrokerConfigLoader;
 use nuncio_ops::{OpsError, cancel_in_advance, names};
 use nuncio_output::terminal::print_stderr;
+use nuncio_output::{agree, plural};
 use nuncio_provider::client::Client;
 
 /// Exits with [`DONE`], or [`NOT_CHANGED`] unless everything in the plan was changed.
@@ -26,30 +27,32 @@ pub(super) async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let SharedArgs { json, dry_run, .. } = args.shared;
-    let (request, keys) = request(ledger, names, broker, args, terminal).await?;
+    let (request, mut keys) = request(ledger, names, broker, args, terminal).await?;
     let (mut plan, filter) = (bulk::plan(ledger, names, &request).await?, &request.filter);
     if args.action.cancel {
         let filter = Filter {
-            keys: filter.ids.is_some().then(|| keys.keys.clone()),
+            keys: filter.ids.is_some().then(|| std::mem::take(&mut keys.keys)),
             ..filter.clone()
         };
         plan.quarantined = quarantined::find(ledger, names, broker, &filter).await?;
     }
     if args.in_advance {
-        plan.unknown_keys = cancel_in_advance::keys_of(&keys.unmatched)?;
+        plan.unknown_keys = cancel_in_advance::keys_of(&keys.unmatched, keys.first_line)?;
     }
+    let has_gap = !plan.unknown_keys.is_empty() && ledger.may_lack_rows().await?;
     if is_empty(&plan) {
         let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
         names::require_exist(ledger, names, channel, provider).await?;
     }
     if !json {
-        if args.action.cancel && is_empty(&plan) {
-            terminal.print("The ledger has no matching notification that can be cancelled.\n")?;
+        let preview = if args.action.cancel {
+            render_cancel(ledger, &plan, filter).await?
         } else {
-            terminal.print(&plan.render())?;
-        }
-        if args.action.cancel && filter.ids.is_none() {
-            terminal.print(&format!("{SKIPS_ENDED}\n"))?;
+            plan.render()
+        };
+        terminal.print(&preview)?;
+        if has_gap {
+            terminal.print(cancel_in_advance::GAP_WARNING)?;
         }
     }
     if json && dry_run {
@@ -91,6 +94,7 @@ pub(super) async fn run(
     outcome.key_warning = keys.warning;
     outcome.closed_keys = closed_keys;
     outcome.cancelled_keys = cancelled_keys;
+    outcome.has_gap = has_gap;
     outcome.remaining = remaining;
     if json {
         terminal.print_json(&outcome.report())?;
@@ -102,6 +106,41 @@ pub(super) async fn run(
     } else {
         NOT_CHANGED
     })
+}
+
+/// The preview of a cancel, with the notifications that its plan leaves out.
+async fn render_cancel(
+    ledger: &Ledger,
+    plan: &BulkPlan,
+    filter: &Filter,
+) -> Result<String, OpsError> {
+    let mut cancelled = 0;
+    for page in filter
+        .ids
+        .iter()
+        .flat_map(|ids| ids.chunks(keys::BATCH_SIZE))
+    {
+        cancelled += ledger.find_cancelled(page).await?.len();
+    }
+    let mut text = String::new();
+    if cancelled > 0 {
+        let (count, are) = (
+            plural(cancelled, "notification"),
+            agree(cancelled, "is", "are"),
+        );
+        text += &format!("{count} in the file {are} already cancelled.\n");
+    }
+    if !is_empty(plan) {
+        text += &plan.render();
+    } else if cancelled > 0 {
+        text += "Nothing else can be cancelled.\n";
+    } else {
+        text += "The ledger has no matching notification that can be cancelled.\n";
+    }
+    if filter.ids.is_none() {
+        text += &format!("{SKIPS_ENDED}\n");
+    }
+    Ok(text)
 }
 
 /// Whether the filter matched nothing at all.
@@ -127,8 +166,9 @@ async fn find_remaining(
     plan: &BulkPlan,
 ) -> Result<Remaining, OpsError> {
     let planned = plan.changes.iter().filter(|_| args.shared.dry_run);
+    let matched = plan.items().map(|it| &*it.row.channel);
     let selection = CancelSelection {
-        channels: plan.changes.iter().map(|it| &*it.row.channel).collect(),
+        channels: matched.chain(filter.channel.as_deref()).collect(),
         planned: planned.map(|change| change.row.id).collect(),
         is_in_advance: args.in_advance,
     };
@@ -195,12 +235,20 @@ fn confirm(
     terminal: &mut Terminal<'_>,
 ) -> Result<bool, OpsError> {
     let count = plan.changes.len();
+    let (found, verb) = (
+        plural(count, "notification"),
+        agree(count, "matches", "match"),
+    );
     match args.expect {
         Some(expected) if expected != count => Err(OpsError::Usage(format!(
-            "{count} notifications match, not {expected}: nothing was changed"
+            "{found} {verb}, not {expected}: nothing was changed"
         ))),
         None if args.yes && count > 0 => Err(OpsError::Usage(format!(
-            "{count} notifications match: confirm that number with --expect {count}"
+            "{found} {verb}: confirm that number with --expect {count}"
+        ))),
+        None if args.yes && !plan.unknown_keys.is_empty() => Err(OpsError::Usage(format!(
+            "no waiting notification matches: to cancel {} in advance, confirm with --expect 0",
+            plural(plan.unknown_keys.len(), "unknown key")
         ))),
         Some(_) | None => terminal.confirm(&Confirmation {
             yes: args.yes,

@@ -15,7 +15,7 @@ use nuncio_ops::cancel::Remaining;
 use nuncio_ops::cancel_in_advance::CancelledKeys;
 use nuncio_ops::decision::{FAILED_RESEND_WARNING, Remedy};
 use nuncio_ops::resend::LIST_UNREAD;
-use nuncio_output::plural;
+use nuncio_output::{agree, plural};
 
 /// A plan, compared with the decision that applied it.
 pub(super) struct BulkOutcome<'a> {
@@ -35,6 +35,8 @@ pub(super) struct BulkOutcome<'a> {
     pub cancelled_keys: Option<CancelledKeys>,
     pub closed_keys: Option<usize>,
     pub remaining: Option<Remaining>,
+    /// A gap in the ledger may have lost a send under the plan's unknown keys.
+    pub has_gap: bool,
 }
 
 #[derive(Serialize)]
@@ -69,6 +71,9 @@ pub(super) struct BulkReport<'a> {
     unknown_keys: Option<usize>,
     #[serde(flatten)]
     cancelled_keys: Option<&'a CancelledKeys>,
+    /// Until then, what `cancelled_keys` is going to report.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    may_have_been_sent: Option<bool>,
     /// The emails from SMTP whose later recipients are now cancelled too.
     #[serde(skip_serializing_if = "Option::is_none")]
     closed_keys: Option<usize>,
@@ -148,6 +153,7 @@ impl<'a> BulkOutcome<'a> {
             cancelled_keys: None,
             closed_keys: None,
             remaining: None,
+            has_gap: false,
         })
     }
 
@@ -178,6 +184,8 @@ impl<'a> BulkOutcome<'a> {
             opt_outs: plan.file.as_ref().map(|_| plan.opt_outs()),
             unknown_keys: self.args.in_advance.then_some(plan.unknown_keys.len()),
             cancelled_keys: self.cancelled_keys.as_ref(),
+            may_have_been_sent: (self.args.in_advance && self.cancelled_keys.is_none())
+                .then_some(self.has_gap),
             closed_keys: self.closed_keys,
             warning: plan
                 .route_warning
@@ -200,7 +208,8 @@ impl<'a> BulkOutcome<'a> {
         if let Some(decision) = self.decision {
             text += &decisions::render_outcome(ledger, decision).await?;
             if stopped > 0 {
-                text += &format!("{stopped} of them are already sent, and will not be resent.\n");
+                let are = agree(stopped, "is", "are");
+                text += &format!("{stopped} of them {are} already sent, and will not be resent.\n");
             }
             if let ended @ 1.. = self.already_ended {
                 text += &format!("{ended} of them had already ended, and cannot be resent.\n");

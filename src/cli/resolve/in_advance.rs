@@ -75,16 +75,22 @@ pub(super) async fn cancel_key(
             quarantine::messages(quarantined.len())
         );
     }
+    let has_gap = ledger.may_lack_rows().await?;
+    let warning = if has_gap {
+        cancel_in_advance::GAP_WARNING
+    } else {
+        ""
+    };
     let confirmation = Confirmation {
         yes,
         json,
-        question: &format!("No notification has this key. Cancel {plan}?"),
+        question: &format!("{warning}No notification has this key. Cancel {plan}?"),
         remedy: "give --yes",
     };
     let (mut cancelled, mut dropped) = (None, 0);
     let (message, code) = if dry_run {
         (
-            format!("No notification has this key. Would cancel {plan}.\n"),
+            format!("No notification has this key. Would cancel {plan}.\n{warning}"),
             DONE,
         )
     } else if terminal.confirm(&confirmation)? {
@@ -107,6 +113,7 @@ pub(super) async fn cancel_key(
     let mut report = json!({
         "id": notification_id(channel, key), "channel": channel, "key": key, "changed": code == DONE && !dry_run,
         "message": message.trim_end(), "quarantined": quarantined, "dropped_from_quarantine": dropped, "unknown_keys": 1,
+        "may_have_been_sent": has_gap,
     });
     // As with `--keys`, only a cancel that was made has a result.
     if let (Some(report), serde_json::Value::Object(fields)) =

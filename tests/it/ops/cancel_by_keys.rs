@@ -159,6 +159,44 @@ fn the_unknown_keys_of_a_file_are_counted_apart_from_its_notifications() {
                 json!(["cancel_in_advance", "anna", 600])
             ]
         );
+        let listed = &h.ledger.decisions(None, 10).await.unwrap()[1];
+        assert_eq!(
+            (&*listed.about, listed.done, listed.total),
+            ("channel sms, unknown keys: cancel in advance", 600, 600)
+        );
+        let (_, repeated) = cancel(&h, "--channel sms --keys - --in-advance", &file)
+            .await
+            .unwrap();
+        assert!(
+            repeated
+                .starts_with("601 notifications in the file are already cancelled.\nNothing else"),
+            "{repeated}"
+        );
+    });
+}
+
+#[test]
+fn a_file_of_unknown_keys_is_refused_without_expect_or_under_another_heading() {
+    on_a_fresh_ledger(async |h| {
+        scheduled(&h, "r/2").await;
+        for (flags, file, expected) in [
+            (
+                "--yes",
+                "r/1\n",
+                "1 unknown key in advance, confirm with --expect 0",
+            ),
+            ("--yes", "r/1\nr/2\n", "1 notification matches: confirm"),
+            (
+                "--yes --expect 1",
+                "\nreminder\nr/2\n",
+                "line 2 may be a heading",
+            ),
+        ] {
+            let line = format!("--channel sms --keys - --in-advance {flags}");
+            let error = cancel(&h, &line, file).await.unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+        assert_eq!(audit_entries(&h.url).await, [Value::Null; 0]);
     });
 }
 
@@ -207,10 +245,23 @@ async fn reminders_cancelled_in_advance_after_a_restore_are_not_sent_when_publis
         "cancel --channel sms --keys {} --in-advance --expect 0",
         file.display()
     );
-    for line in ["restored", cancel.as_str()] {
+    for (line, expected) in [
+        ("restored", ""),
+        (
+            "cancel r/1 --channel sms --in-advance --dry-run",
+            "ends as unconfirmed",
+        ),
+        (&format!("{cancel} --dry-run"), "ends as unconfirmed"),
+        (
+            &format!("{cancel} --dry-run --json"),
+            "\"may_have_been_sent\": true",
+        ),
+        (&cancel, "Cancelled 5 keys"),
+    ] {
         let arguments: Vec<&str> = line.split(' ').chain(["--yes", "--by", "ann"]).collect();
         let exit = world.nuncio(&config, &arguments).await;
         assert_eq!(exit.code, Some(0), "{exit:?}");
+        assert!(exit.stdout.contains(expected), "{exit:?}");
     }
 
     let worker = world.start(&config).await;

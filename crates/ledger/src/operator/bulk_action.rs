@@ -79,6 +79,13 @@ impl BulkAction {
         self
     }
 
+    /// Makes it the audit entry of this decision.
+    #[must_use]
+    pub const fn of_decision(mut self, id: i64) -> Self {
+        self.decision_id = Some(id);
+        self
+    }
+
     /// Names items that have no history of their own.
     #[must_use]
     pub fn on_items(mut self, ids: &[&str]) -> Self {

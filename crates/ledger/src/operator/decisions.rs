@@ -66,6 +66,7 @@ pub struct DecisionItem {
 }
 
 /// A bulk decision to store. See [`BulkDecision`] for its fields.
+#[derive(Default)]
 pub struct NewDecision<'a> {
     pub by: &'a str,
     pub reason: &'a str,
@@ -280,6 +281,23 @@ impl Ledger {
             "update decision set confirmed_at = now(), ended_at = case when total = 0 then now() end
              where id = $1 and confirmed_at is null",
             id,
+        );
+        self.execute(query).await?;
+        Ok(())
+    }
+
+    /// Counts finished changes in a decision that has no items, and confirms it. A retry after an error may count twice.
+    pub async fn record_decision_changes(
+        &self,
+        id: i64,
+        changed: usize,
+    ) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "update decision set total = total + $2, done = done + $2, confirmed_at = coalesce(confirmed_at, now()),
+                ended_at = now()
+             where id = $1",
+            id,
+            i32::try_from(changed).unwrap_or(i32::MAX),
         );
         self.execute(query).await?;
         Ok(())

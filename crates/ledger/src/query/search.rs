@@ -130,6 +130,12 @@ impl Ledger {
         Ok(self.search::<SortKey>(filter, limit).await?.len())
     }
 
+    /// The ids of the matching [rows](Ledger::rows), up to `limit`.
+    pub async fn row_ids(&self, filter: &Filter, limit: u32) -> Result<Vec<Uuid>, LedgerError> {
+        let keys = self.search::<SortKey>(filter, limit).await?;
+        Ok(keys.into_iter().map(|(_, id)| id).collect())
+    }
+
     async fn search<T: Projection>(
         &self,
         filter: &Filter,

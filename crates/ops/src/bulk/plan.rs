@@ -84,6 +84,8 @@ pub async fn plan(
             if *decision == Decision::Resend {
                 add_withheld_failures(ledger, filter, &mut selected).await?;
             }
+            // Growing by doubling would need twice the memory.
+            plan.changes.reserve_exact(selected.len());
             for row in selected {
                 if *decision == Decision::Cancel && is_too_late_to_cancel(&row) {
                     plan.in_flight.push(PlannedChange {
@@ -355,8 +357,13 @@ async fn all_rows(
     }
     let rows = ledger.rows(&filter, MAX_NOTIFICATIONS + 1).await?;
     if rows.len() > MAX_NOTIFICATIONS as usize {
+        let remedy = if filter.ids.is_some() {
+            "split the file of keys"
+        } else {
+            "narrow the selection with --since and --until"
+        };
         return Err(OpsError::Usage(format!(
-            "more than {MAX_NOTIFICATIONS} notifications match: narrow the selection with --since and --until"
+            "more than {MAX_NOTIFICATIONS} notifications match: {remedy}"
         )));
     }
     Ok(rows)

@@ -15,7 +15,7 @@ use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::row::Row;
 use nuncio_output::rich_text::{RichText, text};
 use nuncio_output::table::{indented, table};
-use nuncio_output::{format, plural};
+use nuncio_output::{agree, format, plural};
 
 /// Example notifications in the description.
 const SAMPLES: usize = 3;
@@ -162,13 +162,17 @@ impl BulkPlan {
             ));
         }
         if let count @ 1.. = self.future_resends.len() {
-            parts.push(format!(
-                "{count} that are already sent have no final receipt. They will not be resent if their delivery fails."
-            ));
+            let text = agree(
+                count,
+                "is already sent has no final receipt. It will not be resent if its",
+                "are already sent have no final receipt. They will not be resent if their",
+            );
+            parts.push(format!("{count} that {text} delivery fails."));
         }
         if let count @ 1.. = self.ended.len() {
             parts.push(format!(
-                "{count} that are failed, suppressed or undelivered can no longer be resent afterwards."
+                "{count} that {} failed, suppressed or undelivered can no longer be resent afterwards.",
+                agree(count, "is", "are")
             ));
         }
         parts.extend(self.route_warning.clone());
@@ -210,11 +214,7 @@ impl BulkPlan {
                     "{} of these {} missing from the {noun}, although it covers their period: if it is wrong, up to \
                      {recipients_get} a duplicate.",
                     file.absent.min(again),
-                    if file.absent.min(again) == 1 {
-                        "is"
-                    } else {
-                        "are"
-                    }
+                    agree(file.absent.min(again), "is", "are")
                 ),
             };
         }
@@ -291,7 +291,7 @@ impl BulkPlan {
 
 /// "1 recipient gets", "2 recipients get".
 fn recipients_get(count: usize) -> String {
-    let verb = if count == 1 { "gets" } else { "get" };
+    let verb = agree(count, "gets", "get");
     format!("{} {verb}", plural(count, "recipient"))
 }
 
