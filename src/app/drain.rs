@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::postponed::wake_at_stop;
 use super::{RunningProcess, ShutdownReport};
 use nuncio_engine::http::probes::Health;
 use nuncio_engine::worker::lane::Lane;
@@ -18,6 +19,9 @@ use nuncio_engine::worker::lane::Lane;
 /// The time allowed after the grace period for each of three steps: stopping background tasks, deregistering, and
 /// closing connections. Orchestrators add a second or two before they kill.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time allowed for waking postponed messages. Those that are left keep their schedule.
+const WAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The listeners close at the latest this long before the grace period ends. Submissions that are under way have the
 /// first half to arrive, and the second half to be stored and get their reply.
@@ -56,10 +60,16 @@ impl RunningProcess {
         is_orderly: bool,
     ) -> ShutdownReport {
         self.accept_while_draining(workers.as_ref(), deadline).await;
+        let has_sent = workers.as_ref().is_some_and(|it| it.is_sending);
         let in_flight = match workers {
             Some(workers) => workers.drain(deadline).await,
             None => 0,
         };
+        if has_sent {
+            // Without a database it must not use up the grace period.
+            let waking = wake_at_stop(self.ledger.clone(), self.config.clone());
+            self.spawn_background(timeout(WAKE_TIMEOUT, waking));
+        }
         self.background_stop.cancel();
         self.background.close();
         // A resolver pass may use the rest of the grace period.
@@ -115,6 +125,8 @@ pub(super) struct ListenerTasks {
 /// The tasks of all channels, in the order in which they drain.
 pub(super) struct WorkerTasks {
     pub(super) lanes: Vec<Arc<Lane>>,
+    /// The process has the role `worker`, and does not only store submissions.
+    pub(super) is_sending: bool,
     pub(super) intake: TaskTracker,
     /// The tasks that store submissions. During shutdown they only queue them.
     pub(super) submitting: TaskTracker,

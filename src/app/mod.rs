@@ -9,6 +9,7 @@ mod drain;
 mod health;
 mod intake;
 mod periodic;
+mod postponed;
 mod retention;
 mod start;
 mod stats;

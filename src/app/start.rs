@@ -218,14 +218,14 @@ impl RunningProcess {
         if !is_worker && !takes_submissions {
             return Ok(None);
         }
-        let workers = self.start_channels(breakers.clone(), limiters);
+        let mut workers = self.start_channels(breakers.clone(), limiters);
         let submissions = match takes_submissions {
             true => self.start_submissions(&workers, is_worker),
             false => Vec::new(),
         };
         self.start_outboxes(tables, &workers, &submissions);
         if is_worker {
-            self.start_sending(&workers, breakers);
+            self.start_sending(&mut workers, breakers);
             let routes = RouteMonitor::new(self.ledger.for_task(&ROUTES), workers.lanes.clone());
             // It holds the lanes, whose outcome writer ends only after the last of them is dropped.
             self.spawn_background(repeat(

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::drain::WorkerTasks;
+use super::postponed::wake_at_start;
 use super::{RunningProcess, StartError};
 use nuncio_engine::broker::connection::BrokerError;
 use nuncio_engine::broker::consumer::QueueConsumer;
@@ -57,6 +58,7 @@ impl RunningProcess {
         });
         WorkerTasks {
             lanes: lanes.collect(),
+            is_sending: false,
             intake,
             submitting,
             sending,
@@ -66,7 +68,8 @@ impl RunningProcess {
     }
 
     /// Starts the tasks that claim due rows and send. Call it after everything that may hold due rows back has started.
-    pub(super) fn start_sending(&self, workers: &WorkerTasks, breakers: Arc<Breakers>) {
+    pub(super) fn start_sending(&self, workers: &mut WorkerTasks, breakers: Arc<Breakers>) {
+        workers.is_sending = true;
         let (ledger, stop, supervisor) = (&self.ledger, &self.stop, &self.supervisor);
         for lane in &workers.lanes {
             for _ in 0..lane.channel.concurrency {
@@ -77,6 +80,8 @@ impl RunningProcess {
             let turns = advance_streams(lane.clone(), ledger.clone(), stop.clone());
             supervisor.spawn(&workers.intake, turns);
         }
+        let waking = wake_at_start(ledger.clone(), self.config.clone(), stop.clone());
+        self.spawn_background(waking);
         let (lanes, wakeups) = (&workers.lanes, &self.wakeups);
         let polling = keep_polling(breakers, lanes.clone(), wakeups.clone(), stop.clone());
         supervisor.spawn(&workers.intake, polling);

@@ -40,6 +40,7 @@ pub const KEY_GRACE: u8 = 2;
 pub const SCHEDULE: Schedule = Schedule {
     first: TICK,
     longest: TICK,
+    longest_refused: TICK,
     max_retry_after: TICK,
 };
 

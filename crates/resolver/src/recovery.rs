@@ -1,7 +1,7 @@
-//! Records what each resend waits for, and ends the wait when a provider recovers: see [`Case::next_resend`].
+//! Records what each resend waits for, and ends the wait when a provider recovers or a pause ends: see [`Case::next_resend`].
 
 use super::Resolver;
-use nuncio_domain::evidence::resolve::Case;
+use nuncio_domain::evidence::resolve::{Case, Verdict, resolve};
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::availability::api_outage::ApiRecord;
 use nuncio_ledger::availability::recovery::ResendWait;
@@ -29,12 +29,24 @@ impl Resolver {
         // A row that could have a deadline needs a record even if it has none, or the ranking would keep offering it.
         let may_have_deadline = case.resends.first_check(true, case.lifetime).is_some();
         let channel = self.channels.get(&row.notification.channel);
-        if !channel.is_some_and(|it| it.allows_duplicates())
-            || !(may_have_deadline || case.possible_duplicates > 0)
-        {
+        let has_schedule = channel.is_some_and(|it| it.allows_duplicates())
+            && (may_have_deadline || case.possible_duplicates > 0);
+        let is_paused = channel.is_some_and(|channel| {
+            let resumed = || Case {
+                paused: false,
+                ..case.clone()
+            };
+            self.breakers.channel_paused(&channel.name).is_some()
+                && matches!(
+                    resolve(&resumed(), &channel.schedule, 1.0),
+                    Verdict::SendAgain { .. } | Verdict::Replay
+                )
+        });
+        if !has_schedule && !is_paused {
             return Ok(());
         }
         let wait = ResendWait {
+            is_paused,
             until_deadline: case.until_deadline(),
             has_resend: next.is_some(),
             can_be_held: next.is_some_and(|next| next.can_be_held),
@@ -47,10 +59,12 @@ impl Resolver {
         self.ledger.record_resend_wait(row, &wait).await
     }
 
-    /// Makes the rows due whose wait a recovery has ended.
+    /// Makes the rows due whose wait a recovery or the end of a pause has ended.
     pub(super) async fn wake_recovered(&self) -> Result<(), LedgerError> {
         let responding = self.responding(self.providers.values());
-        self.ledger.wake_resends(&responding).await
+        let mut unpaused = Vec::from_iter(self.channels.keys().map(|name| &**name));
+        unpaused.retain(|name| self.breakers.channel_paused(name).is_none());
+        self.ledger.wake_resends(&responding, &unpaused).await
     }
 
     fn responding<'p>(&self, providers: impl Iterator<Item = &'p Provider>) -> Vec<&'p str> {

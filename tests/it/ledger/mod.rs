@@ -18,6 +18,7 @@ mod pgbouncer;
 mod plans;
 mod poll;
 mod pool;
+mod postponed;
 mod privileges;
 mod races;
 mod rate_schedule;

@@ -157,7 +157,7 @@ fn read(
         rate: section.optional("rate", rate),
         lease: providers::lease(section, &listed),
         max_sends: max_sends.unwrap_or(MAX_SENDS),
-        schedule: retries::schedule(section),
+        schedule: retries::schedule(section, policy),
         resends,
         ordering: ordering(section),
         resolve_within: providers::resolve_within(section, &listed),

@@ -10,8 +10,11 @@ use nuncio_domain::send::schedule::Schedule;
 use nuncio_toml::Section;
 use nuncio_toml::values::{boolean, duration, format_duration, integer, one_or_more};
 
-pub(super) fn schedule(section: &mut Section<'_, '_>) -> Schedule {
+pub(super) fn schedule(section: &mut Section<'_, '_>, policy: Option<Policy>) -> Schedule {
     let mut schedule = Schedule::DEFAULT;
+    if policy == Some(Policy::AtLeastOnce) {
+        schedule.longest_refused = Schedule::LONGEST_REFUSED;
+    }
     let Some(mut retry) = section.section("retry") else {
         return schedule;
     };
@@ -20,6 +23,7 @@ pub(super) fn schedule(section: &mut Section<'_, '_>) -> Schedule {
     let max_retry_after = retry.optional("longest_asked", duration);
     schedule.first = first.unwrap_or(schedule.first);
     schedule.longest = longest.unwrap_or(schedule.longest.max(schedule.first));
+    schedule.longest_refused = longest.unwrap_or(schedule.longest_refused.max(schedule.first));
     schedule.max_retry_after = max_retry_after.unwrap_or(schedule.max_retry_after);
     if schedule.longest < schedule.first {
         retry.error("longest", "must not be shorter than retry.first");

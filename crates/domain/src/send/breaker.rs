@@ -19,6 +19,7 @@ const PAUSES: Schedule = Schedule {
     first: Duration::from_secs(1),
     longest: Duration::from_secs(60),
     max_retry_after: Duration::ZERO,
+    ..Schedule::DEFAULT
 };
 
 /// The pause before probing a provider whose receipts refuse the account. Each probe may lose a message.

@@ -9,6 +9,8 @@ pub struct Schedule {
     pub first: Duration,
     /// No pause of our own is longer than this.
     pub longest: Duration,
+    /// The same after a refused or throttled request that used up no attempt.
+    pub longest_refused: Duration,
     /// The cap on `Retry-After`, so that a bogus value cannot delay a notification for a year.
     pub max_retry_after: Duration,
 }
@@ -18,8 +20,21 @@ impl Schedule {
     pub const DEFAULT: Self = Self {
         first: Duration::from_secs(1),
         longest: Duration::from_secs(300),
+        longest_refused: Duration::from_secs(300),
         max_retry_after: Duration::from_secs(3600),
     };
+
+    /// The default of [`Self::longest_refused`] under at-least-once. Messages follow a repair within this time.
+    pub const LONGEST_REFUSED: Duration = Duration::from_secs(60);
+
+    /// The schedule after a refused or throttled request that used up no attempt.
+    #[must_use]
+    pub const fn when_refused(&self) -> Self {
+        Self {
+            longest: self.longest_refused,
+            ..*self
+        }
+    }
 
     /// The schedule for a throttled message. The limiter slows the traffic down, so the message itself backs off only
     /// if it is rejected again and again.

@@ -60,6 +60,12 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
         Feedback::Throttled { .. } | Feedback::TooManyConnections => &schedule.when_throttled(),
         Feedback::Served | Feedback::Inconclusive => schedule,
     };
+    let is_refused = matches!(outcome, Outcome::NotSent { cause, .. } if cause.reached_provider() && !cause.uses_attempt());
+    let schedule = if is_refused {
+        &schedule.when_refused()
+    } else {
+        schedule
+    };
     // The numbers that a gap skipped were not attempts.
     let tries = attempt.number % FENCE.unsigned_abs();
     let pause = |retry_after| Some(schedule.pause(tries, retry_after, chance));
@@ -352,6 +358,29 @@ mod tests {
         let change = decide(ninth, &unreachable);
         assert_eq!(change.wait, Some(Duration::from_secs(256)));
         assert!(change.to == Phase::Queued && change.uncounted);
+    }
+
+    #[test]
+    fn only_a_refusal_that_uses_no_attempt_has_the_shorter_backoff() {
+        let schedule = Schedule {
+            longest_refused: Schedule::LONGEST_REFUSED,
+            ..Schedule::DEFAULT
+        };
+        let late = Attempt {
+            number: 30,
+            ..attempt(1, false)
+        };
+        for (cause, retry_after, seconds) in [
+            (NotSent::Unattributed, None, 60),
+            (NotSent::Account, None, 60),
+            (NotSent::Throttled, None, 60),
+            (NotSent::Throttled, Some(900), 900),
+            (NotSent::NotProcessed, None, 300),
+            (NotSent::Unreachable, None, 300),
+        ] {
+            let change = settle(late, &not_sent(cause, retry_after), &schedule, 1.0);
+            assert_eq!(change.wait, Some(Duration::from_secs(seconds)), "{cause:?}");
+        }
     }
 
     #[test]

@@ -15,6 +15,8 @@ pub struct ResendWait<'a> {
     /// Without a resend to come, the provider's API is not tested.
     pub has_resend: bool,
     pub can_be_held: bool,
+    /// Only the pause of its channel holds back the next request.
+    pub is_paused: bool,
     pub until_deadline: Option<Duration>,
     /// How soon after its last request an acceptance ends the wait. With `None`, the API's return does not end it either.
     pub recovery_delay: Option<Duration>,
@@ -43,19 +45,21 @@ impl Ledger {
                 "until_deadline": "float8" = wait.until_deadline.map(seconds),
                 "has_resend": "bool" = wait.has_resend,
                 "can_be_held": "bool" = wait.can_be_held,
+                "is_paused": "bool" = wait.is_paused,
                 "awaits_api": "bool" = wait.recovery_delay.is_some(),
                 "api_up_since": "timestamptz" = wait.api.up_since,
             },
             "insert into recovery_wait as w
-                (notification_id, attempt, checks, spares, delay, deadline, has_resend, awaits_api, api_up_since, can_be_held)
+                (notification_id, attempt, checks, spares, delay, deadline, has_resend, awaits_api, api_up_since, can_be_held,
+                    is_paused)
              select id, attempt, checks, spares, make_interval(secs => delay),
                 coalesce(now() + make_interval(secs => until_deadline), 'infinity'), has_resend, awaits_api, api_up_since,
-                can_be_held
+                can_be_held, is_paused
              from arg
              on conflict (notification_id) do update set
                 attempt = excluded.attempt, checks = excluded.checks, spares = excluded.spares, delay = excluded.delay,
                 deadline = excluded.deadline, has_resend = excluded.has_resend, can_be_held = excluded.can_be_held,
-                awaits_api = excluded.awaits_api, api_up_since = excluded.api_up_since
+                awaits_api = excluded.awaits_api, api_up_since = excluded.api_up_since, is_paused = excluded.is_paused
              where w.attempt < excluded.attempt",
         );
         self.execute(query).await?;
@@ -63,8 +67,13 @@ impl Ledger {
     }
 
     /// Makes those rows due whose provider's API has returned, or whose provider or a spare among `responding` has
-    /// accepted a later request. The resolver still decides about each. Safe to retry after an error.
-    pub async fn wake_resends(&self, responding: &[&str]) -> Result<(), LedgerError> {
+    /// accepted a later request, and those that a pause held on a channel among `unpaused`. The resolver still decides
+    /// about each. Safe to retry after an error.
+    pub async fn wake_resends(
+        &self,
+        responding: &[&str],
+        unpaused: &[&str],
+    ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
             "-- Delete the waits of rows that have moved on.
              with ended as (
@@ -85,6 +94,7 @@ impl Ledger {
                         and (last_request_at + w.delay <= now() and exists (
                                 select from last_acceptance a where requested_at > e.last_request_at
                                     and (a.provider = e.provider or a.provider = any(w.spares) and a.provider = any($1)))
+                            or w.is_paused and e.channel = any($2)
                             or w.awaits_api and exists (
                                 select from credentials_test t where t.provider = e.provider and api_passes_needed = 0
                                     and t.api_up_since > coalesce(w.api_up_since, '-infinity')))
@@ -97,6 +107,7 @@ impl Ledger {
              )
              update entry set due_at = least(due_at, now()) where id = any(array(select id from woken))",
             responding as &[&str],
+            unpaused as &[&str],
         );
         self.execute(query).await?;
         Ok(())

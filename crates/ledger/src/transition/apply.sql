@@ -11,7 +11,7 @@ requested_moves as (
         provider text, provider_id text, last_text text, reason text, error_code text,
         failure_cause text, uncounted bool, requested bool, new_key bool, checked bool, empty_read bool,
         possible_duplicate bool, unless_expired bool, has_send_key_reference bool,
-        is_failed_resend bool, without_form bool, resets_window bool,
+        is_failed_resend bool, has_retry_after bool, without_form bool, resets_window bool,
         actor text, event text, detail text)
 ),
 
@@ -127,11 +127,13 @@ recorded_error as (
 
 -- Record the failed request of a row that will be tried again.
 recorded_failure as (
-    insert into failed_request (notification_id, channel, attempt, reason)
-    select distinct on (id) id, channel, attempt, reason from done
+    insert into failed_request (notification_id, channel, attempt, reason, backoff_until)
+    select distinct on (id) id, channel, attempt, reason,
+        case when has_retry_after is not true then now() + make_interval(secs => wait) end
+    from done
     where reason is not null and becomes in ('queued', 'sending')
     on conflict (notification_id) do update set
-        last_at = now(), attempt = excluded.attempt, reason = excluded.reason
+        last_at = now(), attempt = excluded.attempt, reason = excluded.reason, backoff_until = excluded.backoff_until
 ),
 
 -- After an operator's resend, every provider is tried again.

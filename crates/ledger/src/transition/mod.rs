@@ -68,6 +68,8 @@ pub struct Move {
     unless_expired: bool,
     /// The last outcome was certain to have no effect.
     sent_nothing: bool,
+    /// The provider has asked for the wait.
+    has_retry_after: bool,
     text: Option<String>,
     failure: Option<Failure>,
     note: Option<HistoryNote>,
@@ -103,6 +105,7 @@ impl Move {
             started_window: false,
             unless_expired: false,
             sent_nothing: false,
+            has_retry_after: false,
             text: None,
             failure: None,
             note: None,
@@ -256,6 +259,8 @@ impl Move {
             outcome,
             Some(Outcome::Refused { .. } | Outcome::NotSent { .. })
         );
+        self.has_retry_after =
+            matches!(outcome, Some(Outcome::NotSent { retry_after, .. }) if retry_after.is_some());
         match outcome {
             Some(Outcome::Refused { text, .. }) if self.failure.is_some() => self.text(text),
             Some(_) | None => self,
@@ -382,6 +387,7 @@ impl Move {
             is_failed_resend: self.sent_nothing
                 && change.doubt == DoubtAfter::Kept
                 && !change.uncounted,
+            has_retry_after: self.has_retry_after,
             unless_expired: self.unless_expired,
             has_send_key_reference: self.has_send_key_reference,
             without_form: self.without_form,
@@ -447,6 +453,8 @@ pub(super) struct MoveRow<'m> {
     possible_duplicate: bool,
     #[serde(skip_serializing_if = "is_false")]
     is_failed_resend: bool,
+    #[serde(skip_serializing_if = "is_false")]
+    has_retry_after: bool,
     #[serde(skip_serializing_if = "is_false")]
     unless_expired: bool,
     #[serde(skip_serializing_if = "is_false")]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use nuncio::domain::phase::Phase::{Parked, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::ledger::availability::api_outage::ApiTest;
+use nuncio::ledger::operator::pauses::PauseTarget;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
@@ -94,6 +95,35 @@ async fn a_resend_is_held_while_the_api_is_down_and_released_when_it_returns() {
         .claim_api_tests(&["p0"], &["codes"], HOUR)
         .await;
     assert!(tests.unwrap().is_empty(), "no message waits");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_a_pause_wakes_the_resend_that_it_held() {
+    let world = World::with_short_intervals().await;
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
+    let config = world.config().channel(channel);
+    let lost = (crate::harness::recipient("k"), vec![Fault::Drop]);
+    world.sandbox.script([lost]).await;
+    let worker = world.start_with_roles(&config, "worker").await;
+    world.publisher(&config).await.send("sms", "k").await;
+    world
+        .wait_for_row("in doubt", "sms", "k", |row| row.doubt_since.is_some())
+        .await;
+    worker.stop().await;
+    world.advance_time(HOUR).await;
+    let (ledger, part) = (ledger(&world), PauseTarget::Channel);
+    ledger
+        .pause(part, "sms", None, "ann", "test")
+        .await
+        .unwrap();
+
+    let _worker = world.start(&config).await;
+    // Only the end of the pause can end this wait.
+    let postpone = "update entry e set due_at = now() + interval '1 h' from recovery_wait w
+        where w.attempt = e.attempt and e.checks > w.checks and w.is_paused returning e.id";
+    wait_for_any(&world, postpone).await;
+    ledger.resume(part, "sms", "ann", None).await.unwrap();
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
 }
 
 #[tokio::test]

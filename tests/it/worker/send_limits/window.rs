@@ -9,7 +9,7 @@ use nuncio::simulation::sandbox::Fault;
 use serde_json::json;
 
 use super::{config, delivered, message};
-use crate::harness::{Channel, Config, Supports, World, execute, recipient, wait_until};
+use crate::harness::{Channel, Config, Row, Supports, World, execute, recipient, wait_until};
 
 /// A window that is closed in UTC for five more hours, and open now six hours to the east. Also returns its opening.
 fn closed_window() -> (String, DateTime<Utc>) {
@@ -77,16 +77,44 @@ async fn a_message_outside_the_window_waits_in_its_own_time_zone_or_expires() {
         "send_window = { hours = \"00:00-24:00\", time_zone = \"UTC\" }",
     );
     let worker = world.start(&open).await;
-    execute(
-        &world,
-        "update entry set due_at = now() where key = 'waits'",
-    )
-    .await;
     world
         .wait_for_row("sent", "sms", "waits", |row| row.phase == Sent)
         .await;
     worker.stop().await;
     world.audit(&open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_stops_wakes_what_it_postponed_only_if_the_window_has_changed() {
+    let world = World::new().await;
+    let closed = config(&world, &closed_window().0);
+    let ledger = crate::harness::ledger::open(&world, 1);
+    let postponed = async |attempt| {
+        let is_postponed = |row: &Row| row.phase == Queued && row.attempt == attempt;
+        world.wait_for_row("queued", "sms", "k", is_postponed).await
+    };
+    let worker = world.start(&closed).await;
+    wait_until("the channel is evaluated", async || {
+        ledger.monitored_channels().await.unwrap().pop()
+    })
+    .await;
+    let publisher = world.publisher(&closed).await;
+    publisher.json("sms", &message("k", json!({}))).await;
+    postponed(1).await;
+    worker.stop().await;
+
+    for (attempt, has_successor) in [(2, false), (3, true)] {
+        // The previous worker had no window, so this one wakes the message, and its gate postpones it again.
+        ledger.record_window("sms", None).await.unwrap();
+        let worker = world.start(&closed).await;
+        postponed(attempt).await;
+        if has_successor {
+            ledger.record_window("sms", None).await.unwrap();
+        }
+        worker.stop().await;
+        let due_at = postponed(attempt).await.due_at.unwrap();
+        assert_eq!(due_at <= ledger.now().await.unwrap(), has_successor);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
