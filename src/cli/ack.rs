@@ -11,9 +11,10 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::acknowledgement::Acknowledgement;
 use nuncio_domain::sanitize::sanitize;
 use nuncio_ledger::Ledger;
+use nuncio_ledger::query::offers::OFFER_CODE;
 use nuncio_ops::ack::{AckRequest, acknowledge_incident};
 use nuncio_ops::status::findings::HealthFinding;
-use nuncio_ops::{OpsError, operator};
+use nuncio_ops::{OpsError, names, offers, operator};
 
 /// Acknowledge a finding that you have handled, which ends it and its alert.
 ///
@@ -22,7 +23,7 @@ use nuncio_ops::{OpsError, operator};
 /// with 3 if no current finding matches.
 #[derive(Clone, Debug, Args)]
 pub struct AckArgs {
-    /// The finding's code, such as bounces. `nuncio status` shows the whole command.
+    /// The finding's code, such as bounces, or offered for a channel's failed messages that you will not resend. `nuncio status` shows the whole command.
     #[arg(required_unless_present = "incident")]
     code: Option<String>,
     /// In place of a finding: an incident that has ended, whose failed messages you will not resend.
@@ -68,6 +69,9 @@ pub(super) async fn run(
         terminal.report(args.json, &report, text)?;
         return Ok(code);
     }
+    if args.code.as_deref() == Some(OFFER_CODE) {
+        return acknowledge_offer(ledger, names, args, terminal).await;
+    }
     let request = AckRequest {
         code: args.code.as_deref().unwrap_or_default(),
         channel: args.channel.as_deref(),
@@ -89,6 +93,35 @@ pub(super) async fn run(
     } else {
         DONE
     })
+}
+
+async fn acknowledge_offer(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    args: &AckArgs,
+    terminal: &mut Terminal<'_>,
+) -> Result<u8, OpsError> {
+    let (Some(channel), None) = (&args.channel, &args.provider) else {
+        let problem = format!("{OFFER_CODE} needs --channel, and takes no --provider");
+        return Err(OpsError::Usage(problem));
+    };
+    names::require_exist(ledger, names, Some(channel), None).await?;
+    let offer =
+        offers::acknowledge(ledger, names, channel, &args.operator.by, &args.reason).await?;
+    let (text, code) = if offer.is_some() {
+        (
+            "Acknowledged. `nuncio resolve --phase failed` can still resend them.\n",
+            DONE,
+        )
+    } else {
+        (
+            "This channel offers no failed messages to resend.\n",
+            NOT_CHANGED,
+        )
+    };
+    let report = json!({ "acknowledged": [], "resend_offer": offer });
+    terminal.report(args.json, &report, text)?;
+    Ok(code)
 }
 
 pub(super) fn render(ack: &Acknowledgement) -> String {

@@ -26,6 +26,7 @@ use nuncio_ops::incident::{IncidentView, for_display};
 use nuncio_ops::json::RowJson;
 use nuncio_ops::list::{self, Listing, NOT_CONFIGURED, RECENT_ONLY, row_table_with};
 use nuncio_ops::next_step::NextStep;
+use nuncio_ops::offers::ResendOffer;
 use nuncio_ops::overdue::{CauseGroup, OverdueJson};
 use nuncio_ops::status::balance::Balance;
 use nuncio_ops::status::campaigns::PacedChannel;
@@ -109,7 +110,10 @@ pub async fn run(
     if let Some(target) = args.export.target() {
         return export::run(ledger, names, filter, &args.export, target, terminal).await;
     }
-    let listing = list::read(ledger, names, queues, filter.clone(), args.limit).await?;
+    let mut listing = list::read(ledger, names, queues, filter.clone(), args.limit).await?;
+    if !args.stuck && !args.json {
+        listing.add_steps(ledger, names, &filter).await?;
+    }
     if listing.rows.is_empty() {
         let (channel, provider) = (filter.channel.as_deref(), filter.provider.as_deref());
         let known = names::require_exist(ledger, names, channel, provider).await;
@@ -175,12 +179,9 @@ fn render(listing: &Listing, stuck: bool) -> String {
             .map(render_incident)
             .collect()
     } else {
-        listing
-            .findings
-            .iter()
-            .map(|it| render_finding(it) + &render_step(&NextStep::of_finding(it)))
-            .collect()
+        render_findings(listing)
     };
+    out.extend(status.resend_offers.iter().map(ResendOffer::render));
     out.extend(render_balances(&listing.balances).filter(|_| !listing.findings.is_empty()));
     out.extend(listing.paced.iter().map(|it| format!("{}\n", it.text)));
     out.extend(status.health.acknowledgements.iter().map(ack::render));
@@ -252,6 +253,21 @@ fn render(listing: &Listing, stuck: bool) -> String {
     out.extend(status.queues.describe_unmeasured().filter(|_| stuck));
     out.push(footer + "\n");
     out.join("\n")
+}
+
+/// Each finding with the step of its incident, and then the other incidents.
+fn render_findings(listing: &Listing) -> Vec<String> {
+    let (findings, incidents) = (&listing.findings, &listing.incidents);
+    let own = findings.iter().map(|finding| {
+        let incident = incidents.iter().find(|it| it.has(finding));
+        let step = incident.and_then(|it| it.next_step.clone());
+        render_finding(finding)
+            + &render_step(&step.unwrap_or_else(|| NextStep::of_finding(finding)))
+    });
+    let others = incidents
+        .iter()
+        .filter(|it| !findings.iter().any(|finding| it.has(finding)));
+    own.chain(others.map(render_incident)).collect()
 }
 
 fn render_incident(incident: &IncidentView<HealthFinding>) -> String {
@@ -351,6 +367,7 @@ struct StuckJson<'a> {
     health: &'a [HealthFinding],
     incidents: Vec<&'a IncidentView<HealthFinding>>,
     ended_incidents: Vec<&'a IncidentView<HealthFinding>>,
+    resend_offers: &'a [ResendOffer],
     acknowledged: &'a [Acknowledgement],
     balance: &'a [Balance],
     paced_channels: &'a [PacedChannel],
@@ -428,6 +445,7 @@ impl<'a> ListJson<'a> {
                 health: &listing.findings,
                 incidents,
                 ended_incidents,
+                resend_offers: &status.resend_offers,
                 acknowledged: &status.health.acknowledgements,
                 balance: &listing.balances,
                 paced_channels: &listing.paced,

@@ -76,6 +76,9 @@ pub(super) fn summary(listing: &Listing, health_problem: Option<String>) -> Stri
         [] if listing.status.channels.iter().any(|it| it.in_doubt > 0) => {
             "No incident is open, but nuncio is checking notifications in doubt: `nuncio list --phase resolving`.\n".to_owned()
         }
+        [] if !listing.status.resend_offers.is_empty() => {
+            "No incident is open, but failed messages can be resent.\n".to_owned()
+        }
         [] if !listing.status.queues.unmeasured().is_empty() => {
             "No incident is open, but dead letters could not be checked.\n".to_owned()
         }

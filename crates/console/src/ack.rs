@@ -1,4 +1,4 @@
-//! Acknowledges a finding or an ended incident from its card.
+//! Acknowledges a finding, an ended incident or a channel's offer to resend from its card.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use super::forms::form::AuthorizedForm;
 use super::pause::respond;
 use super::render::page::ConsoleError;
 use nuncio_ops::ack::{AckRequest, acknowledge_incident};
+use nuncio_ops::offers;
 
 pub(super) async fn acknowledge(
     State(console): State<Arc<Console>>,
@@ -32,6 +33,10 @@ pub(super) async fn acknowledge(
             "no-resend"
         };
         return respond(&console, &headers, done).await;
+    }
+    if let Some(channel) = form.get("offer") {
+        offers::acknowledge(&console.ledger, &console.names, channel, by, reason).await?;
+        return respond(&console, &headers, "offer-acknowledged").await;
     }
     let request = AckRequest {
         code: form.get("code").unwrap_or_default(),

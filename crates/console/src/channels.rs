@@ -26,6 +26,7 @@ use nuncio_ledger::traffic::channel_stats::{ChannelCounts, ChannelSample, MAX_CO
 use nuncio_ops::finding_history::FindingHistory;
 use nuncio_ops::incident::{self, IncidentView};
 use nuncio_ops::list::concerns;
+use nuncio_ops::offers::ResendOffer;
 use nuncio_ops::overdue::Overdue;
 use nuncio_ops::pause::affected_channels;
 use nuncio_ops::status::StatusSnapshot;
@@ -68,6 +69,7 @@ struct StartPage<'a> {
     /// Both kinds, as the page shows them.
     #[serde(skip_serializing_if = "is_json")]
     cards: Vec<IncidentView<StatusProblem>>,
+    resend_offers: &'a [ResendOffer],
     acknowledged: &'a [Acknowledgement],
     history: FindingHistory,
     looked_at: Vec<&'static str>,
@@ -170,6 +172,9 @@ pub(super) async fn start(
         Some("incident-acknowledged") => {
             Some("Acknowledged. The incident's page still offers the resend.")
         }
+        Some("offer-acknowledged") => {
+            Some("Acknowledged. You can still resend them from the list.")
+        }
         Some("no-finding") => Some("The finding had already ended."),
         Some("not-paused") => Some("The pause had already ended."),
         _ => None,
@@ -265,7 +270,7 @@ impl Console {
             .filter(|it| it.level == Level::Critical)
             .count()
         {
-            0 if cards.is_empty() => "No problems".to_owned(),
+            0 if cards.is_empty() && status.resend_offers.is_empty() => "No problems".to_owned(),
             0 => "No urgent problems".to_owned(),
             1 => "1 urgent problem".to_owned(),
             several => format!("{several} urgent problems"),
@@ -280,6 +285,7 @@ impl Console {
             incidents,
             ended_incidents,
             cards,
+            resend_offers: &status.resend_offers,
             acknowledged: &status.health.acknowledgements,
             history: self.finding_history(period, delivery.coverage.now).await?,
             looked_at: checks(self.queues.broker.is_enabled()),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
+use super::query::offers::OfferSettings;
 use super::{ConnectionTest, SegmentCounter};
 use nuncio_config::visibility::ContentVisibility;
 use nuncio_config::{Channel, Config, Outline, UrlFile};
@@ -31,6 +32,7 @@ pub struct LedgerSettings {
     pub consent: ConsentRules,
     /// Some receipts depend on their channel. By default, they mean what they do at a first provider.
     pub channels: ChannelList,
+    pub offers: OfferSettings,
     /// Heartbeats publish it, to bound how long after a gap requests may have run.
     pub longest_lease: Duration,
     /// Receives the SMS that become `sent` through the handle.
@@ -70,6 +72,7 @@ impl From<&Outline> for LedgerSettings {
             pgbouncer: outline.database.pgbouncer,
             synchronous_replication: outline.database.synchronous_replication,
             suppression_key: outline.suppression_key.clone(),
+            offers: (&outline.names).into(),
             ..Self::default()
         }
     }
@@ -91,6 +94,7 @@ impl From<&Config> for LedgerSettings {
             suppression_key: config.suppression_key.clone(),
             consent: config.consent_rules(),
             channels: ChannelList(config.channels.as_slice().into()),
+            offers: (&config.names).into(),
             longest_lease: leases.max().unwrap_or_default(),
             segment_counter: None,
             visibility: ContentVisibility::default(),

@@ -21,7 +21,7 @@ use nuncio_output::terminal::shell_quote;
 use nuncio_output::{agree, format};
 
 /// Shown with the plan of a bulk cancel without a keys file. Counting these notifications would delay it.
-pub const SKIPS_ENDED: &str = "A filter skips notifications that have ended, so an operator can still resend those that are failed, suppressed or undelivered. To prevent that, cancel each by its key.";
+pub const SKIPS_ENDED: &str = "A filter skips notifications that have ended, unless `nuncio status` offers to resend them. An operator can still resend the others that are failed, suppressed or undelivered. To prevent that, cancel each by its key.";
 
 /// The held messages that match a cancel. A release would send them.
 #[derive(Default)]

@@ -79,7 +79,7 @@ pub const FIELDS: &[FilterField] = &[
     FilterField {
         flag: "phase",
         value_name: "PHASE",
-        help: "Only these phases, separated by commas. Or one of: lost, stopped, refused, due, retrying, resolving, resent, sent_twice, resend_waiting, resendable",
+        help: "Only these phases, separated by commas. Or one of: lost, stopped, refused, offered, due, retrying, resolving, resent, sent_twice, resend_waiting, resendable",
         scope: NOTIFICATIONS,
         repeatable: true,
         set: |filter, text| text.split(',').try_for_each(|name| add_phase(filter, name)),

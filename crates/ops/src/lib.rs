@@ -29,6 +29,7 @@ pub mod lookup;
 pub mod migrate;
 pub mod names;
 pub mod next_step;
+pub mod offers;
 pub mod operator;
 pub mod outcome;
 pub mod overdue;

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::explain::requests::RequestList;
 use super::incident::{self, IncidentView};
 use super::lookup;
+use super::offers::unless_slow;
 use super::outcome::OutcomeSummary;
 use super::overdue::{CauseGroup, Overdue, OverdueCause, OverdueRow};
 use super::status::balance::Balance;
@@ -23,7 +24,7 @@ use nuncio_domain::request::ProviderRequest;
 use nuncio_domain::sanitize::sanitize;
 use nuncio_domain::send::outcome::Doubt;
 use nuncio_engine::broker::queue_depth::QueueDepth;
-use nuncio_ledger::query::filter::{Filter, Moment};
+use nuncio_ledger::query::filter::{Filter, Moment, Subset};
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::query::stuck::StuckGroup;
 use nuncio_ledger::unsent::orphans::Orphans;
@@ -59,7 +60,8 @@ pub struct Listing {
     pub status: StatusSnapshot,
     /// The findings that match the filter. Only a list of stuck notifications has every kind.
     pub findings: Vec<HealthFinding>,
-    /// The same by their cause, and the incidents that await a resend. Only for a list of stuck notifications.
+    /// The same by their cause, and the incidents that await a resend. Only for a list of stuck notifications, or after
+    /// [`Listing::add_steps`].
     pub incidents: Vec<IncidentView<HealthFinding>>,
     /// Of the channels that match the filter, for a list of stuck notifications.
     pub balances: Vec<Balance>,
@@ -124,16 +126,10 @@ pub async fn read(
     findings.retain(|one| concerns(&one.channel, &one.provider, names, &filter));
     let mut incidents = Vec::new();
     if filter.stuck {
-        incidents = incident::current(ledger, names, &status, &findings).await?;
-        incidents.retain(|one| {
-            let is_wanted =
-                |channel: Option<String>| concerns(&channel, &one.key.provider, names, &filter);
-            // The key of a crash names neither a channel nor a provider.
-            !one.findings.is_empty()
-                || one.key.provider.is_some() && is_wanted(one.key.channel.clone())
-                || one.channels.iter().cloned().map(Some).any(is_wanted)
-        });
+        incidents = current_incidents(ledger, names, &status, &findings, &filter).await?;
     }
+    let has_provider = |channel: &String| concerns(&Some(channel.clone()), &None, names, &filter);
+    status.resend_offers.retain(|it| has_provider(&it.channel));
     let acknowledgements = &mut status.health.acknowledgements;
     acknowledgements.retain(|one| concerns(&one.channel, &one.provider, names, &filter));
     status.events.retain(|backlog| backlog.is_late());
@@ -164,6 +160,58 @@ pub async fn read(
         dead_letters: is_known.then_some(dead),
         status,
     })
+}
+
+impl Listing {
+    /// Gives any other list the steps that `nuncio status` shows for its findings and its failed notifications.
+    #[nuncio_runtime::boxed]
+    pub async fn add_steps(
+        &mut self,
+        ledger: &Ledger,
+        names: &ConfiguredNames,
+        filter: &Filter,
+    ) -> Result<(), LedgerError> {
+        let failed = self.rows.iter().filter(|row| row.phase == Phase::Failed);
+        let failed_on = HashSet::<_>::from_iter(failed.map(|row| &row.channel));
+        if self.findings.is_empty() && failed_on.is_empty() {
+            return Ok(());
+        }
+        let read = async {
+            let sections = [&StatusSection::ALL[..], &[StatusSection::PendingResends]].concat();
+            let status = StatusSnapshot::read(ledger, names, &Filter::default(), &sections).await?;
+            let findings = status.findings(names);
+            let incidents = current_incidents(ledger, names, &status, &findings, filter).await?;
+            Ok((incidents, status.resend_offers))
+        };
+        let (mut incidents, mut offers) = unless_slow(read.await)?;
+        offers.retain(|it| failed_on.contains(&it.channel));
+        incidents.retain(|it| {
+            self.findings.iter().any(|finding| it.has(finding))
+                || it.offers_resend() && it.channels.iter().any(|name| failed_on.contains(name))
+        });
+        (self.incidents, self.status.resend_offers) = (incidents, offers);
+        Ok(())
+    }
+}
+
+/// The incidents of these findings, and the others that concern the filter.
+async fn current_incidents(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    status: &StatusSnapshot,
+    findings: &[HealthFinding],
+    filter: &Filter,
+) -> Result<Vec<IncidentView<HealthFinding>>, LedgerError> {
+    let mut incidents = incident::current(ledger, names, status, findings).await?;
+    incidents.retain(|one| {
+        let is_wanted =
+            |channel: Option<String>| concerns(&channel, &one.key.provider, names, filter);
+        // The key of a crash names neither a channel nor a provider.
+        !one.findings.is_empty()
+            || one.key.provider.is_some() && is_wanted(one.key.channel.clone())
+            || one.channels.iter().cloned().map(Some).any(is_wanted)
+    });
+    Ok(incidents)
 }
 
 fn ids_with_notable_requests(rows: &[Row], overdue: &[OverdueRow]) -> Vec<Uuid> {
@@ -204,7 +252,9 @@ pub fn concerns(
 pub fn apply_default_range(filter: &mut Filter) -> bool {
     // Open rows are few and have their own indexes, as do keys.
     let is_open = !filter.phases.is_empty() && filter.phases.iter().all(|phase| !phase.is_final());
-    let has_start = filter.since.or(filter.ended_since).is_some() || filter.incident.is_some();
+    let has_start = filter.since.or(filter.ended_since).is_some()
+        || filter.incident.is_some()
+        || filter.subset == Some(Subset::Offered);
     let applies = !has_start && filter.ids.is_none() && !filter.stuck && !is_open;
     if applies {
         filter.since = Some(Moment::Ago(DEFAULT_RANGE));

@@ -51,7 +51,7 @@ pub(super) struct BulkReport<'a> {
     /// For a cancel: the sent notifications that can no longer get a delivery resend. No other field counts them.
     #[serde(skip_serializing_if = "Option::is_none")]
     stopped_resends: Option<u32>,
-    /// For a cancel: the failed, suppressed and undelivered notifications of its keys file that can no longer be resent.
+    /// For a cancel: the failed, suppressed and undelivered notifications that can no longer be resent.
     /// No other field counts them.
     #[serde(skip_serializing_if = "Option::is_none")]
     already_ended: Option<u32>,

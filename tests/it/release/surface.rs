@@ -218,6 +218,7 @@ fn metrics() -> String {
         totals,
         peak_hour: 0,
         locked_out: 0,
+        route_refusals: 0,
     }]);
     let by_outbox = ByOutbox { outbox: "o".into() };
     metrics.outbox_errors.get_or_create(&by_outbox).inc();

@@ -174,6 +174,8 @@ pub struct ChannelOutcomes {
     pub peak_hour: u64,
     /// On a channel for codes, the most recipients that `per_recipient` began to stop within an hour.
     pub locked_out: u64,
+    /// The refusals with the cause *route*, which are not invalid recipients. It is read only if [`Self::depends_on_causes`].
+    pub route_refusals: u64,
 }
 
 impl ChannelOutcomes {
@@ -241,9 +243,19 @@ impl ChannelOutcomes {
             && !self.exceeds_daily_share()
     }
 
+    /// Whether [`Self::route_refusals`] can decide [`Self::has_too_many_losses`].
+    #[must_use]
+    pub fn depends_on_causes(&self) -> bool {
+        let losses = self.unreported(false) + self.unreported(true);
+        LOSSES.is_reached(losses, self.intended()) && !self.exceeds_daily_share()
+    }
+
     fn exceeds_daily_share(&self) -> bool {
-        LOSSES.is_reached(self.unreported(false), self.intended())
-            || INVALID_RECIPIENTS.is_reached(self.unreported(true), self.intended())
+        let refusals = self.unreported(true);
+        // The statistics may lack the latest refusals.
+        let losses = self.unreported(false) + self.route_refusals.min(refusals);
+        LOSSES.is_reached(losses, self.intended())
+            || INVALID_RECIPIENTS.is_reached(refusals, self.intended())
     }
 
     /// The refusals, or else the other losses, that `dropped` does not judge.

@@ -162,6 +162,7 @@ impl Shop {
                 .into(),
             totals: Default::default(),
             locked_out: 0,
+            route_refusals: 0,
             peak_hour: day.iter().map(|hour| hour.expired).max().unwrap(),
         };
         codes.extend(outcomes.has_too_many_losses().then_some(Unsent));

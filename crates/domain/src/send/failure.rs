@@ -101,9 +101,40 @@ pub fn cause(
     }
 }
 
+/// Whether a repair can cure a `failed` notification, so that nuncio offers to resend it. It cannot if the failure is about
+/// the recipient or the content, which a refusal without a `recorded` cause may be.
+#[must_use]
+pub fn allows_resend(
+    reason: Option<&str>,
+    recorded: Option<FailureCause>,
+    is_account_limit: bool,
+) -> bool {
+    reason == Some(ATTEMPTS_EXHAUSTED)
+        || recorded.is_some_and(FailureCause::allows_resend)
+        || is_account_limit
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_can_be_resent_unless_it_is_about_the_recipient_or_the_content() {
+        use FailureCause::{Recipient, Refused, Route, Unclear};
+
+        for (reason, recorded, is_account_limit, expected) in [
+            (ATTEMPTS_EXHAUSTED, None, false, true),
+            ("refused", Some(Route), false, true),
+            ("refused", Some(Unclear), false, true),
+            ("refused", Some(Refused), true, true),
+            ("refused", Some(Refused), false, false),
+            ("refused", Some(Recipient), false, false),
+            ("refused", None, false, false),
+        ] {
+            let allows = allows_resend(Some(reason), recorded, is_account_limit);
+            assert_eq!(allows, expected, "{reason} {recorded:?}");
+        }
+    }
 
     #[test]
     fn whatever_failed_or_was_suppressed_has_a_cause() {

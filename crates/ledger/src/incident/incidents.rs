@@ -9,6 +9,9 @@ use crate::operator::bulk_action::{BulkAction, BulkKind};
 use crate::{Ledger, LedgerError};
 use nuncio_domain::health::incident::Incident;
 
+/// Of a day's incidents, this many are examined for messages to resend, critical ones first. Each costs a statement.
+const MAX_RECENT: i64 = 30;
+
 impl Ledger {
     pub async fn open_incidents(&self) -> Result<Vec<Incident>, LedgerError> {
         self.run(async |connection| read_open(connection).await)
@@ -51,17 +54,22 @@ impl Ledger {
         Ok(parse(self.fetch_all(query).await?))
     }
 
-    /// Up to `limit` of the incidents that count messages, and are open or ended within a day. Omits those that were
-    /// acknowledged, unless their fault has returned since.
-    pub async fn unacknowledged_incidents(&self, limit: u32) -> Result<Vec<Incident>, LedgerError> {
-        let query = sqlx::query_scalar!(
-            r#"select record::text as "record!" from incident
+    /// The incidents that count messages, and are open or ended within a day. Each has the time of its acknowledgement,
+    /// unless its fault has returned since.
+    pub async fn recent_incidents(
+        &self,
+    ) -> Result<Vec<(Incident, Option<DateTime<Utc>>)>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select record::text as "record!", a.at as acknowledged_at from incident, lateral (select case
+                when acknowledged_at >= coalesce((record->>'absent_since')::timestamptz, ended_at) then acknowledged_at end as at) a
              where (ended_at is null or ended_at > now() - interval '1 day') and record->'channels' <> '{}'
-                and (acknowledged_at >= coalesce((record->>'absent_since')::timestamptz, ended_at)) is not true
-             order by record->>'highest_level' = 'critical' desc, ended_at desc limit $1"#,
-            i64::from(limit),
+             order by a.at is null desc, record->>'highest_level' = 'critical' desc, ended_at desc limit $1"#,
+            MAX_RECENT,
         );
-        Ok(parse(self.fetch_all(query).await?))
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(rows
+            .filter_map(|row| Some((parse(vec![row.record]).pop()?, row.acknowledged_at)))
+            .collect())
     }
 
     /// Records that an incident's failed messages need no resend, together with the audit entry.

@@ -47,6 +47,8 @@ codes! {
         Stopped = "stopped",
         /// Refused by the provider, in its response or according to its log. An opt-out is not a refusal.
         Refused = "refused",
+        /// Failed, and its channel [offers to resend it](super::offers).
+        Offered = "offered",
         /// Queued, and its time has come.
         Due = "due",
         /// Queued for a retry, 15 minutes or more after it first came due.
@@ -77,6 +79,7 @@ impl Subset {
                 Phase::Unconfirmed,
             ],
             Self::Refused => &[Phase::Failed, Phase::Unconfirmed],
+            Self::Offered => &[Phase::Failed],
             Self::Due | Self::Retrying => &[Phase::Queued],
             Self::Resolving => &[Phase::Sending],
             Self::Resent => &Phase::ALL,

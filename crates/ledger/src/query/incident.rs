@@ -5,7 +5,8 @@ use std::collections::HashSet;
 
 use uuid::Uuid;
 
-use super::filter::Filter;
+use super::filter::{Filter, Subset};
+use super::offers::RecordedFailure;
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError};
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
@@ -15,7 +16,6 @@ use nuncio_domain::health::incident::effect::{AffectedMessage, Effect};
 use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::destination;
-use nuncio_domain::send::failure::ATTEMPTS_EXHAUSTED;
 use nuncio_domain::stored_text::WINDOW_CLOSED;
 
 /// Each index yields at most this many candidates, which is also the limit of a bulk decision.
@@ -103,7 +103,6 @@ impl Ledger {
                 "only_failures": "bool" = search == Search::Failures,
                 "max_rows": "bigint" = MAX_AFFECTED as i64,
                 "max_scanned": "bigint" = MAX_SCANNED,
-                "exhausted_reason": "text" = ATTEMPTS_EXHAUSTED,
                 "window_closed": "text" = WINDOW_CLOSED,
             },
             r#",
@@ -187,11 +186,8 @@ impl Ledger {
             select n.id as "id!", channel as "channel!", phase as "phase!: Phase", delivery as "delivery: Delivery",
                 case when arg.route_provider is not null then recipient end as recipient,
                 array(select cause from provider_request where notification_id = n.id and cause is not null) as "causes!",
-                (phase = 'failed' and (select reason = arg.exhausted_reason from notification_error(
-                    n.id, attempt, phase::text, settled_at, delivery::text, delivery_at))
-                    or phase = 'failed' and arg.route_provider is not null and exists (select from error_detail
-                        where notification_id = n.id and at = settled_at and cause in ('route', 'unclear'))
-                ) is true as "is_exhausted!",
+                provider as "provider!", failure_reason as "failure_reason?", failure_code, failure_cause,
+                case when phase = 'failed' then last_text end as failure_text,
                 (queued.id is not null or was_deferred
                     or least(settled_at, last_request_at) > greatest(accepted_at, send_at) + interval '1 minute')
                     is true as "is_late!",
@@ -203,6 +199,10 @@ impl Ledger {
             cross join lateral (select * from notification where id = found.id offset 0) n
             cross join lateral (select arg.has_deferrals and exists (select from error_detail
                 where notification_id = n.id and reason = 'deferred') as was_deferred) deferral
+            left join lateral (
+                select reason as failure_reason, code as failure_code, cause as failure_cause from error_detail
+                where n.phase = 'failed' and notification_id = n.id and status = 'failed' and at = n.settled_at
+                limit 1) failure on true
             where channel = any(arg.channels)
                 and (queued.id is not null or greatest(accepted_at, send_at) <= coalesce(arg.ended, now())
                     or phase = 'expired' and expires_at between arg.began and arg.ended
@@ -225,6 +225,14 @@ impl Ledger {
             })
             .map(|row| AffectedMessage {
                 id: row.id,
+                is_curable: self.offers.allows_resend(&RecordedFailure {
+                    channel: &row.channel,
+                    provider: &row.provider,
+                    reason: row.failure_reason.as_deref(),
+                    code: row.failure_code.as_deref(),
+                    cause: row.failure_cause.as_deref(),
+                    text: row.failure_text.as_deref(),
+                }),
                 channel: row.channel,
                 phase: row.phase,
                 delivery: row.delivery,
@@ -234,7 +242,6 @@ impl Ledger {
                     .iter()
                     .map(|name| FailureCause::from_name(name).unwrap_or(FailureCause::Refused))
                     .collect(),
-                is_exhausted: row.is_exhausted,
                 is_late: row.is_late,
                 is_resend_waiting: row.is_resend_waiting,
                 has_possible_duplicates: row.has_possible_duplicates,
@@ -242,8 +249,23 @@ impl Ledger {
         Ok(messages.collect())
     }
 
-    /// Replaces a filter's incident by the ids of its messages.
-    pub(super) async fn resolve_incident<'f>(
+    /// Replaces a filter's incident and [`Subset::Offered`] by the ids of their messages.
+    pub(super) async fn resolve_to_ids<'f>(
+        &self,
+        filter: &'f Filter,
+    ) -> Result<Cow<'f, Filter>, LedgerError> {
+        let filter = self.resolve_incident(filter).await?;
+        if filter.subset != Some(Subset::Offered) {
+            return Ok(filter);
+        }
+        let offered = Box::pin(self.offered_messages(filter.channel.as_deref())).await?;
+        Ok(Cow::Owned(Filter {
+            subset: None,
+            ..filter.among(offered.iter().map(|it| it.id))
+        }))
+    }
+
+    async fn resolve_incident<'f>(
         &self,
         filter: &'f Filter,
     ) -> Result<Cow<'f, Filter>, LedgerError> {

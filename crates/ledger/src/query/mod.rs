@@ -6,6 +6,7 @@ pub mod filter;
 pub mod incident;
 pub mod names;
 mod notifications;
+pub mod offers;
 pub mod recipient;
 pub mod row;
 pub(crate) mod search;

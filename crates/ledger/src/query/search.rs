@@ -141,7 +141,7 @@ impl Ledger {
         filter: &Filter,
         limit: u32,
     ) -> Result<Vec<T>, LedgerError> {
-        let resolved = Box::pin(self.resolve_incident(filter)).await?;
+        let resolved = Box::pin(self.resolve_to_ids(filter)).await?;
         let mut indexes = resolved.optional_indexes();
         indexes.retain(|_| resolved.ids.is_none() && !resolved.stuck);
         let mut valid = Vec::new();

@@ -90,7 +90,7 @@ impl Ledger {
         filter: &Filter,
         stuck: bool,
     ) -> Result<Option<Vec<Uuid>>, LedgerError> {
-        let resolved = Box::pin(self.resolve_incident(filter)).await?;
+        let resolved = Box::pin(self.resolve_to_ids(filter)).await?;
         let filter = &*resolved;
         if !filter.has_details() {
             return Ok(filter.ids.clone());

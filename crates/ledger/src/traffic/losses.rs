@@ -8,6 +8,7 @@ use crate::query::filter::{Filter, Moment, Subset};
 use crate::stats::{StatsGroup, StatsQuery};
 use crate::{Ledger, LedgerError};
 use nuncio_config::ChannelSettings;
+use nuncio_domain::evidence::receipt::FailureCause;
 use nuncio_domain::health::balance::{CLOSED_ON_PURPOSE, ChannelOutcomes, FinalGroup};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::NotSent;
@@ -52,11 +53,15 @@ impl Ledger {
                 totals,
                 peak_hour: 0,
                 locked_out: 0,
+                route_refusals: 0,
             };
             let opt_outs = self.remove_logged_opt_outs(&mut outcomes, since).await?;
             let with_unconfirmed = self.separate_closes(&mut outcomes, since).await?;
             outcomes.groups.push(opt_outs);
             outcomes.groups.retain(|group| group.count > 0);
+            if outcomes.depends_on_causes() {
+                outcomes.route_refusals = self.count_route_refusals(channel, since).await?;
+            }
             if outcomes.depends_on_peak() {
                 outcomes.peak_hour = self.peak_hour(channel, since, with_unconfirmed).await?;
             }
@@ -157,6 +162,25 @@ impl Ledger {
             .await?
             .unwrap_or_default()
             .unsigned_abs())
+    }
+
+    /// See [`ChannelOutcomes::route_refusals`]. Reads the latest 10,000 failures of the channel.
+    async fn count_route_refusals(
+        &self,
+        channel: &str,
+        since: DateTime<Utc>,
+    ) -> Result<u64, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "count!" from (select id, settled_at from entry
+                where phase = 'failed' and phase <> 'sent' and settled_at >= $2 and channel = $1
+                order by settled_at desc limit 10000) e
+             where (select true from error_detail
+                where notification_id = e.id and at = e.settled_at and cause = $3 limit 1)"#,
+            channel,
+            since,
+            FailureCause::Route.as_str(),
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 
     /// See [`ChannelOutcomes::peak_hour`].

@@ -180,7 +180,8 @@ impl Ledger {
                     select min(at) filter (where event = 'outcome' and detail not like arg.window_closed) as failed_at,
                         bool_or(event = 'cancel' or event = 'person' and at >= n.settled_at) as is_closed
                     from history where notification_id = n.id) h,
-                lateral (select coalesce(least(h.failed_at, n.doubt_since), n.settled_at, n.due_at) as at) began
+                -- The history's time is a moment after `settled_at`, and an incident must not begin after its first failure.
+                lateral (select coalesce(least(h.failed_at, n.doubt_since, n.settled_at), n.due_at) as at) began
                 where n.phase <> 'sent' and n.recipient <> no_recipient() and h.is_closed is not true
                     and coalesce(n.last_text not like arg.window_closed or n.due_at <= now(), true)
                     -- A throttled channel makes a message wait before its first request too.

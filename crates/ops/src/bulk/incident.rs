@@ -41,6 +41,9 @@ impl BulkPlan {
             messages.append(&mut at_others);
         }
         self.route_warning = route_warning(ledger, &incident).await?;
+        let failed = messages.iter().filter(|it| it.has(Effect::Failed));
+        let failed = Vec::from_iter(failed.map(|it| it.id));
+        let repeated = ledger.repeated_failures(&failed).await?;
         for effect in Effect::ALL
             .into_iter()
             .filter(|effect| only.is_none_or(|only| only == *effect))
@@ -58,6 +61,10 @@ impl BulkPlan {
                         self.skip(Effect::Expired, 1);
                     } else if row.behind {
                         self.skip(Effect::Overtaken, 1);
+                    } else if repeated.contains(&row.id) {
+                        let why =
+                            "Their recipients have, or will get, the same text under another key.";
+                        self.leave_out(Declined::new(why, &[]), 1);
                     } else {
                         self.add(names, request, row, Decision::Resend);
                     }

@@ -61,6 +61,7 @@ pub struct BulkPlan {
     /// For a cancel: sent notifications that have no delivery resend yet, and must get none. `--expect` does not count them.
     pub future_resends: Vec<PlannedChange>,
     /// For a cancel by keys: failed, suppressed and undelivered notifications, which an operator could otherwise resend.
+    /// Any other filter adds only those whose resend is offered.
     /// `--expect` does not count them.
     pub ended: Vec<PlannedChange>,
     /// Takes the place of `future_resends`, which are then found after the changes are applied.

@@ -73,8 +73,9 @@ pub async fn plan(
             let filter = &request.filter;
             let cancels_resends = *decision == Decision::Cancel && includes_resendable(filter);
             let cancels_ended = *decision == Decision::Cancel && filter.ids.is_some();
+            let cancels_offered = *decision == Decision::Cancel && filter.ids.is_none();
             let is_only_ended = cancels_resends && filter.phases == [Phase::Sent]
-                || cancels_ended
+                || (cancels_ended || cancels_offered && filter.subset == Some(Subset::Offered))
                     && filter.phases.iter().any(|phase| phase.can_reopen())
                     && filter.phases.iter().all(|phase| phase.is_final());
             let mut selected = Vec::new();
@@ -104,6 +105,9 @@ pub async fn plan(
             }
             if cancels_ended {
                 plan.add_ended(ledger, filter).await?;
+            }
+            if cancels_offered {
+                plan.add_offered(ledger, filter).await?;
             }
         }
         (BulkAction::ByFile(file), _) => {

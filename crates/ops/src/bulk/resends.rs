@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::apply::PAGE_SIZE;
 use super::{BulkPlan, MAX_NOTIFICATIONS, PlannedChange};
-use crate::OpsError;
+use crate::{OpsError, offers};
 use nuncio_domain::phase::Phase;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::decisions::Action;
@@ -86,6 +86,20 @@ impl BulkPlan {
             }));
         }
         Ok(())
+    }
+
+    /// Adds the matching notifications that `nuncio status` offers to resend.
+    pub(super) async fn add_offered(
+        &mut self,
+        ledger: &Ledger,
+        filter: &Filter,
+    ) -> Result<(), OpsError> {
+        let ids = offers::offered_ids(ledger, filter.channel.as_deref()).await;
+        let offered = Filter {
+            ids: Some(offers::unless_slow(ids)?),
+            ..filter.clone()
+        };
+        Box::pin(self.add_ended(ledger, &offered)).await
     }
 
     /// Makes the search now, for a dry run that reports its result.

@@ -1,5 +1,6 @@
 //! Describes a plan for the operator: counts by cause and minute, examples, and the risk of duplicates.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
@@ -10,6 +11,7 @@ use crate::decision::{FAILED_RESEND_WARNING, Remedy};
 use crate::list::row_table;
 use crate::resend::LIST_UNREAD;
 use nuncio_domain::phase::Phase;
+use nuncio_domain::recipient::country;
 use nuncio_domain::send::outcome::Doubt;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::row::Row;
@@ -156,6 +158,10 @@ impl BulkPlan {
                 "Some were not sent, and the provider reports the others as not delivered. Any that did arrive will be duplicated. {FAILED_RESEND_WARNING}"
             )];
         }
+        parts.extend(self.count_failures("Reasons", |row| {
+            row.error_code.as_deref().or(row.reason.as_deref())
+        }));
+        parts.extend(self.count_failures("Countries", |row| country::of(&row.recipient)));
         if let count @ 1.. = self.in_flight.len() {
             parts.push(format!(
                 "{count} in flight may still be sent, but will not be retried or resent."
@@ -194,6 +200,26 @@ impl BulkPlan {
         }
         parts.extend(self.is_list_unread.then(|| LIST_UNREAD.to_owned()));
         parts.join(" ").trim_start().to_owned()
+    }
+
+    /// "Countries: GB (12), FR (1).", for the failed notifications that are resent. `None` if none has a value.
+    fn count_failures(&self, title: &str, value: fn(&Row) -> Option<&str>) -> Option<String> {
+        let mut counts = BTreeMap::<_, usize>::new();
+        for PlannedChange { row, action, .. } in &self.changes {
+            if let (Phase::Failed, Action::Resend, Some(value)) = (row.phase, action, value(row)) {
+                *counts.entry(value).or_default() += 1;
+            }
+        }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, count)| Reverse(*count));
+        let named = counts.iter().take(MAX_GROUPS);
+        let mut parts = Vec::from_iter(
+            named.map(|(value, count)| format!("{} ({count})", format::name(value))),
+        );
+        if counts.len() > MAX_GROUPS {
+            parts.push(format!("and {} more", counts.len() - MAX_GROUPS));
+        }
+        (!parts.is_empty()).then(|| format!("{title}: {}.", parts.join(", ")))
     }
 
     fn effect(&self) -> String {

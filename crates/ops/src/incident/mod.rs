@@ -78,6 +78,12 @@ impl<F> IncidentView<F> {
         self.next_step.as_ref().is_some_and(|it| it.needs_operator)
     }
 
+    /// Whether its step includes the resend of what failed.
+    pub(crate) fn offers_resend(&self) -> bool {
+        let step = self.next_step.as_ref();
+        step.is_some_and(|it| it.kind == StepKind::Resend || it.resend.is_some())
+    }
+
     /// Whether it is over, and only the resend of what failed is left.
     pub fn awaits_resend(&self) -> bool {
         self.findings.is_empty()
@@ -85,6 +91,12 @@ impl<F> IncidentView<F> {
                 .next_step
                 .as_ref()
                 .is_some_and(|it| it.kind == StepKind::Resend)
+    }
+}
+
+impl IncidentView<HealthFinding> {
+    pub fn has(&self, finding: &HealthFinding) -> bool {
+        self.findings.iter().any(|it| it.key() == finding.key())
     }
 }
 

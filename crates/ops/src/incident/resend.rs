@@ -8,9 +8,6 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::incident::Incident;
 use nuncio_ledger::{Ledger, LedgerError};
 
-/// Of a day's incidents, this many are examined, critical ones first. Each costs a statement.
-const MAX_INCIDENTS: u32 = 30;
-
 /// If none of this many failed messages can be resent, one of the others is assumed to be. The preview tells.
 const MAX_EXAMINED: usize = 500;
 
@@ -27,7 +24,10 @@ pub(crate) async fn pending(
     names: &ConfiguredNames,
 ) -> Result<Vec<Incident>, LedgerError> {
     let mut found = Vec::new();
-    for incident in ledger.unacknowledged_incidents(MAX_INCIDENTS).await? {
+    for (incident, acknowledged_at) in ledger.recent_incidents().await? {
+        if acknowledged_at.is_some() {
+            continue;
+        }
         match is_possible(ledger, names, &incident).await {
             Ok(true) => found.push(incident),
             Ok(false) => {}
@@ -42,21 +42,32 @@ pub(crate) async fn pending(
     Ok(found)
 }
 
-/// Whether the incident's resend would send anything. It skips what has since expired or been cancelled or overtaken.
+/// Whether the incident's resend would send anything. It skips what has since expired, or been cancelled, overtaken or repeated.
 pub(super) async fn is_possible(
     ledger: &Ledger,
     names: &ConfiguredNames,
     incident: &Incident,
 ) -> Result<bool, LedgerError> {
-    let failed = ledger.failed_messages(incident).await?;
+    let mut failed = ledger.failed_messages(incident).await?;
+    let repeated = ledger.repeated_failures(&failed).await?;
+    failed.retain(|id| !repeated.contains(id));
     for page in failed[..failed.len().min(MAX_EXAMINED)].chunks(PAGE_SIZE) {
-        let mut rows = ledger.rows_by_id(page.to_vec()).await?;
-        rows.retain(|row| decide_checked(names, row, &Decision::Resend, "", "").is_ok());
-        let candidates = Vec::from_iter(&rows);
-        let check = Box::pin(ResendCheck::run(ledger, names, &candidates, None)).await?;
-        if check.declined.len() < rows.len() {
+        if count_resendable(ledger, names, page).await? > 0 {
             return Ok(true);
         }
     }
     Ok(failed.len() > MAX_EXAMINED)
+}
+
+/// How many of these notifications an operator's resend would get past the send gate.
+pub(crate) async fn count_resendable(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    ids: &[Uuid],
+) -> Result<usize, LedgerError> {
+    let mut rows = ledger.rows_by_id(ids.to_vec()).await?;
+    rows.retain(|row| decide_checked(names, row, &Decision::Resend, "", "").is_ok());
+    let candidates = Vec::from_iter(&rows);
+    let check = Box::pin(ResendCheck::run(ledger, names, &candidates, None)).await?;
+    Ok(rows.len() - check.declined.len())
 }

@@ -71,6 +71,7 @@ impl Day {
             totals: Default::default(),
             peak_hour: 0,
             locked_out: 0,
+            route_refusals: 0,
         });
         let minutes = (1..5).filter(|_| per_minute > 0);
         status.health.cohorts.extend(minutes.map(|age| Cohort {

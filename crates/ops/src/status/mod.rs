@@ -44,6 +44,7 @@ use self::health::{HealthData, read_expiries};
 use self::outages::Outages;
 use self::queues::QueueDepths;
 use crate::incident::resend;
+use crate::offers::{self, ResendOffer};
 use nuncio_config::ConfiguredNames;
 pub use nuncio_domain::health::backlog::EXPIRY_HORIZON;
 use nuncio_domain::health::incident::Incident;
@@ -129,6 +130,8 @@ pub struct StatusSnapshot {
     pub expiries: Vec<ChannelExpiry>,
     /// The incidents that have left messages to resend.
     pub pending_resends: Vec<Incident>,
+    /// Loaded with `PendingResends`.
+    pub resend_offers: Vec<ResendOffer>,
     /// Set by the caller: commands query RabbitMQ on demand, and the console polls it.
     pub queues: QueueDepths,
 }
@@ -190,7 +193,9 @@ impl StatusSnapshot {
             }
             StatusSection::Events => self.events = ledger.event_backlog().await?,
             StatusSection::PendingResends => {
-                self.pending_resends = Box::pin(resend::pending(ledger, names)).await?
+                self.pending_resends = Box::pin(resend::pending(ledger, names)).await?;
+                let found = offers::read(ledger, names, filter.channel.as_deref()).await;
+                self.resend_offers = offers::unless_slow(found)?;
             }
             StatusSection::Health => {
                 let database = ledger.database_status(&names.events, SequenceScope::Indexed);

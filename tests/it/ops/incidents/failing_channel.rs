@@ -121,6 +121,31 @@ async fn refusals_for_many_people_page_once_until_an_acknowledgement_or_a_send()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_incident_of_a_failing_channel_offers_its_refusals_in_place_of_the_channel() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    shop.fail(Some((400, 21408)));
+    post_for_three_minutes(&mut shop, |n| {
+        code(&n.to_string(), &recipient(&n.to_string()))
+    })
+    .await;
+    shop.pass(1, A_MINUTE).await;
+    shop.wait_for("exists (select from incident where record->'key'->>'code' = 'channel_failing')")
+        .await;
+    assert!(shop.incidents("resend_offers").await.is_empty());
+    let incidents = shop.incidents("incidents").await;
+    let resend = incidents[0]["next_step"]["resend"].as_str().unwrap();
+    let list = shop.nuncio("list --phase failed").await;
+    assert!(list.contains(resend), "{list}");
+
+    shop.fail(None);
+    let resend = resend.trim_start_matches("nuncio ");
+    shop.nuncio(&format!("{resend} --by ann --yes --expect 9"))
+        .await;
+    shop.wait_for("select count(*) = 9 from notification where phase = 'sent'")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn status_stops_calling_a_channel_failing_with_its_next_send() {
     let mut shop = Shop::open("format = 'slack'", "").await;
     post_for_three_minutes(&mut shop, |n| {

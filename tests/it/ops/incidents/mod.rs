@@ -1,6 +1,7 @@
 //! Incidents: their posts, their pages and their resends.
 
 mod failing_channel;
+mod offers;
 mod partial;
 mod posts;
 mod processes;

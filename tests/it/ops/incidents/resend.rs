@@ -75,7 +75,9 @@ async fn the_page_links_each_count_and_resends_only_what_failed_on_all_channels(
         ),
     ] {
         let id = h.accept(notification(channel, key)).await;
-        h.set(id, &format!("{state}, provider = channel")).await;
+        let own_text = r#"content = convert_to('{"text":"' || key || '"}', 'UTF8')"#;
+        h.set(id, &format!("{state}, provider = channel, {own_text}"))
+            .await;
         let reasons = "with e as (select * from entry where id = $1), detail as (
                 insert into error_detail select id, attempt, phase, settled_at, $2 from e where phase = 'failed'
             ), receipt as (

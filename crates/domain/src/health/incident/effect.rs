@@ -15,7 +15,7 @@ codes! {
         Waiting = "waiting",
         Late = "late",
         Expired = "expired",
-        /// It certainly was not sent: it ran out of attempts, or a failing route refused it.
+        /// It certainly was not sent: it failed in a way that [allows a resend](crate::send::failure::allows_resend).
         Failed = "failed",
         /// Undelivered, with the cause *route* or *unclear*.
         Undelivered = "undelivered",
@@ -47,7 +47,8 @@ pub struct AffectedMessage {
     pub delivery: Option<Delivery>,
     /// Why its requests were not delivered.
     pub causes: Vec<FailureCause>,
-    pub is_exhausted: bool,
+    /// If it has failed.
+    pub is_curable: bool,
     pub is_late: bool,
     pub is_resend_waiting: bool,
     pub has_possible_duplicates: bool,
@@ -65,7 +66,7 @@ impl AffectedMessage {
             (Phase::Sent, Some(Delivery::Undelivered)) if allows_resend => Effect::Undelivered,
             (Phase::Sent, Some(Delivery::Undelivered | Delivery::Bounced)) => Effect::Refused,
             (Phase::Sent, _) => self.is_late.then_some(Effect::Late)?,
-            (Phase::Failed, _) if self.is_exhausted => Effect::Failed,
+            (Phase::Failed, _) if self.is_curable => Effect::Failed,
             (Phase::Failed, _) => Effect::Refused,
             (Phase::Expired, _) => Effect::Expired,
             (Phase::Parked, _) => Effect::Parked,

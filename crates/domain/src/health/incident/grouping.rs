@@ -373,6 +373,10 @@ impl Evaluation {
             incident.update(provider);
         } else if matches!(incident.fault(), Some(Fault::Database | Fault::Broker)) {
             incident.add_backlogs(&self.backlogs);
+        } else if let Some(channel) = &incident.key.channel
+            && incident.key.code == ChannelFailing.as_str()
+        {
+            incident.channels.entry(channel.clone()).or_default();
         }
         let reason = incident
             .findings

@@ -715,7 +715,7 @@ fn a_cause_has_the_vendors_code_and_none_of_its_text() {
 fn only_exhausted_attempts_and_failures_of_the_route_are_resendable() {
     use FailureCause::{Recipient, Refused, Route, Unclear};
     let undelivered = Some(Delivery::Undelivered);
-    for (phase, delivery, causes, is_exhausted, is_resend_waiting, expected) in [
+    for (phase, delivery, causes, is_curable, is_resend_waiting, expected) in [
         (
             Phase::Failed,
             None,
@@ -787,7 +787,7 @@ fn only_exhausted_attempts_and_failures_of_the_route_are_resendable() {
             phase,
             delivery,
             causes: causes.to_vec(),
-            is_exhausted,
+            is_curable,
             is_late: false,
             is_resend_waiting,
             has_possible_duplicates: false,

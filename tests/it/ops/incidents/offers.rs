@@ -1,0 +1,126 @@
+//! A channel's offer to resend the failed messages that no incident has.
+
+use serde_json::{Value, json};
+
+use super::shop::Shop;
+use crate::harness::ledger::harness;
+use crate::harness::ledger::stats::{Sent, collect};
+use crate::harness::{HttpClient, execute, recipient};
+
+const RESEND: &str = "resolve --channel orders --phase offered --resend --reason TEXT";
+const ACK: &str = "ack offered --channel orders --reason TEXT";
+
+/// Twilio's codes.
+const COUNTRY_DISABLED: u32 = 21408;
+const NO_ROUTE: u32 = 21612;
+const INVALID_NUMBER: u32 = 21211;
+const FRAUD_GUARD: u32 = 30450;
+
+/// Posts an order, which Twilio refuses with `code` if there is one.
+async fn order(shop: &mut Shop, key: &str, person: &str, code: Option<u32>) {
+    shop.fail(code.map(|code| (400, code)));
+    let message =
+        json!({ "key": key, "to": recipient(person), "text": "Hello", "metadata": { "key": key } });
+    assert_eq!(shop.post("orders", message).await, 202);
+    shop.world
+        .wait_for_row("is final", "orders", key, |row| row.phase.is_final())
+        .await;
+    shop.fail(None);
+}
+
+async fn offered_keys(shop: &Shop) -> Vec<String> {
+    let list = shop.nuncio("list --phase offered --json").await;
+    let list: Value = serde_json::from_str(&list).unwrap();
+    let rows = list["rows"].as_array().unwrap().iter();
+    let mut keys = Vec::from_iter(rows.map(|row| row["key"].as_str().unwrap().to_owned()));
+    keys.sort();
+    keys
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_offers_only_what_a_repair_can_cure_and_its_command_resends_that() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    for (key, person, code) in [
+        ("country", "a", Some(COUNTRY_DISABLED)),
+        ("route", "b", Some(NO_ROUTE)),
+        ("typo", "c", Some(INVALID_NUMBER)),
+        ("fraud", "d", Some(FRAUD_GUARD)),
+        ("expired", "e", Some(COUNTRY_DISABLED)),
+        ("cancelled", "f", Some(COUNTRY_DISABLED)),
+        ("sent-since", "g", Some(COUNTRY_DISABLED)),
+        ("its-repeat", "g", None),
+        ("first-try", "h", Some(COUNTRY_DISABLED)),
+        ("second-try", "h", Some(COUNTRY_DISABLED)),
+        ("failed-yesterday", "i", Some(COUNTRY_DISABLED)),
+    ] {
+        order(&mut shop, key, person, code).await;
+    }
+    let expire = "update entry set expires_at = now() where key = 'expired'";
+    execute(&shop.world, expire).await;
+    let backdate = "insert into error_detail select id, 0, 'failed', now() - interval '25 h', 'refused' from entry
+        where key = 'failed-yesterday'";
+    execute(&shop.world, backdate).await;
+    let cancel =
+        "cancel --channel orders --key-prefix cancelled --by ann --reason wrong --yes --expect 0";
+    let cancel = Vec::from_iter(cancel.split(' '));
+    let cancelled = shop.world.nuncio(&shop.config, &cancel).await;
+    assert!(
+        cancelled.stdout.contains("1 that is failed"),
+        "{cancelled:?}"
+    );
+
+    assert_eq!(
+        offered_keys(&shop).await,
+        ["country", "route", "second-try"]
+    );
+    for command in ["status", "list --phase failed"] {
+        let text = shop.nuncio(command).await;
+        for line in ["3 failed messages on orders can be resent.", RESEND, ACK] {
+            assert!(text.contains(&format!("{line}\n")), "{text}");
+        }
+    }
+    let overview = shop.url("console listening").await;
+    let page = HttpClient::new().get(&overview).await.text;
+    assert!(page.contains("3 failed messages on orders"), "{page}");
+
+    let resent = shop
+        .nuncio(&format!("{RESEND} --by ann --yes --expect 3"))
+        .await;
+    let reasons = "Reasons: 21408 (2), 21612 (1). Countries: GB (3).";
+    assert!(resent.contains(reasons), "{resent}");
+    shop.wait_for("select count(*) = 4 from notification where phase = 'sent'")
+        .await;
+    assert_eq!(shop.incidents("resend_offers").await, [] as [Value; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledgement_ends_the_offer_only_of_what_has_failed_so_far() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    order(&mut shop, "before", "a", Some(COUNTRY_DISABLED)).await;
+    let status = shop.nuncio("status --exit-code").await;
+    let summary = "No incident is open, but failed messages can be resent.\n";
+    assert!(status.starts_with(summary), "{status}");
+    shop.nuncio(&format!("{ACK} --by ann")).await;
+    assert_eq!(shop.nuncio("status").await, "All is well.\n");
+    order(&mut shop, "after", "b", Some(COUNTRY_DISABLED)).await;
+    assert_eq!(offered_keys(&shop).await, ["after"]);
+    assert_eq!(shop.posted(), [] as [Value; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_refusals_for_the_route_are_a_finding_and_three_invalid_numbers_are_not() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    let h = harness(&shop.world);
+    Sent::new(100, None).insert(&h).await;
+    execute(&shop.world, "update entry set channel = 'orders'").await;
+    for (code, is_reported) in [(INVALID_NUMBER, false), (NO_ROUTE, true)] {
+        for n in 0..3 {
+            let key = format!("{code}/{n}");
+            order(&mut shop, &key, &key, Some(code)).await;
+        }
+        collect(&h).await;
+        let findings = shop.incidents("health").await;
+        let has_finding = findings.iter().any(|it| it["code"] == "unsent");
+        assert_eq!(has_finding, is_reported, "{findings:?}");
+    }
+}
