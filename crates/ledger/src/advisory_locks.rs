@@ -14,6 +14,7 @@
 //! | `lock_suppressions()` | the hashes of `nuncio suppressions` and the schema's name | the suppression list |
 
 use chrono::{DateTime, Utc};
+use sha2::{Digest as _, Sha256};
 use sqlx::{Connection as _, PgConnection, PgTransaction};
 
 /// Held while the schema changes.
@@ -32,11 +33,11 @@ pub(super) const RECEIPT_UPTIME: i64 = 4_850_196;
 /// Held while findings and incidents are updated.
 pub(super) const FINDINGS: i64 = 4_850_197;
 
-/// Held while quarantined messages are linked to their keys, so that each message gets one event.
-pub(super) const QUARANTINE_LINKS: i64 = 4_850_198;
+/// [`per_channel`]: held while quarantined messages are linked to their keys, so that each message gets one event.
+pub(super) const QUARANTINE_LINKS: i32 = 4_850_198;
 
-/// Held while dropped recipients are added to histories, so that each recipient is counted once.
-pub(super) const DROPPED_RECIPIENTS: i64 = 4_850_199;
+/// [`per_channel`]: held while dropped recipients are added to histories, so that each recipient is counted once.
+pub(super) const DROPPED_RECIPIENTS: i32 = 4_850_199;
 
 /// Held while the consoles' key is read or created, so that all consoles get the same key.
 pub(super) const CONSOLE_KEY: i64 = 4_850_200;
@@ -48,6 +49,13 @@ pub(super) const CONTENT_CURSOR: i32 = 4_850_195;
 /// The name whose hash is locked while a reconciliation of this provider is claimed.
 pub(super) fn reconciliation(provider: &str) -> String {
     format!("reconcile/{provider}")
+}
+
+/// The key of a lock that each channel has for itself: `lock` in the upper half, and a hash of the name in the lower.
+pub(super) fn per_channel(lock: i32, channel: &str) -> i64 {
+    let hash = Sha256::digest(channel);
+    let hash = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
+    (i64::from(lock) << 32) | i64::from(hash)
 }
 
 /// Begins a transaction that holds the lock `key`. Also returns the time at which it got the lock.
@@ -69,4 +77,15 @@ pub(super) async fn begin_locked(
     );
     let locked_at = lock.fetch_one(&mut *transaction).await?;
     Ok((transaction, locked_at))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_channel_has_its_own_fixed_key() {
+        let keys = ["sms", "email"].map(|channel| per_channel(QUARANTINE_LINKS, channel));
+        assert_eq!(keys, [0x004a_0216_9582_d030, 0x004a_0216_8224_4417]);
+    }
 }

@@ -116,9 +116,9 @@ impl Ledger {
             QUARANTINE_EVENT,
             KEY_CONFLICT_EVENT,
         );
+        let lock = advisory_locks::per_channel(advisory_locks::QUARANTINE_LINKS, channel);
         self.run(async |connection| {
-            let (mut transaction, _) =
-                begin_locked(connection, advisory_locks::QUARANTINE_LINKS).await?;
+            let (mut transaction, _) = begin_locked(connection, lock).await?;
             query.execute(&mut *transaction).await?;
             transaction.commit().await
         })

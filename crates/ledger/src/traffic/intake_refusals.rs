@@ -150,9 +150,9 @@ impl Ledger {
             &details as &[&str],
             DROPPED_EVENT,
         );
+        let lock = advisory_locks::per_channel(advisory_locks::DROPPED_RECIPIENTS, channel);
         let added = self.run(async |connection| {
-            let (mut transaction, _) =
-                begin_locked(connection, advisory_locks::DROPPED_RECIPIENTS).await?;
+            let (mut transaction, _) = begin_locked(connection, lock).await?;
             let count = query.fetch_one(&mut *transaction).await?;
             transaction.commit().await?;
             Ok(count)
