@@ -22,7 +22,7 @@ const OUR_NUMBER: &str = "+442079460000";
 struct Account {
     world: World,
     config: Config,
-    _fake: Fake,
+    fake: Fake,
 }
 
 impl Account {
@@ -44,7 +44,7 @@ impl Account {
         Self {
             world,
             config,
-            _fake: fake,
+            fake,
         }
     }
 
@@ -376,6 +376,28 @@ async fn resolve_records_the_opt_outs_of_notifications_that_it_does_not_decide()
         assert_eq!(counts, json!([0, 3, 2]), "{output}");
         let expected = json!([reason, reason, reason, null, null]);
         assert_eq!(account.suppressed(&people).await, expected, "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resolve_records_no_opt_out_while_the_files_provider_is_ambiguous() {
+    let to = "+442079460011";
+    let (page, export) = twilio_log(&[(to, "Hello", "failed", 21610, 0)]);
+    let mut account = Account::open("sms", TWILIO, page).await;
+    let spare = (
+        "spare".into(),
+        account.fake.url.authority().parse().unwrap(),
+    );
+    account.config.channels[0].fallbacks.push(spare);
+    let id = Some("SM00000000");
+    account.insert(Uuid::new_v4(), to, "Hello", id).await;
+    for (options, unrecorded, reason) in [
+        ("--yes --expect 0", 1, None),
+        ("--yes --expect 0 --provider c", 0, Some("opted_out")),
+    ] {
+        let output = account.resolve(&export, options).await;
+        assert_eq!(output["file"]["other_opt_outs"], unrecorded, "{output}");
+        assert_eq!(account.suppressed(&[to]).await, json!([reason]), "{output}");
     }
 }
 
