@@ -142,6 +142,7 @@ fn rules(
         queue_wait: file.queue_wait,
         senders: others.senders.clone(),
         is_lenient: true,
+        is_lookup: false,
     };
     rules.with_senders(used, file.lines.iter().filter_map(|it| it.from.as_deref()))
 }

@@ -296,6 +296,7 @@ impl<'p> Assignment<'p> {
             queue_wait: scope.queue_wait,
             senders,
             is_lenient: scope.from_file,
+            is_lookup: scope.is_lookup,
         };
         rules.with_senders(
             used,

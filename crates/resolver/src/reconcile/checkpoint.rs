@@ -146,6 +146,7 @@ impl Checkpoint {
             uncovered: partial_export.map(|export| export.explain(&self.period)),
             own_senders: Default::default(),
             matched_senders: Default::default(),
+            is_lookup: false,
             other_senders: Vec::new(),
             shared_senders: provider.shared_senders.to_vec(),
             test_messages: Vec::new(),

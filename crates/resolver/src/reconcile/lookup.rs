@@ -65,6 +65,7 @@ impl Resolver {
         let scope = Scope {
             provider: row.provider.clone(),
             tolerance: (MAX_CLOCK_SKEW, MAX_CLOCK_SKEW),
+            is_lookup: true,
             ..Scope::default()
         };
         let assignment = assign(&scope, &page);

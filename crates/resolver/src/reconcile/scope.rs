@@ -40,6 +40,8 @@ pub(super) struct Scope {
     pub(super) channels_with_spare: HashSet<String>,
     /// An export's "failed" may mean that the provider refused the request.
     pub(super) from_file: bool,
+    /// The records are those of a lookup, and not of a listing.
+    pub(super) is_lookup: bool,
     /// The file is a relay's log. Its records have a Message-ID as their text, and ids that the relay reuses.
     pub(super) is_relay_log: bool,
     /// The addresses to which the relay has delivered since their last hard bounce.

@@ -499,6 +499,33 @@ fn a_redacted_record_proves_a_send_only_if_its_sender_is_ours_without_inference(
 }
 
 #[test]
+fn a_redacted_record_of_a_listings_only_sender_is_no_proof() {
+    let without_sender = ComparedRow {
+        sender: String::new(),
+        ..row("a", Phase::Parked)
+    };
+    let redacted = StagedRecord {
+        content: None,
+        ..sent_by("Pool", "a")
+    };
+    let page = page(&[without_sender], &[redacted]);
+    for (is_lookup, from_file, is_proof) in [
+        (false, false, false),
+        (true, false, true),
+        (false, true, true),
+    ] {
+        let scope = Scope {
+            from_file,
+            is_lookup,
+            ..scope()
+        };
+        let rows = assign(&scope, &page).rows;
+        let found = (rows[0].links.len(), rows[0].is_ambiguous);
+        assert_eq!(found, (usize::from(is_proof), !is_proof), "{scope:?}");
+    }
+}
+
+#[test]
 fn other_senders_are_counted_but_hide_no_copy_of_ours() {
     let mut scope = scope();
     scope.other_senders = vec!["+15005550006".into(), "Billing@example.com".into()];

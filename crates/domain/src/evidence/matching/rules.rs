@@ -19,6 +19,8 @@ pub struct MatchRules {
     /// An operator has chosen this evidence. A text may then be truncated or have a footer, and if the log has only one
     /// sender, that is ours.
     pub is_lenient: bool,
+    /// The records are a lookup's, which was made for one notification. A listing has those of every application.
+    pub is_lookup: bool,
 }
 
 /// A record that names no notification.
@@ -104,7 +106,9 @@ impl MatchRules {
         let logged: HashSet<String> = logged.into_iter().map(sender_key).collect();
         let knows_no_other = senders.certain.is_empty() && senders.own.is_subset(&logged);
         if logged.len() == 1 && (self.is_lenient || knows_no_other) {
-            senders.certain.extend(logged.iter().cloned());
+            if self.is_lenient || self.is_lookup {
+                senders.certain.extend(logged.iter().cloned());
+            }
             senders.own.extend(logged.iter().cloned());
         }
         senders.is_own_logged = !senders.own.is_disjoint(&logged);
