@@ -9,6 +9,9 @@ const MAX_PLAIN_DIGITS: usize = 11;
 /// The length of the longest date that a spreadsheet recognizes, "2026-02-11 04:12:03.123".
 const MAX_DATE_CHARS: usize = 23;
 
+/// Spreadsheets in some locales, such as Japanese, also evaluate the full-width forms.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+
 pub fn line(cells: &[impl AsRef<str>]) -> String {
     let cells: Vec<String> = cells.iter().map(|text| cell(text.as_ref())).collect();
     cells.join(",") + "\r\n"
@@ -16,7 +19,7 @@ pub fn line(cells: &[impl AsRef<str>]) -> String {
 
 /// Quotes a cell, and keeps a spreadsheet from evaluating it as a formula.
 pub fn cell(text: &str) -> String {
-    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']);
+    let is_formula = text.trim_start().starts_with(FORMULA_STARTS);
     let escape = if is_formula { "'" } else { "" };
     format!("\"{escape}{}\"", sanitize_lines(text).replace('"', "\"\""))
 }
@@ -58,6 +61,10 @@ mod tests {
             "+4915112345678",
             "-1",
             "'a",
+            "＝1+2",
+            "＋a",
+            "－a",
+            "\u{3000}＠a",
         ] {
             assert_eq!(written(text), format!("\"'{text}\""));
         }
