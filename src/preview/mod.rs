@@ -204,7 +204,7 @@ fn as_claimed(channel: &Channel, arrived: DecodedMessage) -> Notification {
     notification
 }
 
-/// Why a message would be skipped or delayed.
+/// Why a message would be skipped, delayed or changed.
 fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let now = Utc::now();
     let not_allowed = not_in_only_to(channel, notification);
@@ -227,5 +227,11 @@ fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let marker = (has_marker && unsubscribe::link(&content.headers).is_none())
         .then(|| format!("{} would become each recipient's link", unsubscribe::MARKER));
     let notes = [not_allowed, excluded, expired, later, opens, marker];
-    notes.into_iter().flatten().collect()
+    let simplified = content.simplifications().iter().map(|change| {
+        format!(
+            "no provider of the channel can carry the email as it is, so {}",
+            change.describe()
+        )
+    });
+    notes.into_iter().flatten().chain(simplified).collect()
 }

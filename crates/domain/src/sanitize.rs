@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 
 use crate::message::notification::Content;
+use crate::message::simplify::simplify;
 
 /// Shorter runs of digits than this are codes, not telephone numbers.
 const MIN_NUMBER_DIGITS: usize = 7;
@@ -109,10 +110,19 @@ pub fn redact_message(message: &str, recipient: &str, content: &Content) -> Stri
     if redacted.is_empty() {
         return redacted;
     }
+    let sent = simplify(Cow::Borrowed(content), content.simplifications());
     let parts = [&content.text, &content.subject, &content.html];
     let extended = content.extended.as_ref().map(|it| it.texts());
     let parts = parts.into_iter().flatten().chain(extended.iter().flatten());
-    let filenames = content.attachments.iter().map(|one| &one.filename);
+    let renamed = sent
+        .attachments
+        .iter()
+        .filter(|one| !content.attachments.contains(one));
+    let filenames = content
+        .attachments
+        .iter()
+        .chain(renamed)
+        .map(|one| &one.filename);
     // An unsubscribe link identifies the recipient.
     let parts = parts.chain(content.headers.values()).chain(filenames);
     // Sanitized like the text, or they would not match.

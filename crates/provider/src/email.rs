@@ -5,9 +5,10 @@ use std::borrow::Cow;
 use super::attachments::encoded_size;
 use super::{Message, NamedAddress, Provider, RenderError, mime};
 use nuncio_domain::message::attachment::Attachment;
-use nuncio_domain::message::email::{ExtendedEmail, ShownRecipients};
+use nuncio_domain::message::email::{ExtendedEmail, INVITATION_NAME, ShownRecipients};
 use nuncio_domain::message::email_headers::MAX_LINE;
 use nuncio_domain::message::notification::Content;
+use nuncio_domain::message::simplify::{Simplification, simplify};
 use nuncio_domain::recipient::mailbox;
 
 /// Brevo refuses a longer recipient name, in characters. Names are best effort, so such a name is omitted.
@@ -35,23 +36,61 @@ pub enum EmailFeature {
 }
 
 impl Provider {
-    /// Checks that this provider can carry all of the content. The files need not be loaded.
+    /// Checks that this provider can carry all of the content, after its stored simplifications. The files need not be
+    /// loaded.
     ///
     /// # Errors
     /// The first field that it cannot carry, and why.
     pub fn check_content(&self, content: &Content) -> Result<(), RenderError> {
+        self.check_simplified(content, content.simplifications())
+    }
+
+    /// The simplifications without which this provider cannot carry the content.
+    ///
+    /// # Errors
+    /// The first field that it cannot carry even with all of them, and why.
+    pub fn needed_simplifications(
+        &self,
+        content: &Content,
+    ) -> Result<Vec<Simplification>, RenderError> {
+        let Err(error) = self.check_simplified(content, &[]) else {
+            return Ok(Vec::new());
+        };
+        if self.facts.sends_mime {
+            return Err(error);
+        }
+        let takes_files = self.adapter.attachment_limits().is_some();
+        let mut needed = Simplification::ALL.to_vec();
+        needed.retain(|it| takes_files || *it != Simplification::CalendarAsFile);
+        self.check_simplified(content, &needed)?;
+        for change in Simplification::ALL {
+            let others = Vec::from_iter(needed.iter().copied().filter(|it| *it != change));
+            if self.check_simplified(content, &others).is_ok() {
+                needed = others;
+            }
+        }
+        Ok(needed)
+    }
+
+    fn check_simplified(
+        &self,
+        content: &Content,
+        changes: &[Simplification],
+    ) -> Result<(), RenderError> {
         if content.extended.is_none() && content.attachments.is_empty() {
             return Ok(());
         }
+        // Taken first, because it must not depend on whether the files are loaded.
+        let size = encoded_size(content);
+        let content = &*simplify(Cow::Borrowed(content), changes);
         match content.extended.as_deref() {
             None => self.check_attachments(&content.attachments)?,
             Some(_) if self.facts.sends_mime => {}
             Some(extended) => {
                 self.check_features(content, extended)?;
-                self.check_attachments(&named_files(content))?;
+                self.check_attachments(&content.named_files())?;
             }
         }
-        let size = encoded_size(content);
         let limits = self.adapter.attachment_limits();
         let default_limit = limits.and_then(|limits| limits.max_email_bytes);
         match self.max_email_size.or(default_limit) {
@@ -111,13 +150,13 @@ impl Provider {
             return Ok(Cow::Borrowed(content));
         };
         let mut flat = Content {
-            attachments: named_files(content),
+            attachments: content.named_files(),
             ..content.clone()
         };
         if let Some(calendar) = &extended.calendar {
             // Nodemailer also attaches the invitation as a file.
-            let same = (flat.attachments.iter()).position(|file| is_copy_of(calendar, file));
-            let name = same.map_or("invite.ics".into(), |at| {
+            let same = (flat.attachments.iter()).position(|file| file.is_copy_of(calendar));
+            let name = same.map_or(INVITATION_NAME.into(), |at| {
                 flat.attachments.remove(at).filename
             });
             let file = Attachment::new(
@@ -157,42 +196,6 @@ fn field_of(shown: &ShownRecipients) -> &'static str {
         (2.., 0) => "to",
         (0 | 1, 0) => "bcc",
     }
-}
-
-/// Whether a file is this invitation, whatever its line ends.
-fn is_copy_of(calendar: &str, file: &Attachment) -> bool {
-    let text = str::from_utf8(file.bytes.as_deref().unwrap_or_default());
-    file.extension() == "ics"
-        && text.is_ok_and(|text| text.trim().lines().eq(calendar.trim().lines()))
-}
-
-/// The attachments, each with a name.
-fn named_files(content: &Content) -> Vec<Attachment> {
-    let mut files = content.files().to_vec();
-    for file in &mut files {
-        // Nodemailer's type for an invitation, which would contradict the extension.
-        if file.content_type == "application/ics" {
-            file.content_type = "text/calendar".into();
-        }
-        if file.filename.is_empty() {
-            file.filename = default_name(file);
-        }
-    }
-    files
-}
-
-/// A name whose extension matches the file's type.
-pub(super) fn default_name(file: &Attachment) -> String {
-    let media_type = file.media_type().to_ascii_lowercase();
-    let subtype = media_type.rsplit('/').next().unwrap_or_default();
-    let has_type = |extension: &&str| {
-        let types = mime_guess::from_ext(extension);
-        types.iter_raw().any(|known| known == media_type)
-    };
-    // Most extensions are the subtype.
-    let usual = [subtype, "txt", "ics", "eml", "svg", "docx", "xlsx"];
-    let extension = usual.into_iter().find(has_type).unwrap_or("bin");
-    format!("attachment.{extension}")
 }
 
 impl<'a> Message<'a> {

@@ -48,6 +48,7 @@ use nuncio_domain::evidence::capability::Capability;
 use nuncio_domain::evidence::scope_header::ScopeHeader;
 use nuncio_domain::limit::rate::Rate;
 use nuncio_domain::message::notification::{Content, Kind, Notification};
+use nuncio_domain::message::simplify::simplify;
 use nuncio_domain::message::unsubscribe;
 use nuncio_domain::recipient::mailbox;
 use nuncio_domain::sanitize::{redact, sanitize};
@@ -379,6 +380,7 @@ impl Provider {
         let content = content.ok_or_else(|| RenderError::Message("a body is not loaded".into()))?;
         let content = unsubscribe::insert_link(content);
         let request = catch_unwind(AssertUnwindSafe(|| {
+            let content = simplify(content, message.content.simplifications());
             let content = self.adapt(&content)?;
             let request = self.current_adapter().request(&Message {
                 content: &content,

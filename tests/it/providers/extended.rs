@@ -463,14 +463,49 @@ async fn what_a_provider_cannot_carry_is_refused_with_the_field_and_the_cause() 
     smtp - - - - - - - -
     ses - - - - - - - -
     mailgun - - - - - - - -
-    postmark cc to bcc - headers - - attachments[0]
-    resend cc to bcc - headers - - attachments[0]
-    sendgrid cc to bcc - - calendar - attachments[0]
-    brevo cc to bcc reply_to headers calendar headers attachments[0]
-    http cc to bcc reply_to headers calendar - attachments[0]
+    postmark cc to bcc - - - - attachments[0]
+    resend cc to bcc - - - - attachments[0]
+    sendgrid cc to bcc - - - - attachments[0]
+    brevo cc to bcc reply_to - - headers attachments[0]
+    http cc to bcc reply_to - calendar - attachments[0]
     ");
     let cause = causes.iter().find(|cause| cause.contains(" cc: ")).unwrap();
     insta::assert_snapshot!(cause, @"provider p: cc: it can only send private copies, which do not show the other recipients: set `private_copies = true` on the channel, or add a provider of kind smtp, ses or mailgun");
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_field_that_no_simplification_helps() {
+    let mut account = open(POSTMARK, "").await;
+    let fields =
+        json!({ "headers": { "Sender": "a@example.com" }, "attachments": [file("a.txt", "")] });
+    submit(&mut account, fields);
+    let notification = account.notification().clone();
+    let rejection = prepare::render(account.channel(), 0, &notification).err();
+    assert_eq!(rejection.unwrap().field.unwrap(), "attachments[0]");
+}
+
+#[tokio::test]
+async fn a_simplified_request_lacks_only_what_its_provider_cannot_carry() {
+    let mut logo = file("logo.png", "PNG");
+    logo["content_id"] = "logo".into();
+    let fields = json!({
+        "html": "<img src=\"cid:logo\">",
+        "headers": { "Sender": "robot@example.com" },
+        "calendar": "BEGIN:VCALENDAR\nMETHOD:REQUEST",
+        "attachments": [logo, file("Angebot für Jörg.pdf", "%PDF")],
+    });
+    let mut requests = String::new();
+    for settings in [POSTMARK, SENDGRID, BREVO] {
+        let mut account = open(settings, "").await;
+        submit(&mut account, fields.clone());
+        let body = json_body(&account).to_string();
+        requests += &format!("{}\n", body.replace(&account.reference(), "KEY"));
+    }
+    insta::assert_snapshot!(requests, @r#"
+    {"Attachments":[{"Content":"UE5H","ContentID":"cid:logo","ContentType":"image/png","Name":"logo.png"},{"Content":"JVBERg==","ContentType":"application/pdf","Name":"Angebot für Jörg.pdf"},{"Content":"QkVHSU46VkNBTEVOREFSCk1FVEhPRDpSRVFVRVNU","ContentType":"text/calendar; charset=utf-8; method=REQUEST","Name":"invite.ics"}],"From":"shop@example.com","Headers":[{"Name":"Auto-Submitted","Value":"auto-generated"}],"HtmlBody":"<img src=\"cid:logo\">","Metadata":{"ref":"KEY"},"Subject":"Hi","TextBody":"Hello","To":"ann@example.org"}
+    {"attachments":[{"content":"UE5H","content_id":"logo","disposition":"inline","filename":"logo.png","type":"image/png"},{"content":"JVBERg==","disposition":"attachment","filename":"Angebot fur Jorg.pdf","type":"application/pdf"},{"content":"QkVHSU46VkNBTEVOREFSCk1FVEhPRDpSRVFVRVNU","disposition":"attachment","filename":"invite.ics","type":"text/calendar"}],"content":[{"type":"text/plain","value":"Hello"},{"type":"text/html","value":"<img src=\"cid:logo\">"}],"from":{"email":"shop@example.com"},"headers":{"Auto-Submitted":"auto-generated","Sender":"robot@example.com"},"personalizations":[{"custom_args":{"ref":"KEY"},"to":[{"email":"ann@example.org"}]}],"subject":"Hi"}
+    {"attachment":[{"content":"UE5H","name":"logo.png"},{"content":"JVBERg==","name":"Angebot fur Jorg.pdf"},{"content":"QkVHSU46VkNBTEVOREFSCk1FVEhPRDpSRVFVRVNU","name":"invite.ics"}],"headers":{"Auto-Submitted":"auto-generated","idempotencyKey":"KEY"},"htmlContent":"<img src=\"cid:logo\">","sender":{"email":"shop@example.com"},"subject":"Hi","tags":["KEY"],"textContent":"Hello","to":[{"email":"ann@example.org"}]}
+    "#);
 }
 
 #[tokio::test]

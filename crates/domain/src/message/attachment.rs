@@ -39,6 +39,9 @@ const EMAIL: &str = "message/rfc822";
 /// The type of a file that has no known extension.
 pub const OCTET_STREAM: &str = "application/octet-stream";
 
+/// The name of a file that has none, without its extension.
+pub(super) const DEFAULT_STEM: &str = "attachment";
+
 /// One attached file. Serializes without its bytes.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -205,6 +208,32 @@ impl Attachment {
     pub fn extension(&self) -> String {
         let (_, extension) = self.filename.rsplit_once('.').unwrap_or_default();
         extension.to_ascii_lowercase()
+    }
+
+    /// A name whose extension matches the file's type.
+    #[must_use]
+    pub fn default_name(&self) -> String {
+        format!("{DEFAULT_STEM}.{}", self.default_extension())
+    }
+
+    pub(super) fn default_extension(&self) -> String {
+        let media_type = self.media_type().to_ascii_lowercase();
+        let subtype = media_type.rsplit('/').next().unwrap_or_default();
+        let has_type = |extension: &&str| {
+            let types = mime_guess::from_ext(extension);
+            types.iter_raw().any(|known| known == media_type)
+        };
+        // Most extensions are the subtype.
+        let usual = [subtype, "txt", "ics", "eml", "svg", "docx", "xlsx"];
+        usual.into_iter().find(has_type).unwrap_or("bin").to_owned()
+    }
+
+    /// Whether it is this invitation, whatever its line ends.
+    #[must_use]
+    pub fn is_copy_of(&self, calendar: &str) -> bool {
+        let text = str::from_utf8(self.bytes.as_deref().unwrap_or_default());
+        self.extension() == "ics"
+            && text.is_ok_and(|text| text.trim().lines().eq(calendar.trim().lines()))
     }
 }
 

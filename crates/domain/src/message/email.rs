@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::simplify::Simplification;
 use crate::recipient::mailbox;
 
 pub const CALENDAR_START: &str = "BEGIN:VCALENDAR";
+
+/// The name of an invitation that is sent as a file.
+pub const INVITATION_NAME: &str = "invite.ics";
 
 /// Content that has these parts is stored so that those releases leave it to a newer worker, and is rendered by the
 /// current rules. Other content keeps the bytes that they send.
@@ -45,6 +49,11 @@ pub struct ExtendedEmail {
     /// so that their hashes match. Never compared. Releases up to 0.7.0 reject this field, and so send no dead link.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub repairs_markers: bool,
+    /// The changes that every request makes, because no provider of the channel could carry the email when it arrived.
+    /// The other fields stay as they were given. Never compared. Releases up to 0.9.0 reject this field, and so hold
+    /// the email instead of failing it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub simplified: Vec<Simplification>,
     /// Holds the content's `headers` in the ledger. Empty in memory.
     #[serde(rename = "headers", skip_serializing_if = "BTreeMap::is_empty")]
     pub stored_headers: BTreeMap<String, String>,

@@ -9,6 +9,7 @@ pub mod html;
 pub mod identity;
 pub mod notification;
 pub mod segments;
+pub mod simplify;
 pub mod time;
 pub mod trace;
 pub mod unsubscribe;

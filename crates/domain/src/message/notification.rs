@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::attachment::{Attachment, max_body_bytes};
 use super::email::ExtendedEmail;
+use super::simplify::Simplification;
 use super::{email_headers, html, identity, trace, unsubscribe};
 use crate::send::outcome::codes;
 
@@ -292,6 +293,28 @@ impl Content {
     pub fn files(&self) -> &[Attachment] {
         let count = (self.attachments).partition_point(|one| one.rest_of.is_none());
         &self.attachments[..count]
+    }
+
+    /// The files for an API without MIME, each with a name.
+    #[must_use]
+    pub fn named_files(&self) -> Vec<Attachment> {
+        let mut files = self.files().to_vec();
+        for file in &mut files {
+            // Nodemailer's type for an invitation, which would contradict the extension.
+            if file.content_type == "application/ics" {
+                file.content_type = "text/calendar".into();
+            }
+            if file.filename.is_empty() {
+                file.filename = file.default_name();
+            }
+        }
+        files
+    }
+
+    /// See [`ExtendedEmail::simplified`].
+    #[must_use]
+    pub fn simplifications(&self) -> &[Simplification] {
+        self.extended.as_ref().map_or(&[], |it| &it.simplified)
     }
 }
 

@@ -212,7 +212,12 @@ pub fn render(
         let mut others = others.filter_map(|index| render(index).ok());
         others.next().ok_or(error)
     });
-    rendered.map_err(|error| unrenderable(&channel.providers[provider], &error))
+    rendered.map_err(|error| {
+        let provider = &channel.providers[provider];
+        // Name the obstacle that no simplification removes, if there is one.
+        let remaining = provider.needed_simplifications(&notification.content).err();
+        unrenderable(provider, &remaining.unwrap_or(error))
+    })
 }
 
 /// The rejection for a message that a provider cannot render.

@@ -263,6 +263,7 @@ impl Ledger {
         let content = stored.and_then(|bytes| read_content(&bytes).ok());
         let content = content.unwrap_or_default();
         Ok(ContentOrigin {
+            simplified: content.simplifications().to_vec(),
             message_id: content.extended.and_then(|more| more.message_id),
             from: content.from,
             rendered_by: content.rendered_by,

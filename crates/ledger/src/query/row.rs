@@ -7,6 +7,7 @@ use crate::claim::submission::NO_RECIPIENT;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::message::identity;
 use nuncio_domain::message::notification::RenderedBy;
+use nuncio_domain::message::simplify::Simplification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::failure::DEFERRED;
 use nuncio_domain::send::outcome::{Doubt, NotSent};
@@ -19,6 +20,7 @@ pub struct ContentOrigin {
     pub message_id: Option<String>,
     pub from: Option<String>,
     pub rendered_by: Option<RenderedBy>,
+    pub simplified: Vec<Simplification>,
 }
 
 /// A notification's current state, without content. The recipient must be masked before it is printed.

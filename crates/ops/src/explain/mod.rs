@@ -21,6 +21,7 @@ use crate::status::findings::age;
 use nuncio_config::ConfiguredNames;
 use nuncio_config::visibility::ContentSource;
 use nuncio_domain::message::notification::{Content, Kind, RenderedBy};
+use nuncio_domain::message::simplify::Simplification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::mailbox;
 use nuncio_domain::sanitize::{redact_message, sanitize};
@@ -92,6 +93,8 @@ struct Circumstances {
     message_id: Option<String>,
     #[serde(flatten)]
     rendered_by: Option<RenderedBy>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    simplified: Vec<Simplification>,
     unread_answer: Option<RedactedResponse>,
     /// What the configuration lacks to process it.
     orphaned: Option<String>,
@@ -202,6 +205,7 @@ impl Explanation {
         let circumstances = Circumstances {
             message_id: message_id(names, &row, &origin),
             rendered_by: origin.rendered_by,
+            simplified: origin.simplified,
             unread_answer,
             orphaned,
             resolver: resolver_delay(ledger, &names.channel_names(), &row).await?,
@@ -232,11 +236,13 @@ impl Explanation {
         })
     }
 
-    /// [`timeline::details`], an email's Message-ID, and an event's rule.
+    /// [`timeline::details`], an email's Message-ID and simplifications, and an event's rule.
     pub fn details(&self) -> Vec<(&'static str, RichText)> {
         let mut fields = timeline::details(&self.row, &self.requests, &self.history);
         let id = self.circumstances.message_id.clone();
         fields.extend(id.map(|id| ("Message-ID", id.into())));
+        let changes = self.circumstances.simplified.iter();
+        fields.extend(changes.map(|change| ("simplified", change.describe().into())));
         let rule = self.circumstances.rendered_by.as_ref().map(describe_rule);
         fields.extend(rule.map(|rule| ("rule", rule.into())));
         fields

@@ -7,7 +7,6 @@ use lettre::message::header::{
 use lettre::message::{Body, MultiPart, MultiPartBuilder, SinglePart};
 
 use super::{MAX_LINE_BYTES, encoded_words};
-use crate::email::default_name;
 use crate::{Message, RenderError};
 use nuncio_domain::message::attachment::{Attachment, OCTET_STREAM};
 
@@ -102,7 +101,7 @@ fn file(
     if is_email && !is_verbatim {
         content_type = OCTET_STREAM.to_owned();
         if name.is_empty() {
-            name = default_name(attachment);
+            name = attachment.default_name();
         }
     }
     // Older mail programs do not read the `filename*` of a long or non-ASCII name.

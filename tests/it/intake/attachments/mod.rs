@@ -6,6 +6,7 @@ mod memory;
 mod private_copies;
 mod released;
 mod sending;
+mod simplified;
 mod storage;
 mod uplink;
 

@@ -161,3 +161,16 @@ pub(super) fn finish(content: &mut Content) -> Result<(), Rejection> {
     content.extend_if_needed();
     Ok(())
 }
+
+/// Records the fewest simplifications with which one of the channel's providers can carry an email. They are stored with
+/// it, so that a replay has the same bytes whatever the channel's providers are by then.
+pub(super) fn simplify_if_needed(channel: &Channel, content: &mut Content) {
+    let fewest = channel
+        .providers
+        .iter()
+        .filter_map(|provider| provider.needed_simplifications(content).ok())
+        .min_by_key(Vec::len);
+    if let Some(changes) = fewest.filter(|changes| !changes.is_empty()) {
+        content.extended.get_or_insert_default().simplified = changes;
+    }
+}

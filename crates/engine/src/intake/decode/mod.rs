@@ -182,6 +182,7 @@ pub fn decode_finished(
     if channel.kind == Kind::Email {
         email::add_hints(channel, &mut notification.content, envelope)?;
         email::finish(&mut notification.content)?;
+        email::simplify_if_needed(channel, &mut notification.content);
     }
     let declared = notification.occurred_at.or(event_time).or(envelope.time);
     notification.occurred_at = envelope.new_since.or(declared);

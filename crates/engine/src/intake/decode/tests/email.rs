@@ -339,3 +339,49 @@ fn limits_apply_before_a_large_message_is_parsed() {
     let peeked = crate::intake::peek::PeekedFields::read(&body).expect("JSON");
     assert!(peeked.metadata().is_empty());
 }
+
+#[test]
+fn an_email_gets_the_fewest_simplifications_that_one_of_its_providers_needs() {
+    use nuncio_domain::message::simplify::Simplification::{
+        AsciiFileNames, CalendarAsFile, InlineImagesAsFiles, NoSenderHeader,
+    };
+    let file = |name: &str| json!({ "filename": name, "content": "eA==", "content_id": "a" });
+    let calendar = json!({ "calendar": "BEGIN:VCALENDAR" });
+    let sender = json!({ "headers": { "Sender": "robot@example.org" } });
+    let umlaut = json!({ "attachments": [file("Maß.pdf")] });
+    let inline = json!({ "html": "<img src=cid:a>", "attachments": [file("a.png")] });
+    let both = json!({ "calendar": "BEGIN:VCALENDAR", "headers": sender["headers"] });
+    let unsendable = json!({ "headers": sender["headers"], "reply_to": [MAIL, "b@example.org"] });
+    for (providers, changes, expected) in [
+        (&["sendgrid"][..], &calendar, &[CalendarAsFile][..]),
+        (&["sendgrid"], &umlaut, &[AsciiFileNames]),
+        (&["sendgrid"], &sender, &[]),
+        (&["sendgrid"], &inline, &[]),
+        (&["resend"], &sender, &[NoSenderHeader]),
+        (&["brevo"], &inline, &[InlineImagesAsFiles]),
+        (&["brevo"], &both, &[CalendarAsFile, NoSenderHeader]),
+        (&["brevo"], &unsendable, &[]),
+        (&["sendgrid", "resend"], &calendar, &[]),
+        (&["brevo", "sendgrid"], &both, &[CalendarAsFile]),
+        (&["resend", "sendgrid"], &both, &[NoSenderHeader]),
+    ] {
+        let mut text = format!(
+            "[channels.mail]\nkind = 'email'\npolicy = 'at-most-once'\nproviders = {providers:?}\n\
+             from = 'desk@example.org'\nmax_attachments = '1MB'\n"
+        );
+        for kind in providers {
+            text += &format!("[providers.{kind}]\nkind = '{kind}'\napi_key = 'hush'\n");
+        }
+        let body = mail(changes.clone());
+        let decoded = decode(&parse_channels(&text)[0], &body, &Envelope::default());
+        let content = decoded.expect("valid").content;
+        assert_eq!(
+            content.simplifications(),
+            expected,
+            "{providers:?} {changes}"
+        );
+        // A repeat is a duplicate even if the channel's providers have changed.
+        let elsewhere = read("files", &body).expect("valid").content;
+        assert_eq!(content.compared(), elsewhere.compared());
+    }
+}

@@ -45,6 +45,10 @@ fn channels() -> Vec<std::sync::Arc<Channel>> {
         send.json = { to = "{{ to }}" }
         send.answers = [{ json = { "$.ok" = true }, means = "accepted" }]
     "#;
+    parse_channels(text)
+}
+
+fn parse_channels(text: &str) -> Vec<std::sync::Arc<Channel>> {
     let env = |name: &str| match name {
         "NUNCIO_AMQP_URL" => Some("amqp://mq".to_owned()),
         _ => Some("postgres://db".to_owned()),
