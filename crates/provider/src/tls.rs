@@ -1,7 +1,7 @@
-//! Certificate verification for SMTP relays and the broker, and readable messages for TLS errors.
+//! Certificate verification for SMTP relays, the broker and the collector of traces, and readable messages for TLS errors.
 
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use chrono::DateTime;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -9,15 +9,93 @@ use rustls::client::{
     WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::pem::{self, PemObject as _};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
     CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
     SignatureScheme,
 };
 
+/// The name of a setting, and the path of the PEM file that it gives.
+pub type TlsFile = (&'static str, String);
+
+/// A certificate or key file is unusable.
+#[derive(Debug)]
+pub struct TlsFileError {
+    pub setting: &'static str,
+    pub path: String,
+    pub why: String,
+}
+
+/// A client that trusts `authorities`, or else the system's, and presents `certificate`. Without `key`, the certificate's
+/// file must contain the private key.
+///
+/// # Errors
+/// The first file that is unusable.
+pub fn client_config(
+    authorities: Option<TlsFile>,
+    certificate: Option<TlsFile>,
+    key: Option<TlsFile>,
+) -> Result<ClientConfig, TlsFileError> {
+    let trusted = if let Some(authorities) = &authorities {
+        let trusted = read_certificates(authorities)?;
+        // The verifier would silently skip an invalid one.
+        for authority in &trusted {
+            RootCertStore::empty()
+                .add(authority.clone())
+                .map_err(|error| file_error(authorities, error))?;
+        }
+        trusted
+    } else {
+        rustls_native_certs::load_native_certs().certs
+    };
+    let config =
+        trusting(trusted).map_err(|error| file_error(&authorities.unwrap_or_default(), error))?;
+    match (&certificate, &key) {
+        (None, None) => Ok(config.with_no_client_auth()),
+        (None, Some(key)) => Err(file_error(key, "requires a client certificate")),
+        (Some(certificate), key) => {
+            let key = key.as_ref().unwrap_or(certificate);
+            let private = PrivateKeyDer::from_pem_file(&key.1)
+                .map_err(|error| file_error(key, describe_pem_error(&error)))?;
+            config
+                .with_client_auth_cert(read_certificates(certificate)?, private)
+                .map_err(|error| file_error(certificate, error))
+        }
+    }
+}
+
+fn read_certificates(file: &TlsFile) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
+    let found = CertificateDer::pem_file_iter(&file.1)
+        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+        .map_err(|error| file_error(file, describe_pem_error(&error)))?;
+    if found.is_empty() {
+        return Err(file_error(file, "contains no PEM certificate"));
+    }
+    Ok(found)
+}
+
+fn describe_pem_error(error: &pem::Error) -> String {
+    if let pem::Error::Io(error) = error {
+        return error.to_string();
+    }
+    if let pem::Error::NoItemsFound = error {
+        return "contains no PEM private key".into();
+    }
+    format!("is not valid PEM: {error}")
+}
+
+fn file_error((setting, path): &TlsFile, why: impl fmt::Display) -> TlsFileError {
+    TlsFileError {
+        setting,
+        path: path.clone(),
+        why: why.to_string(),
+    }
+}
+
 /// Begins a configuration that trusts these certificates, and those that they issued.
-pub fn trusting(
+pub(crate) fn trusting(
     trusted: Vec<CertificateDer<'static>>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());

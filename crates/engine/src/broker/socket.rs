@@ -1,11 +1,9 @@
 //! TCP and TLS for lapin. Its own TLS support pulls in key-store parsers that we do not need, and trusts only the
 //! system's CAs.
 
-use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsFd as _;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,9 +14,7 @@ use futures_util::Stream;
 use futures_util::io::{AsyncRead, AsyncWrite};
 use hyper::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
-use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -29,7 +25,7 @@ use tower::ServiceExt as _;
 use url::Url;
 
 use nuncio_provider::client::root_cause;
-use nuncio_provider::tls::{TlsRemedies, trusting};
+use nuncio_provider::tls::{TlsFileError, TlsRemedies, client_config};
 
 /// Divided among the host's addresses, so that a dead one leaves time for the next.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,12 +37,8 @@ const TLS_REMEDIES: TlsRemedies = TlsRemedies {
 
 /// A certificate or key file is unusable.
 #[derive(Debug, Error)]
-#[error("{file} in the broker's URL, {path}: {why}")]
-pub struct TlsConfigError {
-    file: &'static str,
-    path: String,
-    why: String,
-}
+#[error("{} in the broker's URL, {}: {}", .0.setting, .0.path, .0.why)]
+pub struct TlsConfigError(TlsFileError);
 
 /// The trusted CAs and the client certificate.
 pub(crate) struct Tls(TlsConnector);
@@ -61,33 +53,8 @@ impl Tls {
             let (_, path) = pairs.find(|(key, _)| key == name)?;
             Some((name, path.into_owned()))
         };
-        let trusted = if let Some(authorities) = file("cacertfile") {
-            let trusted = certificates(&authorities)?;
-            // The verifier would silently skip an invalid one.
-            for authority in &trusted {
-                RootCertStore::empty()
-                    .add(authority.clone())
-                    .map_err(|error| file_error(&authorities, error))?;
-            }
-            trusted
-        } else {
-            rustls_native_certs::load_native_certs().certs
-        };
-        let config =
-            trusting(trusted).map_err(|error| file_error(&("cacertfile", String::new()), error))?;
-        let config = match (file("certfile"), file("keyfile")) {
-            (None, None) => config.with_no_client_auth(),
-            (Some(certificate), key) => {
-                // One file often holds both.
-                let key = key.unwrap_or_else(|| ("keyfile", certificate.1.clone()));
-                let private = PrivateKeyDer::from_pem_file(Path::new(&key.1))
-                    .map_err(|error| file_error(&key, describe_pem_error(&error)))?;
-                config
-                    .with_client_auth_cert(certificates(&certificate)?, private)
-                    .map_err(|error| file_error(&certificate, error))?
-            }
-            (None, Some(key)) => return Err(file_error(&key, "requires certfile")),
-        };
+        let config = client_config(file("cacertfile"), file("certfile"), file("keyfile"))
+            .map_err(TlsConfigError)?;
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
@@ -96,35 +63,6 @@ impl Tls {
         let stream = self.0.connect(name, socket).await;
         stream.map_err(|error| TLS_REMEDIES.reword(error))
     }
-}
-
-fn certificates(
-    file: &(&'static str, String),
-) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
-    let read = CertificateDer::pem_file_iter(Path::new(&file.1));
-    let found = read
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|error| file_error(file, describe_pem_error(&error)))?;
-    if found.is_empty() {
-        return Err(file_error(file, "contains no PEM certificate"));
-    }
-    Ok(found)
-}
-
-fn describe_pem_error(error: &rustls::pki_types::pem::Error) -> String {
-    use rustls::pki_types::pem::Error;
-    if let Error::Io(error) = error {
-        return error.to_string();
-    }
-    if let Error::NoItemsFound = error {
-        return "contains no PEM private key".into();
-    }
-    format!("is not valid PEM: {error}")
-}
-
-fn file_error((file, path): &(&'static str, String), why: impl fmt::Display) -> TlsConfigError {
-    let (file, path, why) = (*file, path.clone(), why.to_string());
-    TlsConfigError { file, path, why }
 }
 
 /// A connection, plain or with TLS.

@@ -7,21 +7,46 @@ use std::time::{Duration, Instant};
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry::{InstrumentationScope, Key};
 use opentelemetry_otlp::{
-    OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_PROTOCOL, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,
-    OTEL_EXPORTER_OTLP_TRACES_PROTOCOL,
+    OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_PROTOCOL, OTEL_EXPORTER_OTLP_TIMEOUT,
+    OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,
+    OTEL_EXPORTER_OTLP_TRACES_PROTOCOL, OTEL_EXPORTER_OTLP_TRACES_TIMEOUT, WithHttpConfig as _,
 };
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::resource::{ResourceDetector as _, SdkProvidedResourceDetector};
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
+use rustls::ClientConfig;
 use url::Url;
 
 use super::TRACER;
 use crate::log_throttle::LogThrottle;
+use nuncio_provider::tls::client_config;
 
 /// How long an exiting process waits for the collector. A healthy one needs milliseconds, and a dead one adds this much
 /// to every shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// In each list of variables, that for traces overrides the general one.
+const ENDPOINT: [&str; 2] = [
+    OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,
+    OTEL_EXPORTER_OTLP_ENDPOINT,
+];
+
+/// The files with the trusted certificates, the client's certificate and its key.
+const TLS_FILES: [[&str; 2]; 3] = [
+    [
+        "OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE",
+        "OTEL_EXPORTER_OTLP_CERTIFICATE",
+    ],
+    [
+        "OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE",
+        "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE",
+    ],
+    [
+        "OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY",
+        "OTEL_EXPORTER_OTLP_CLIENT_KEY",
+    ],
+];
 
 /// Exports the remaining spans when it is dropped.
 #[must_use = "dropping it ends the export"]
@@ -30,9 +55,10 @@ pub struct ExportGuard(Option<SdkTracerProvider>);
 /// Starts the export, if the environment names a collector. Invalid variables cause only a warning, because messages
 /// matter more than their traces.
 pub fn start_export() -> ExportGuard {
-    let provider = match is_enabled(|name| std::env::var(name).ok()) {
+    let env = |name: &str| std::env::var(name).ok();
+    let provider = match is_enabled(env) {
         Ok(false) => return ExportGuard(None),
-        Ok(true) => tracer_provider(),
+        Ok(true) => tls_config(env).and_then(tracer_provider),
         Err(error) => Err(error),
     };
     match provider {
@@ -62,16 +88,8 @@ impl Drop for ExportGuard {
 
 /// Reads the variables that the SDK ignores. An error never quotes an endpoint, which may contain a password.
 fn is_enabled(env: impl Fn(&str) -> Option<String>) -> Result<bool, String> {
-    let first = |names: &[&'static str]| {
-        names
-            .iter()
-            .find_map(|name| Some((*name, env(name).filter(|value| !value.is_empty())?)))
-    };
-    let endpoint = first(&[
-        OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,
-        OTEL_EXPORTER_OTLP_ENDPOINT,
-    ]);
-    let Some((name, endpoint)) = endpoint else {
+    let first = |names: &[&'static str]| first_set(&env, names);
+    let Some((name, endpoint)) = first(&ENDPOINT) else {
         return Ok(false);
     };
     let is_otlp = |exporter: &str| exporter.trim().eq_ignore_ascii_case("otlp");
@@ -96,14 +114,57 @@ fn is_enabled(env: impl Fn(&str) -> Option<String>) -> Result<bool, String> {
     }
 }
 
-fn tracer_provider() -> Result<SdkTracerProvider, String> {
+/// The name and value of the first variable that is not empty.
+fn first_set(
+    env: impl Fn(&str) -> Option<String>,
+    names: &[&'static str],
+) -> Option<(&'static str, String)> {
+    names
+        .iter()
+        .find_map(|name| Some((*name, env(name).filter(|value| !value.is_empty())?)))
+}
+
+/// Reads the certificates, which the SDK ignores. `None` if there are none, or the endpoint has no TLS.
+fn tls_config(env: impl Fn(&str) -> Option<String>) -> Result<Option<ClientConfig>, String> {
+    let endpoint = first_set(&env, &ENDPOINT).and_then(|(_, url)| Url::parse(&url).ok());
+    let files = TLS_FILES.map(|names| first_set(&env, &names));
+    if endpoint.is_none_or(|url| url.scheme() != "https") || files.iter().all(Option::is_none) {
+        return Ok(None);
+    }
+    let [authorities, certificate, key] = files;
+    // The path is not quoted, because the variable may hold the key itself by mistake.
+    client_config(authorities, certificate, key)
+        .map(Some)
+        .map_err(|error| format!("{} must name a usable file: {}", error.setting, error.why))
+}
+
+/// The client that the SDK would build, but with `tls`.
+fn http_client(tls: ClientConfig) -> Option<reqwest::blocking::Client> {
+    let timeout = [
+        OTEL_EXPORTER_OTLP_TRACES_TIMEOUT,
+        OTEL_EXPORTER_OTLP_TIMEOUT,
+    ]
+    .into_iter()
+    .find_map(|name| std::env::var(name).ok()?.parse().ok())
+    .map_or(OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT, Duration::from_millis);
+    let builder = reqwest::blocking::Client::builder()
+        .timeout(timeout)
+        .tls_backend_preconfigured(tls);
+    // Building it blocks, which panics on a thread of the async runtime.
+    let thread = std::thread::Builder::new().spawn(|| builder.build()).ok()?;
+    thread.join().ok()?.ok()
+}
+
+fn tracer_provider(tls: Option<ClientConfig>) -> Result<SdkTracerProvider, String> {
     // The exporter's HTTP client panics without one. Fails harmlessly if it is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let otlp = opentelemetry_otlp::SpanExporter::builder()
-        .with_http()
-        .build();
+    let mut builder = opentelemetry_otlp::SpanExporter::builder().with_http();
+    if let Some(tls) = tls {
+        let client = http_client(tls).ok_or("the exporter's HTTP client cannot be built")?;
+        builder = builder.with_http_client(client);
+    }
     // The library's error may quote the endpoint.
-    let otlp = otlp.map_err(|_| {
+    let otlp = builder.build().map_err(|_| {
         "the exporter cannot be built: check the OTEL_EXPORTER_OTLP_* variables, and install CA certificates"
     })?;
     let service = SdkProvidedResourceDetector
@@ -148,6 +209,47 @@ impl SpanExporter for LoggingExporter {
 mod tests {
     use super::*;
 
+    fn expand(text: &str) -> String {
+        text.replace('*', "OTEL_EXPORTER_OTLP_")
+    }
+
+    fn env(variables: &str) -> impl Fn(&str) -> Option<String> {
+        let variables = expand(variables);
+        move |name| {
+            let mut pairs = variables.split(' ').filter_map(|it| it.split_once('='));
+            Some(pairs.find(|(key, _)| *key == name)?.1.to_owned())
+        }
+    }
+
+    #[test]
+    fn an_unusable_certificate_is_named_if_the_endpoint_has_tls() {
+        for (variables, expected) in [
+            ("", None),
+            ("*CERTIFICATE=", None),
+            ("*CERTIFICATE=hush *TRACES_ENDPOINT=http://c", None),
+            ("*CERTIFICATE=hush", Some("*CERTIFICATE")),
+            ("*CERTIFICATE=Cargo.toml", Some("*CERTIFICATE")),
+            (
+                "*CERTIFICATE=hush *TRACES_CERTIFICATE=hush",
+                Some("*TRACES_CERTIFICATE"),
+            ),
+            (
+                "*TRACES_CLIENT_CERTIFICATE=hush",
+                Some("*TRACES_CLIENT_CERTIFICATE"),
+            ),
+            ("*TRACES_CLIENT_KEY=hush", Some("*TRACES_CLIENT_KEY")),
+            (
+                "*CLIENT_CERTIFICATE=hush *CLIENT_KEY=hush",
+                Some("*CLIENT_KEY"),
+            ),
+        ] {
+            let error = tls_config(env(&format!("*ENDPOINT=https://c {variables}"))).err();
+            assert!(!format!("{error:?}").contains("hush"), "{error:?}");
+            let named = error.map(|error| error.split(' ').next().unwrap().to_owned());
+            assert_eq!(named, expected.map(expand), "{variables}");
+        }
+    }
+
     #[test]
     fn traces_need_an_http_endpoint_and_can_be_turned_off() {
         for (variables, expected) in [
@@ -167,12 +269,7 @@ mod tests {
                 Ok(true),
             ),
         ] {
-            let expand = |text: &str| text.replace('*', "OTEL_EXPORTER_OTLP_");
-            let variables = expand(variables);
-            let result = is_enabled(|name| {
-                let mut pairs = variables.split(' ').filter_map(|it| it.split_once('='));
-                Some(pairs.find(|(key, _)| *key == name)?.1.to_owned())
-            });
+            let result = is_enabled(env(variables));
             assert!(!format!("{result:?}").contains("hush"), "{result:?}");
             let named = result.map_err(|error| error.split(' ').next().unwrap().to_owned());
             assert_eq!(named, expected.map_err(expand), "{variables}");

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::harness::fake::{Fake, Reply};
+use crate::harness::tls::{self, CertificateAuthority, Clients};
 use crate::harness::{Channel, Config, Supports, Worker, World, body, recipient, wait_until};
 
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -255,4 +256,51 @@ async fn a_failing_collector_is_logged_and_one_that_hangs_does_not_prevent_shutd
         assert!(!exit.stderr.contains("QXZW"), "{exit:?}");
     }
     world.audit(&config).await;
+}
+
+#[tokio::test]
+async fn a_collector_with_a_private_ca_can_require_a_client_certificate() {
+    let (world, collector) = tokio::join!(World::new(), Collector::serve(|| Reply::text(200, "")));
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    let config = world.config().channel(channel);
+    let authority = CertificateAuthority::new();
+    let acceptor = Arc::new(Mutex::new(authority.server(2200, Clients::Certified)));
+    let address = tls::before(collector.fake.url.authority().parse().unwrap(), acceptor).await;
+    let endpoint = format!("https://{address}/v1/traces");
+    let write = |extension: &str, pem: &str| {
+        let path = world.file(&config).with_extension(extension);
+        std::fs::write(&path, pem).unwrap();
+        path.to_str().unwrap().to_owned()
+    };
+    let client = authority.certificate(2200);
+    let (certificate, key) = client.split_at(client.find("-----BEGIN PRIVATE").unwrap());
+    let (certificate, key) = (write("crt", certificate), write("key", key));
+    let (own_ca, other_ca) = (
+        write("ca", &authority.pem),
+        write("other", &CertificateAuthority::new().pem),
+    );
+    let publisher = world.publisher(&config).await;
+    let cases = [
+        ([&*other_ca, &certificate, &key], false),
+        ([&*own_ca, "", ""], false),
+        ([&*own_ca, &certificate, &key], true),
+    ];
+    for (index, ([ca, certificate, key], is_accepted)) in cases.into_iter().enumerate() {
+        let variables = [
+            ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &*endpoint),
+            ("OTEL_EXPORTER_OTLP_CERTIFICATE", ca),
+            ("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", certificate),
+            ("OTEL_EXPORTER_OTLP_CLIENT_KEY", key),
+        ];
+        let mut worker = collector.start_worker(&world, &config, &variables).await;
+        publisher.json("sms", &traced(&index.to_string())).await;
+        world.wait_until_terminal(index + 1).await;
+        if is_accepted {
+            collector.wait_for("nuncio.outcome", 1).await;
+        } else {
+            worker.wait_for_log("cannot export traces").await;
+            assert_eq!(collector.span_count(), 0);
+        }
+        assert_eq!(worker.stop().await.code, Some(0));
+    }
 }
