@@ -11,6 +11,7 @@ use super::decide::{operator_name, text};
 use super::forms::form::AuthorizedForm;
 use super::pause::respond;
 use super::render::page::ConsoleError;
+use nuncio_ledger::query::offers::OFFER_CODE;
 use nuncio_ops::ack::{AckRequest, acknowledge_incident};
 use nuncio_ops::offers;
 
@@ -34,7 +35,7 @@ pub(super) async fn acknowledge(
         };
         return respond(&console, &headers, done).await;
     }
-    if let Some(channel) = form.get("offer") {
+    if let (Some(OFFER_CODE), Some(channel)) = (form.get("code"), form.get("channel")) {
         offers::acknowledge(&console.ledger, &console.names, channel, by, reason).await?;
         return respond(&console, &headers, "offer-acknowledged").await;
     }

@@ -114,7 +114,11 @@ fn a_minimal_configuration_gets_every_default() {
         Duration::from_secs(10)
     );
     assert_eq!(channel.lease, Duration::from_secs(30));
-    assert_eq!(channel.schedule, Schedule::DEFAULT);
+    let schedule = Schedule {
+        longest_refused: Duration::from_secs(60),
+        ..Schedule::DEFAULT
+    };
+    assert_eq!(channel.schedule, schedule);
     assert_eq!(channel.resends, Resends::DEFAULT);
     assert_eq!(channel.resolve_within, Duration::from_secs(3600));
     assert_eq!(
