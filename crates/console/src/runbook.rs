@@ -1,20 +1,58 @@
-//! The runbook as plain text, so that a next step can link to its task wherever nuncio is installed.
+//! The runbook, so that a next step can link to its task wherever nuncio is installed.
 
 use axum::extract::Path;
+use minijinja::{Value, context};
+use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
+use serde_json::json;
 
-use super::render::page::ConsoleError;
+use super::render::page::{ConsoleError, ConsolePage};
 
 const RUNBOOK: &str = include_str!("../../../runbook.md");
 
 /// Begins the line that gives the following heading a second anchor.
 const ALIAS: &str = "<a id=\"";
 
-pub(super) async fn whole() -> String {
-    plain(RUNBOOK.lines())
+pub(super) async fn whole() -> ConsolePage {
+    page(&without_aliases(RUNBOOK.lines()))
 }
 
-pub(super) async fn task(Path(anchor): Path<String>) -> Result<String, ConsoleError> {
-    section(&anchor).ok_or_else(|| ConsoleError::not_found("The runbook has no such task."))
+pub(super) async fn task(Path(anchor): Path<String>) -> Result<ConsolePage, ConsoleError> {
+    let task = section(&anchor);
+    let task = task.ok_or_else(|| ConsoleError::not_found("The runbook has no such task."))?;
+    // Its heading becomes the page's.
+    Ok(page(&task.replacen("## ", "# ", 1)))
+}
+
+fn page(markdown: &str) -> ConsolePage {
+    let html = Value::from_safe_string(to_html(markdown));
+    ConsolePage::new("runbook", "Runbook", json!({ "markdown": markdown }))
+        .with_context(context! { html })
+}
+
+/// Raw HTML is shown as text. The console does not serve the rest of the manual, so a link to it becomes the page's path.
+fn to_html(markdown: &str) -> String {
+    let (mut events, mut manual_page) = (Vec::new(), None);
+    for mut event in Parser::new_ext(markdown, Options::ENABLE_TABLES) {
+        if let Event::Html(text) | Event::InlineHtml(text) = event {
+            event = Event::Text(text);
+        } else if let Event::Start(Tag::Link { dest_url, .. }) = &mut event {
+            if let Some(anchor) = dest_url.strip_prefix('#') {
+                *dest_url = format!("/runbook/{anchor}").into();
+            } else if !dest_url.starts_with("https://") {
+                manual_page = Some(dest_url.clone());
+                continue;
+            }
+        } else if event == Event::End(TagEnd::Link)
+            && let Some(path) = manual_page.take()
+        {
+            events.extend([Event::Text(" (".into()), Event::Code(path)]);
+            event = Event::Text(")".into());
+        }
+        events.push(event);
+    }
+    let mut rendered = String::new();
+    html::push_html(&mut rendered, events.into_iter());
+    rendered
 }
 
 /// The section whose heading has this anchor.
@@ -29,7 +67,7 @@ fn section(anchor: &str) -> Option<String> {
         .skip_while(|line| !line.starts_with("## "));
     let heading = lines.next()?;
     let body = lines.take_while(|line| !line.starts_with("## "));
-    Some(plain(std::iter::once(heading).chain(body)))
+    Some(without_aliases(std::iter::once(heading).chain(body)))
 }
 
 /// As GitHub derives it.
@@ -40,11 +78,10 @@ fn anchor_of(heading: &str) -> String {
         .replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "")
 }
 
-/// Drops the aliases, and points the links between tasks at the console.
-fn plain<'a>(lines: impl Iterator<Item = &'a str>) -> String {
+fn without_aliases<'a>(lines: impl Iterator<Item = &'a str>) -> String {
     lines
         .filter(|line| !line.starts_with(ALIAS))
-        .map(|line| line.replace("](#", "](/runbook/") + "\n")
+        .flat_map(|line| [line, "\n"])
         .collect()
 }
 
@@ -68,6 +105,31 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn only_tasks_and_websites_are_links_and_raw_html_is_text() {
+        for (markdown, expected) in [
+            (
+                "[pause](#task-pause)",
+                r#"<a href="/runbook/task-pause">pause</a>"#,
+            ),
+            (
+                "[site](https://example.com)",
+                r#"<a href="https://example.com">site</a>"#,
+            ),
+            (
+                "[the `key`](docs/a.md#key).",
+                "the <code>key</code> (<code>docs/a.md#key</code>).",
+            ),
+            ("a <b>b</b>", "a &lt;b&gt;b&lt;/b&gt;"),
+        ] {
+            assert_eq!(to_html(markdown), format!("<p>{expected}</p>\n"));
+        }
+        assert_eq!(
+            to_html("<script>a</script>"),
+            "&lt;script&gt;a&lt;/script&gt;"
+        );
     }
 
     #[test]

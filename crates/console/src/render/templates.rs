@@ -17,7 +17,7 @@ pub const SOURCES: &[(&str, &str)] = templates! {
     "pages": [
         "audit", "channel", "decision", "findings", "found", "frame", "inbox", "inbox_message", "incident", "list", "login",
         "notification", "person", "plan", "quarantine", "quarantined", "reconciliation", "reconciliations", "refusal",
-        "start", "stats", "suppression", "workers",
+        "runbook", "start", "stats", "suppression", "workers",
     ],
     "parts": ["address", "balance", "bulk", "chart", "controls", "delivery", "figures", "filter", "history", "logs", "next", "pager", "problem", "providers", "step", "tabs", "troubles", "verdict"],
 };

@@ -34,18 +34,14 @@ async fn a_blocked_domain_asks_for_the_repair_and_then_for_the_resend_until_that
             assert!(page.contains(expected), "{expected}: {page}");
         }
     }
-    let task = crate::harness::reqwest_client()
-        .get(format!("{console}{link}"))
-        .send()
-        .await
-        .unwrap();
-    assert_eq!(task.headers()["content-type"], "text/plain; charset=utf-8");
-    assert!(
-        task.text()
-            .await
-            .unwrap()
-            .starts_with("## Task: messages are not being delivered\n")
-    );
+    let task = http.get(&format!("{console}{link}")).await.text;
+    for expected in [
+        "<h1>Task: messages are not being delivered</h1>",
+        "<a href=\"/runbook/task-",
+        "<table>",
+    ] {
+        assert!(task.contains(expected), "{expected}: {task}");
+    }
     assert_eq!(
         http.get(&format!("{console}/runbook/task-none"))
             .await
