@@ -13,6 +13,7 @@ use nuncio_domain::send::outcome::{NotSent, describe_doubt};
 use nuncio_domain::stored_text;
 use nuncio_ledger::query::row::Row;
 use nuncio_output::format;
+use nuncio_output::rich_text::RichText;
 
 /// A slower delivery is mentioned: by then, someone who waits for a code thinks that it is lost.
 const LATE_AFTER: TimeDelta = TimeDelta::minutes(1);
@@ -27,6 +28,8 @@ pub struct OutcomeSummary {
     /// The two parts of `reason`: what it can have in common with others, and its own wait or delay.
     pub shared_reason: String,
     timing: Option<String>,
+    /// The reason quotes stored text with backticks, which may be a provider's or part of a key.
+    is_verbatim: bool,
 }
 
 impl OutcomeSummary {
@@ -76,8 +79,10 @@ impl OutcomeSummary {
         // A claim keeps the text of the attempt before it, and `describe_wait` covers the send window.
         let is_outdated =
             row.phase == Phase::Sending || row.phase == Phase::Queued && met_closed_window(row);
+        let mut is_verbatim = row.error_code.as_ref().is_some_and(|it| it.contains('`'));
         if row.in_doubt_since().is_none() && !is_outdated {
             let cause = describe_cause(row);
+            is_verbatim |= cause.contains('`');
             parts.push(describe_reason(&cause).unwrap_or(&cause).to_owned());
             parts.dedup();
         }
@@ -101,14 +106,20 @@ impl OutcomeSummary {
             reason: parts.join("; "),
             shared_reason,
             timing,
+            is_verbatim,
         }
     }
 
     /// "Not sent: it expired."
-    pub(crate) fn sentence(&self) -> String {
+    pub(crate) fn sentence(&self) -> RichText {
         let reason = self.shared_reason.trim_end_matches('.');
         let separator = if reason.is_empty() { "" } else { ": " };
-        format!("{}{separator}{reason}.", self.label)
+        let sentence = format!("{}{separator}{reason}.", self.label);
+        if self.is_verbatim {
+            RichText::verbatim(sentence)
+        } else {
+            sentence.into()
+        }
     }
 }
 

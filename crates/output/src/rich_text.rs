@@ -16,11 +16,24 @@ macro_rules! text {
 }
 pub use text;
 
-/// A sequence of fragments, each either plain text or a formatted time with its value.
+/// A sequence of fragments. The console shows what a fragment has between backticks as code, unless it is verbatim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RichText(Vec<(String, Option<DateTime<Utc>>)>);
+pub struct RichText(Vec<Fragment>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Fragment {
+    text: String,
+    /// The value, if `text` is a formatted time.
+    at: Option<DateTime<Utc>>,
+    is_verbatim: bool,
+}
 
 impl RichText {
+    /// Text that is or quotes someone else's, such as a key, an operator's reason or a provider's response.
+    pub fn verbatim(text: impl Into<String>) -> Self {
+        Self::fragment(text.into(), None, true)
+    }
+
     /// "04:12:03 (12 min)".
     pub fn since(at: DateTime<Utc>, now: DateTime<Utc>) -> Self {
         Self::time(at, now).then(format!(" ({})", format::span(now - at)))
@@ -36,18 +49,26 @@ impl RichText {
 
     /// "04:12:03", with the date unless it is today's.
     pub fn time(at: DateTime<Utc>, now: DateTime<Utc>) -> Self {
-        Self(vec![(format::time(at, now), Some(at))])
+        Self::fragment(format::time(at, now), Some(at), true)
     }
 
     pub fn then(mut self, next: impl Into<Self>) -> Self {
         self.0.extend(next.into().0);
         self
     }
+
+    fn fragment(text: String, at: Option<DateTime<Utc>>, is_verbatim: bool) -> Self {
+        Self(vec![Fragment {
+            text,
+            at,
+            is_verbatim,
+        }])
+    }
 }
 
 impl From<String> for RichText {
     fn from(text: String) -> Self {
-        Self(vec![(text, None)])
+        Self::fragment(text, None, false)
     }
 }
 
@@ -59,7 +80,7 @@ impl From<&str> for RichText {
 
 impl fmt::Display for RichText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|(text, _)| f.write_str(text))
+        self.0.iter().try_for_each(|it| f.write_str(&it.text))
     }
 }
 

@@ -14,6 +14,7 @@ mod paging;
 mod problems;
 mod provider_log;
 mod queues;
+mod quoted_text;
 mod recipient;
 mod resend;
 mod rows;

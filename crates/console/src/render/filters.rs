@@ -12,7 +12,9 @@ pub fn add_to(environment: &mut Environment<'static>) {
     environment.add_filter("time", time);
     environment.add_filter("period", period);
     environment.add_filter("since", since);
-    environment.add_filter("markup", markup);
+    environment.add_filter("markup", |text: Value| rich_text(&text, |_| true));
+    environment.add_filter("commands", |text: Value| rich_text(&text, is_command));
+    environment.add_filter("verbatim", |text: Value| rich_text(&text, |_| false));
     environment.add_filter("field_labels", field_labels);
     environment.add_filter("number", number);
     environment.add_filter("money", money);
@@ -65,36 +67,53 @@ fn since(state: &State<'_, '_>, at: Value) -> Value {
     Value::from_safe_string(shown.unwrap_or_default())
 }
 
-/// Renders a string or a [`RichText`](nuncio_output::rich_text::RichText), with text between backticks as code.
-fn markup(text: Value) -> Result<Value, minijinja::Error> {
+/// Renders a string or a [`RichText`](nuncio_output::rich_text::RichText). Text between backticks becomes code if
+/// `is_code` accepts it, so the filter depends on who wrote the text:
+///
+/// - `markup`: nuncio, apart from verbatim fragments.
+/// - `commands`: nuncio, but it may quote a user anywhere, as an error message does.
+/// - `verbatim`: anybody, such as a line of the history.
+fn rich_text(text: &Value, is_code: fn(&str) -> bool) -> Result<Value, minijinja::Error> {
     if let Some(plain) = text.as_str() {
-        return Ok(Value::from_safe_string(with_code(plain)));
+        return Ok(Value::from_safe_string(with_code(plain, is_code)));
     }
     let mut html = String::new();
     for fragment in text.try_iter()? {
-        let (text, at) = (
-            fragment.get_item_by_index(0)?,
-            fragment.get_item_by_index(1)?,
-        );
+        let text = fragment.get_attr("text")?;
         let text = text.as_str().unwrap_or_default();
-        html += &read(&at).map_or_else(|| with_code(text), |at| element(at, text));
+        html += &match read(&fragment.get_attr("at")?) {
+            Some(at) => element(at, text),
+            None if fragment.get_attr("is_verbatim")?.is_true() => HtmlEscape(text).to_string(),
+            None => with_code(text, is_code),
+        };
     }
     Ok(Value::from_safe_string(html))
 }
 
-/// Like [`markup`], for a message beside the form of a bulk decision.
+fn is_command(text: &str) -> bool {
+    text.starts_with("nuncio ")
+}
+
+/// Like the filter `commands`, for a message beside the form of a bulk decision.
 fn field_labels(text: Value) -> Result<Value, minijinja::Error> {
-    let html = markup(text)?;
+    let html = rich_text(&text, is_command)?;
     Ok(Value::from_safe_string(with_field_labels(
         html.as_str().unwrap_or_default(),
     )))
 }
 
-fn with_code(mut text: &str) -> String {
+fn with_code(mut text: &str, is_code: fn(&str) -> bool) -> String {
     let mut html = String::new();
-    while let [before, code, rest] = text.splitn(3, '`').collect::<Vec<_>>()[..] {
-        html += &format!("{}<code>{}</code>", HtmlEscape(before), HtmlEscape(code));
-        text = rest;
+    while let Some((before, after)) = text.split_once('`') {
+        html += &HtmlEscape(before).to_string();
+        text = after;
+        match after.split_once('`').filter(|(code, _)| is_code(code)) {
+            Some((code, rest)) => {
+                html += &format!("<code>{}</code>", HtmlEscape(code));
+                text = rest;
+            }
+            None => html.push('`'),
+        }
     }
     html + &HtmlEscape(text).to_string()
 }
@@ -165,6 +184,31 @@ mod tests {
             shown,
             "<time datetime=\"2026-02-11T05:00:00Z\">05:00:00</time><small>, 0 s ago</small>"
         );
+    }
+
+    #[test]
+    fn backticks_in_a_users_text_stay_text() {
+        let quoted = text![
+            "`rate` ",
+            RichText::verbatim("`a` <b> `"),
+            " `nuncio status`"
+        ];
+        let mixed = text!["`a` ` `nuncio status`"];
+        for (filter, text, expected) in [
+            (
+                "markup",
+                &quoted,
+                "<code>rate</code> `a` &lt;b&gt; ` <code>nuncio status</code>",
+            ),
+            ("commands", &mixed, "`a` ` <code>nuncio status</code>"),
+            ("verbatim", &mixed, "`a` ` `nuncio status`"),
+        ] {
+            let template = format!("{{{{ text|{filter} }}}}");
+            assert_eq!(
+                rendered(&template, BTreeMap::from([("text", text)])),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -255,8 +255,13 @@ impl Explanation {
             let RedactedResponse { status, body, .. } = response;
             format!("No rule in the configuration matches this response: HTTP {status}\n  {body}")
         });
-        let plain = [response, all.orphaned.clone(), all.resolver.clone()];
-        let mut remarks: Vec<RichText> = plain.into_iter().flatten().map(Into::into).collect();
+        let mut remarks = Vec::from_iter(response.map(RichText::verbatim));
+        remarks.extend(
+            all.orphaned
+                .iter()
+                .chain(&all.resolver)
+                .map(|it| it.as_str().into()),
+        );
         remarks.extend(all.worker.map(RichText::from));
         remarks.extend(all.closed_provider.iter().chain(&all.paused).cloned());
         remarks.extend((all.suppressed == Some(true)).then(|| SUPPRESSED.into()));

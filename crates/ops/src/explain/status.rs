@@ -17,8 +17,8 @@ use nuncio_output::terminal::shell_quote;
 /// The outcome with its reason, and then the details, as lines of one or two sentences.
 pub fn status_lines(row: &Row, requests: &RequestList) -> Vec<RichText> {
     let headline = OutcomeSummary::of(row, requests).sentence();
-    let doubt = describe_doubt_start(row, &headline);
-    let mut lines: Vec<RichText> = vec![headline.into()];
+    let doubt = describe_doubt_start(row, &headline.to_string());
+    let mut lines = vec![headline];
     lines.extend(doubt);
     let at = row
         .settled_at
@@ -96,7 +96,7 @@ fn queued(row: &Row) -> Vec<RichText> {
                 ". It is number {} in its stream. ",
                 row.seq.unwrap_or_default()
             ),
-            predecessor(row),
+            RichText::verbatim(predecessor(row)),
         ],
         _ if row.expired() => "It has expired and will not be sent.".into(),
         (_, Some(_)) if row.behind => text![overtaken(row), " It will not be sent."],

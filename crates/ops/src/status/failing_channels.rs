@@ -119,11 +119,11 @@ impl StatusSnapshot {
         let details = text![
             "No provider has accepted one since they began to fail at ",
             RichText::since(failed.first_at, counts.now),
-            format!(
+            RichText::verbatim(format!(
                 ". The latest was for {}: {}.",
                 format::key(&failed.key),
                 failed.reason
-            ),
+            )),
         ];
         let headline = format!("Requests keep failing on {channel}");
         let command = format!("nuncio explain --channel {channel} KEY");

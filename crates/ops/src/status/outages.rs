@@ -225,7 +225,7 @@ pub(crate) fn describe_pause(pause: &Pause) -> RichText {
     text![
         format!("The {part} {name} has been paused since "),
         RichText::since(pause.since, pause.now),
-        format!(" by {by}: {}.", reason.trim_end_matches('.')),
+        RichText::verbatim(format!(" by {by}: {}.", reason.trim_end_matches('.'))),
         end.unwrap_or_default(),
     ]
 }

@@ -191,7 +191,10 @@ fn unrenderable(group: &MissingTemplate) -> HealthFinding {
     let details = text![
         format!("No request can be built for provider {provider} since "),
         RichText::since(group.since, group.now),
-        format!(". The history of {} shows why.", format::key(&group.key)),
+        RichText::verbatim(format!(
+            ". The history of {} shows why.",
+            format::key(&group.key)
+        )),
     ];
     let headline = format!("{} cannot be sent on {channel}", number(group.rows));
     let command = format!("nuncio explain --channel {channel} KEY");
