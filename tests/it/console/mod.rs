@@ -13,6 +13,7 @@ mod lists;
 mod paging;
 mod problems;
 mod provider_log;
+mod quarantine;
 mod queues;
 mod quoted_text;
 mod recipient;

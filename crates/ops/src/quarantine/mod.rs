@@ -3,7 +3,7 @@
 pub mod release;
 pub mod take;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
@@ -126,16 +126,36 @@ impl QuarantinePlan {
         count: u64,
         label: fn(Remedy) -> &'static str,
     ) -> String {
-        let mut text = String::new();
+        let mut by_reason = BTreeMap::<_, Vec<i64>>::new();
         for (id, why) in &self.unchanged {
+            by_reason.entry(why).or_default().push(*id);
+        }
+        let mut text = String::new();
+        for (why, ids) in by_reason {
+            let subject = match ids[..] {
+                [id] => format!("{id} was"),
+                _ => format!("{} ({}) were", messages(ids.len()), id_ranges(ids)),
+            };
             let (action, why) = (action.to_lowercase(), why.render(label));
-            text += &format!("{id} was not {action}: {}.\n", why.trim_end_matches('.'));
+            text += &format!("{subject} not {action}: {}.\n", why.trim_end_matches('.'));
         }
         for id in &self.unknown {
             text += &format!("There is no quarantined message {id}.\n");
         }
         text + &format!("{action} {}.\n", messages(count as usize))
     }
+}
+
+/// "1 to 64, 70".
+fn id_ranges(mut ids: Vec<i64>) -> String {
+    ids.sort_unstable();
+    let ranges = ids
+        .chunk_by(|id, next| id + 1 == *next)
+        .map(|run| match run {
+            [first, _, .., last] => format!("{first} to {last}"),
+            _ => Vec::from_iter(run.iter().map(i64::to_string)).join(", "),
+        });
+    Vec::from_iter(ranges).join(", ")
 }
 
 /// Deletes the bodies of these messages, and returns how many were still held.
@@ -213,4 +233,27 @@ pub async fn history(ledger: &Ledger, id: i64) -> Result<Vec<QuarantineLine>, Op
 /// "1 message", "2 messages".
 pub fn messages(count: usize) -> String {
     format!("{count} message{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_gives_each_reason_once() {
+        let unchanged =
+            |why, ids: &'static [i64]| ids.iter().map(move |id| (*id, Declined::new(why, &[])));
+        let plan = QuarantinePlan {
+            unchanged: unchanged("it lacks a plus", &[9, 1, 3, 2, 4, 7, 10])
+                .chain(unchanged("it is too old", &[5]))
+                .collect(),
+            ..QuarantinePlan::new(Vec::new())
+        };
+        assert_eq!(
+            plan.render_result("Released", 1, Remedy::flag),
+            "5 was not released: it is too old.\n\
+             7 messages (1 to 4, 7, 9, 10) were not released: it lacks a plus.\n\
+             Released 1 message.\n"
+        );
+    }
 }
