@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::Console;
 use super::forms::list_query::{ANY_PHASE, ListQuery, url_fields};
 use super::forms::retry::form_values;
+use super::render::figures::count_condition;
 use super::render::filters::number;
 use super::render::links::{self, Tab};
 use super::render::page::{ConsoleError, ConsolePage};
@@ -23,6 +24,7 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::{Doubt, describe_doubt};
+use nuncio_domain::stats::Count;
 use nuncio_ledger::query::filter::{Filter, RowPosition};
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::query::stuck::StuckGroup;
@@ -41,6 +43,23 @@ const MAX_COUNT: u32 = 10_000;
 
 /// A filter without an index can take long to count on a large ledger. The page is then shown without its total.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The first tabs and their filters. The overview divides open messages by their delay instead, which no filter selects.
+const OPEN_TABS: [(&str, (&str, &str)); 4] = [
+    ("All", ANY_PHASE),
+    ("Not sent yet", ("phase", "queued")),
+    ("Being sent", ("phase", "sending")),
+    ("May have been sent (parked)", ("phase", "parked")),
+];
+
+/// The other tabs are columns of the overview.
+const FINAL_TABS: [Count; 5] = [
+    Count::Sent,
+    Count::Delivered,
+    Count::NotDelivered,
+    Count::Stopped,
+    Count::Lost,
+];
 
 const RECENT_ONLY: &str = "Only notifications accepted within the last hour are listed and decided about. Use “Since” to go further back. Exports have no such limit.";
 
@@ -181,7 +200,7 @@ pub(super) async fn list(
     let tabs = if filter.stuck {
         Vec::new()
     } else {
-        console.phase_tabs(&query).await?
+        console.outcome_tabs(&query).await?
     };
     let causes = CauseGroup::merge([list::groups(&groups, &orphans), overdue.groups()].concat());
     let outside = overdue
@@ -229,36 +248,50 @@ pub(super) fn parse(fields: &[(&str, &str)]) -> Result<ListQuery, ConsoleError> 
 }
 
 impl Console {
-    /// Links to the list with each phase that it has, and their counts. Those not counted in time have none.
-    async fn phase_tabs(&self, query: &ListQuery) -> Result<Vec<Tab>, ConsoleError> {
-        let (selected, rest): (Vec<_>, Vec<_>) =
-            query.fields().partition(|(name, _)| *name == "phase");
-        let selected = selected.first().map_or(ANY_PHASE.1, |(_, phase)| *phase);
-        let mut names = vec![ANY_PHASE.1];
-        names.extend(Phase::ALL.map(Phase::as_str));
-        // A subset, or several phases.
-        if !names.contains(&selected) {
-            names.push(selected);
+    /// Links to the list with each outcome that it has, and their counts. Those not counted in time have none.
+    async fn outcome_tabs(&self, query: &ListQuery) -> Result<Vec<Tab>, ConsoleError> {
+        let (mut selected, rest): (Vec<_>, Vec<_>) = query
+            .fields()
+            .partition(|(name, _)| ["phase", "delivery"].contains(name));
+        if selected.len() > 1 {
+            selected.retain(|field| *field != ANY_PHASE);
+        }
+        let counts = FINAL_TABS
+            .into_iter()
+            .filter_map(|count| Some((count.label(), count_condition(count)?)));
+        let mut choices = Vec::from_iter(
+            OPEN_TABS
+                .into_iter()
+                .chain(counts)
+                .map(|(label, condition)| (label, vec![condition])),
+        );
+        // A narrower filter, such as the phase `expired`.
+        let typed = Vec::from_iter(selected.iter().map(|(_, value)| *value)).join(", ");
+        if choices
+            .iter()
+            .all(|(_, conditions)| *conditions != selected)
+        {
+            choices.push((&typed, selected.clone()));
         }
         let deadline = Instant::now() + COUNT_TIMEOUT;
         let mut tabs = Vec::new();
-        for name in names {
-            let fields = [&[("phase", name)], &rest[..]].concat();
+        for (label, conditions) in choices {
+            let fields = [&conditions[..], &rest[..]].concat();
             // `ended_since` applies only to some phases.
             let Ok(filter) = parse(&fields).and_then(|query| query.filter(&self.names)) else {
                 continue;
             };
             let mut count = None;
-            if name != ANY_PHASE.1 && Instant::now() < deadline {
+            if conditions != [ANY_PHASE] && Instant::now() < deadline {
                 let counting = timeout_at(deadline, self.ledger.count_rows(&filter, MAX_COUNT + 1));
                 count = counting.await.ok().transpose()?;
             }
             let label = match count {
-                Some(0) if name != selected => continue,
-                Some(count) => format!("{name} {}", number(count as i64, Some(MAX_COUNT.into()))),
-                None => name.to_owned(),
+                Some(0) if conditions != selected => continue,
+                Some(count) => format!("{label} {}", number(count as i64, Some(MAX_COUNT.into()))),
+                None => label.to_owned(),
             };
-            tabs.push(Tab::new(&label, "/list", &fields, name == selected));
+            tabs.push(Tab::new(&label, "/list", &fields, conditions == selected));
         }
         Ok(tabs)
     }

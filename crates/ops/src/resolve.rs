@@ -9,6 +9,8 @@ use super::decision::{
 };
 use super::resend::{LIST_UNREAD, ResendCheck};
 use super::{OpsError, applications, lookup};
+use crate::explain::requests::RequestList;
+use crate::outcome::OutcomeSummary;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::request::RequestOutcome;
@@ -135,7 +137,8 @@ pub async fn preview(
 ) -> Result<ResolveOutcome, OpsError> {
     let (planned, phase) = (plan(ledger, names, request, &row).await?, row.phase);
     let result = planned.map(|(change, warnings)| {
-        let summary = format!("would change from {phase} to {}.", change.to());
+        let outcome = describe_outcome(&row, change.to());
+        let summary = format!("would change from {phase} to {}.{outcome}", change.to());
         warnings.iter().fold(summary, |text, one| text + " " + one)
     });
     Ok(ResolveOutcome { row, phase, result })
@@ -210,7 +213,8 @@ async fn change_phase(
         let phase = change.to();
         if write(ledger, names, request, &row, change).await? {
             let by = format::name(&request.by);
-            let summary = format!("changed from {} to {phase} by {by}.", row.phase);
+            let outcome = describe_outcome(&row, phase);
+            let summary = format!("changed from {} to {phase} by {by}.{outcome}", row.phase);
             let mut parts = vec![&*summary];
             parts.extend((phase == Phase::Queued).then_some("The next free worker will send it."));
             parts.extend(warnings);
@@ -240,6 +244,19 @@ async fn change_phase(
     }
     let why = Declined::new("It keeps changing: try again.", &[]);
     Ok(ResolveOutcome::unchanged(row, why))
+}
+
+/// " Outcome: May have been sent.", as `nuncio find` shows a row that has ended in `phase`. Empty if it is resent.
+fn describe_outcome(row: &Row, phase: Phase) -> String {
+    if !phase.is_final() {
+        return String::new();
+    }
+    let ended = Row {
+        phase,
+        ..row.clone()
+    };
+    let outcome = OutcomeSummary::of(&ended, &RequestList::new(&ended, Vec::new()));
+    format!(" Outcome: {}.", outcome.label)
 }
 
 /// Returns `false` if the row has changed since it was read.

@@ -226,7 +226,7 @@ const scenarios = {
     await page.getByRole("heading", { name: "order-3" }).waitFor();
   },
 
-  async "a list begins with its phases and its rows, on a desktop and a phone"() {
+  async "a list begins with its outcomes and its rows, on a desktop and a phone"() {
     const page = await logIn(fixture.ann);
     for (const path of ["/list", "/list?phase=any"]) {
       await page.goto(path);

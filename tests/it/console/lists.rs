@@ -207,12 +207,28 @@ async fn an_outage_is_in_the_stuck_list_the_shares_and_the_chart() {
         assert!(html.contains(expected), "{expected}: {html}");
     }
     // A busy machine may give up counting.
-    wait_until("the phases are counted", async || {
+    wait_until("the outcomes are counted", async || {
         let html = console.get("/list?phase=any&since=1d", &[]).await.text;
-        let tabs = [">queued 120<", ">parked 1<", ">sent 30<"];
-        (tabs.iter().all(|tab| html.contains(tab)) && !html.contains(">failed</a>")).then_some(())
+        let tabs = [
+            ">Not sent yet 120<",
+            ">May have been sent (parked) 1<",
+            ">Sent 30<",
+        ];
+        (tabs.iter().all(|tab| html.contains(tab)) && !html.contains(">Lost")).then_some(())
     })
     .await;
+    for (filter, tab) in [
+        ("phase=any", "All"),
+        ("phase=lost", "Lost"),
+        ("phase=any&delivery=undelivered,bounced", "Not delivered"),
+        ("phase=expired", "expired"),
+    ] {
+        let html = console.get(&format!("/list?{filter}"), &[]).await.text;
+        assert!(
+            html.contains(&format!("aria-current=\"true\">{tab}")),
+            "{filter}: {html}"
+        );
+    }
 
     for path in ["/", "/channels/sms", "/stats"] {
         let html = console.get(path, &[]).await.text;

@@ -281,7 +281,10 @@ fn cancel_finds_the_channel_of_a_key_unless_several_have_it() {
         let (code, text) = cancel(&h, &["only", "--dry-run", "--yes"]).await;
         assert_eq!(
             (code.unwrap(), &*text),
-            (0, "only on sms: would change from queued to cancelled.\n")
+            (
+                0,
+                "only on sms: would change from queued to cancelled. Outcome: Not sent.\n"
+            )
         );
         assert_eq!(cancel(&h, &["only", "--yes"]).await.0.unwrap(), 0);
         assert!(h.row(only).await.phase.is_final());

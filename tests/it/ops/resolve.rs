@@ -31,7 +31,10 @@ fn sent_needs_proof_and_keeps_it_in_the_history() {
         let (code, text) = h.resolve(&line).await;
         assert_eq!(
             (code, &*text),
-            (0, "k on sms: changed from parked to sent by anna.\n")
+            (
+                0,
+                "k on sms: changed from parked to sent by anna. Outcome: Sent.\n"
+            )
         );
         let row = h.row(id).await;
         assert_eq!(

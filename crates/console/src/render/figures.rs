@@ -186,22 +186,33 @@ fn figures(totals: &Totals, filter: Option<ListFilter<'_>>) -> Vec<Figure> {
 
 /// The list of the notifications behind a count. Only failures can be listed by the time at which statistics count them.
 pub fn count_link(count: Count, filter: ListFilter<'_>) -> Option<String> {
-    let (condition, time_field) = match count {
-        Count::Accepted => (ANY_PHASE, "since"),
-        Count::Sent => (("phase", "sent"), "since"),
-        Count::Delivered => (("delivery", "delivered,complained"), "since"),
-        Count::Delayed => (("delivery", "forwarded"), "since"),
-        Count::NotDelivered => (("delivery", "undelivered,bounced"), "ended_since"),
-        Count::Spam => (("delivery", "complained"), "ended_since"),
-        Count::Stopped => (("phase", "stopped"), "ended_since"),
-        Count::Lost => (("phase", "lost"), "ended_since"),
-        Count::Resent => (("phase", "resent"), "since"),
-        Count::SentTwice => (("phase", "sent_twice"), "since"),
-        // The stuck list, which has no phase and no period.
-        Count::WaitingTooLong => return Some(links::list(filter.0)),
-        Count::Waiting | Count::RefusedAtIntake => return None,
-    };
-    Some(list_link(filter, condition, time_field))
+    // The stuck list has no phase and no period.
+    if count == Count::WaitingTooLong {
+        return Some(links::list(filter.0));
+    }
+    let is_failure = matches!(
+        count,
+        Count::NotDelivered | Count::Spam | Count::Stopped | Count::Lost
+    );
+    let time_field = if is_failure { "ended_since" } else { "since" };
+    Some(list_link(filter, count_condition(count)?, time_field))
+}
+
+/// The field of the list's filter that selects the notifications behind a count.
+pub fn count_condition(count: Count) -> Option<(&'static str, &'static str)> {
+    Some(match count {
+        Count::Accepted => ANY_PHASE,
+        Count::Sent => ("phase", "sent"),
+        Count::Delivered => ("delivery", "delivered,complained"),
+        Count::Delayed => ("delivery", "forwarded"),
+        Count::NotDelivered => ("delivery", "undelivered,bounced"),
+        Count::Spam => ("delivery", "complained"),
+        Count::Stopped => ("phase", "stopped"),
+        Count::Lost => ("phase", "lost"),
+        Count::Resent => ("phase", "resent"),
+        Count::SentTwice => ("phase", "sent_twice"),
+        Count::Waiting | Count::WaitingTooLong | Count::RefusedAtIntake => return None,
+    })
 }
 
 fn list_link((rest, since): ListFilter<'_>, condition: (&str, &str), time_field: &str) -> String {

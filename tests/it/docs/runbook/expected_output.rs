@@ -81,7 +81,10 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
             ("explain", "; parked."),
             ("--sent", "changed from parked to sent by ann"),
             ("--resend", "changed from parked to queued by ann"),
-            ("--close", "changed from parked to unconfirmed by ann"),
+            (
+                "--close",
+                "changed from parked to unconfirmed by ann. Outcome: May have been sent.",
+            ),
         ],
     ),
     (
