@@ -1,7 +1,8 @@
-//! Parses durations such as `90s`, `15min` and `1h 30m`.
+//! Parses and formats durations such as `90s`, `15min` and `1h 30m`.
 
 use std::time::Duration;
 
+use chrono::TimeDelta;
 use thiserror::Error;
 
 /// Why a duration is invalid.
@@ -33,6 +34,18 @@ pub fn parse_long(text: &str) -> Result<Duration, DurationError> {
     humantime::parse_duration(text).map_err(|_| DurationError::Syntax)
 }
 
+/// A duration to about two significant digits. Negative ones are shown as zero.
+pub fn span(delta: TimeDelta) -> String {
+    let seconds = delta.num_seconds().max(0);
+    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+    match () {
+        () if seconds < 60 => format!("{seconds} s"),
+        () if minutes < 60 => format!("{minutes} min"),
+        () if hours < 24 => format!("{hours} h {} min", minutes % 60),
+        () => format!("{days} d {} h", hours % 24),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,5 +71,20 @@ mod tests {
             assert_eq!(parse(text), span, "{text:?}");
         }
         assert_eq!(parse_long("6M"), seconds(6 * 2_630_016));
+    }
+
+    #[test]
+    fn spans_are_shown_to_about_two_digits() {
+        let table = [
+            (-5, "0 s"),
+            (59, "59 s"),
+            (60, "1 min"),
+            (3599, "59 min"),
+            (3661, "1 h 1 min"),
+            (90_000, "1 d 1 h"),
+        ];
+        for (seconds, expected) in table {
+            assert_eq!(span(TimeDelta::seconds(seconds)), expected);
+        }
     }
 }

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::rich_text::RichText;
 use crate::terminal::{printable, shell_quote};
+pub use nuncio_domain::duration::span;
 use nuncio_domain::sanitize::{redact, sanitize};
 
 /// Longer texts, such as a provider's error page, are truncated.
@@ -69,18 +70,6 @@ pub fn mask(recipient: &str) -> String {
         if shown { digit } else { '*' }
     });
     sanitize(masked.collect::<String>(), MAX_TEXT_CHARS)
-}
-
-/// A duration to about two significant digits. Negative ones are shown as zero.
-pub fn span(delta: TimeDelta) -> String {
-    let seconds = delta.num_seconds().max(0);
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
-    match () {
-        () if seconds < 60 => format!("{seconds} s"),
-        () if minutes < 60 => format!("{minutes} min"),
-        () if hours < 24 => format!("{hours} h {} min", minutes % 60),
-        () => format!("{days} d {} h", hours % 24),
-    }
 }
 
 /// A time in UTC, with its date unless it is today's.
@@ -162,20 +151,5 @@ mod tests {
         assert_eq!(key("a\r\nX: \u{1b}[2J"), "\"a\\r\\nX: \\u{1b}[2J\"");
         assert_eq!(key("a\u{202e}b"), "\"a\\u{202e}b\"");
         assert_eq!(key(&"x".repeat(1024)), format!("{}…", "x".repeat(80)));
-    }
-
-    #[test]
-    fn spans_are_shown_to_about_two_digits() {
-        let table = [
-            (-5, "0 s"),
-            (59, "59 s"),
-            (60, "1 min"),
-            (3599, "59 min"),
-            (3661, "1 h 1 min"),
-            (90_000, "1 d 1 h"),
-        ];
-        for (seconds, expected) in table {
-            assert_eq!(span(TimeDelta::seconds(seconds)), expected);
-        }
     }
 }

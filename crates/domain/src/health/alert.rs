@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::history::{FindingChange, FindingEvent, FindingKey};
 use super::{FindingCode, Level};
+use crate::duration::span;
 
 /// The code of the alert from a process that cannot write to the ledger. It has no record.
 pub const DATABASE_UNREACHABLE: &str = "database_unreachable";
@@ -47,19 +48,27 @@ impl FindingChange {
     #[must_use]
     pub fn summary(&self) -> String {
         let finding = &self.finding;
-        let mut text = format!("{}: {}", self.label(), finding.key.title_at(finding.level));
-        let scope = finding.key.scope("`");
+        let (label, title) = (self.label(), finding.key.title_at(finding.level));
+        let mut scope = finding.key.scope("`");
         if !scope.is_empty() {
-            text += &format!(" ({scope})");
+            scope = format!(" ({scope})");
         }
+        let mut count = String::new();
         if finding.count > 0 {
-            text += &format!(". Count: {}", finding.count);
-            text.extend((finding.total > finding.count).then(|| format!(" of {}", finding.total)));
+            count = format!(" Count: {}", finding.count);
+            count.extend((finding.total > finding.count).then(|| format!(" of {}", finding.total)));
+            count.push('.');
         }
+        // A title is in the present tense, so by itself it would read like a new problem.
+        if let (FindingEvent::Ended, Some(ended_at)) = (self.event, finding.ended_at) {
+            let span = span(ended_at - finding.began_at);
+            return format!("{label}: \"{title}\"{scope} has ended after {span}.{count}");
+        }
+        let text = format!("{label}: {title}{scope}.{count}");
         let began = finding.began_at.format("%F %R");
         match finding.ended_at.map(|at| at.format("%F %R")) {
-            Some(ended) => format!("{text}. From {began} to {ended} UTC."),
-            None => format!("{text}. Since {began} UTC."),
+            Some(ended) => format!("{text} From {began} to {ended} UTC."),
+            None => format!("{text} Since {began} UTC."),
         }
     }
 

@@ -4,7 +4,7 @@ use chrono::{DateTime, TimeDelta};
 use uuid::Uuid;
 
 use super::Level::{Critical, Warning};
-use super::history::{Evaluation, FindingChange, FindingKey, Observation};
+use super::history::{Evaluation, FindingChange, FindingEvent, FindingKey, Observation};
 
 /// `C` is critical, `W` a warning and `N` no finding. In lower case, the evaluation has not read the finding's source.
 fn evaluation(letter: char) -> Evaluation {
@@ -137,6 +137,17 @@ fn no_name_becomes_a_mention_a_link_or_markup() {
             .contains("`???here???all??a??http???b?co????`"),
         "{}",
         change.summary()
+    );
+}
+
+#[test]
+fn a_resolved_finding_says_that_it_has_ended_and_how_long_it_lasted() {
+    let mut change = play("C0 C30").remove(0);
+    change.event = FindingEvent::Ended;
+    change.finding.ended_at = Some(change.finding.began_at + TimeDelta::minutes(20));
+    assert_eq!(
+        change.summary(),
+        "nuncio RESOLVED: \"Messages are undelivered\" (channel `sms`) has ended after 20 min. Count: 20 of 30."
     );
 }
 

@@ -174,7 +174,9 @@ async fn a_repaired_template_ends_its_incident_and_leaves_a_warning() {
         .await;
     let ended = stable(&shop.posts(2).await[1..]);
     assert!(
-        ended.contains("RESOLVED: Messages were refused at intake") && !ended.contains('\n'),
+        ended.contains("refused at intake")
+            && ended.contains(" has ended after ")
+            && !ended.contains('\n'),
         "{ended}"
     );
     assert_eq!(shop.incidents("incidents").await[0]["level"], "warning");
