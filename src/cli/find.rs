@@ -288,6 +288,7 @@ fn export(path: &Path, report: &RecipientReport) -> io::Result<()> {
             row.reason.clone().unwrap_or_default(),
             row.error_code.clone().unwrap_or_default(),
             Vec::from_iter(one.notable_requests().iter().map(ToString::to_string)).join("\n"),
+            utc(Some(one.time())),
         ]
     };
     let rows: Vec<Vec<String>> = report.notifications.iter().map(columns).collect();
@@ -312,6 +313,7 @@ fn export(path: &Path, report: &RecipientReport) -> io::Result<()> {
         "REASON",
         "ERROR CODE",
         "RESENDS AND FAILURES (UTC)",
+        "TIME (UTC)",
     ];
     let bytes = workbook::render("nuncio", &header, &rows)?;
     // An existing file may be evidence, so it is never replaced. The new one holds personal data.

@@ -26,8 +26,8 @@ use nuncio_output::{csv, format};
 /// Count what was accepted, sent, delivered and lost, by channel, provider, country, domain, prefix or error.
 ///
 /// ACCEPTED counts notifications by when they were received, and the other columns by when they were sent or ended.
-/// P50 and P95 are percentiles of the time from due to sent. Running processes collect the figures, and the output
-/// says how current they are. The largest email domains and number prefixes are named, and the rest is "other".
+/// P50 and P95 are percentiles of the time from stored (or from send_at) to sent, without any wait in RabbitMQ.
+/// Running processes collect the figures, and the output says how current they are. The largest email domains and number prefixes are named, and the rest is "other".
 /// By provider, SENT and the delivery columns count each accepted request of a resent notification.
 /// Exits with 2 if there are none for the period.
 #[derive(Clone, Debug, Args)]
@@ -278,6 +278,9 @@ fn render(report: &StatsReport, by: &[Dimension]) -> String {
     if total.without_receipt > 0 {
         let [without, sent] = [total.without_receipt, total.sent].map(format::number);
         out += &format!("Sent without a receipt: {without} of {sent}.\n");
+    }
+    if total.time_to_send.percentile(0.5).is_some() {
+        out += "P50, P95: from stored (or send_at) to sent, without any wait in RabbitMQ.\n";
     }
     let warnings = coverage.warnings().into_iter();
     out + &warnings.map(|warning| warning + "\n").collect::<String>()

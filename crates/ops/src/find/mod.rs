@@ -122,6 +122,7 @@ impl FoundNotification {
 struct FoundJson<'a> {
     #[serde(flatten)]
     row: RowJson<'a>,
+    time: DateTime<Utc>,
     requested_at: Option<DateTime<Utc>>,
     requests: Vec<RequestJson<'a>>,
     same_text: Option<&'a str>,
@@ -136,6 +137,7 @@ impl Serialize for FoundNotification {
         let history = self.history.iter();
         let mut json = FoundJson {
             row: RowJson::from(&self.row),
+            time: self.time(),
             requested_at: self.requested_at(),
             requests: self.requests.json(),
             same_text: self.same_text.as_deref(),

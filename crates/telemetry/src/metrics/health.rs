@@ -54,7 +54,7 @@ impl HealthMetrics {
         );
         r.register(
             "last_day_time_to_send_seconds",
-            "Time from being due to being sent within the last day, as nuncio stats reports it; the same in every process",
+            "Time from stored (or send_at) to sent within the last day, without any wait in RabbitMQ, as nuncio stats reports it; the same in every process",
             self.time_to_send.clone(),
         );
         r.register(

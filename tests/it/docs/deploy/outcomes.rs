@@ -134,8 +134,8 @@ async fn the_top_row_agrees_with_the_console_and_stats_when_several_processes_re
         assert_eq!((title, tile(title)), (title, expected));
     }
     let groups = stats["groups"].as_array().unwrap();
-    assert_eq!(top_row["Time to send"].len(), 6);
-    for series in &top_row["Time to send"] {
+    assert_eq!(top_row["Stored to sent"].len(), 6);
+    for series in &top_row["Stored to sent"] {
         let labels = &series["metric"];
         let group = groups.iter().find(|it| it["channel"] == labels["channel"]);
         let expected = &group.unwrap()["time_to_send"][labels["percentile"].as_str().unwrap()];

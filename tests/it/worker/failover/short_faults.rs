@@ -194,4 +194,16 @@ async fn a_message_that_was_refused_at_first_is_dated_from_its_acceptance() {
             "{text}"
         );
     }
+    let file = world.file(&config).with_file_name("found.xlsx");
+    let find = ["find", &to, "--json", "--xlsx", file.to_str().unwrap()];
+    let found = crate::harness::wording::stdout_json(&world.nuncio(&config, &find).await);
+    let found = &found["notifications"][0];
+    assert_eq!(
+        [&found["time"], &found["requested_at"]],
+        ["2020-01-01T04:50:22Z", "2020-01-01T04:10:11Z"]
+    );
+    let mut workbook: calamine::Xlsx<_> = calamine::open_workbook(file).unwrap();
+    let sheet = calamine::Reader::worksheet_range(&mut workbook, "nuncio").unwrap();
+    let (_, _, last_cell) = sheet.cells().next_back().unwrap();
+    assert_eq!(last_cell.to_string(), "2020-01-01 04:50:22.000");
 }
