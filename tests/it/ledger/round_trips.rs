@@ -43,16 +43,7 @@ async fn a_heartbeat_takes_one_round_trip_and_also_reads_the_clock() {
 }
 
 #[tokio::test]
-async fn background_tasks_leave_half_of_the_pool_free() {
-    assert_half_stays_free(|ledger| ledger.for_task(&HEALTH)).await;
-}
-
-#[tokio::test]
-async fn api_reads_leave_half_of_the_pool_free() {
-    assert_half_stays_free(Ledger::for_api_reads).await;
-}
-
-async fn assert_half_stays_free(limit: fn(&Ledger) -> Ledger) {
+async fn background_tasks_and_api_reads_together_leave_half_of_the_pool_free() {
     let world = World::new().await;
     let (ledger, pool) = (open(&world, 4), &world.database.pool);
     let mut lock = pool.begin().await.unwrap();
@@ -60,8 +51,15 @@ async fn assert_half_stays_free(limit: fn(&Ledger) -> Ledger) {
         .execute(&mut *lock)
         .await
         .unwrap();
-    let limited = limit(&ledger);
-    let scans = try_join_all((0..8).map(|_| limited.availability_snapshot()));
+    let limited = |ledger: &Ledger| [ledger.for_task(&HEALTH), ledger.for_api_reads()];
+    let handles = limited(&ledger);
+    let scans = try_join_all(
+        handles
+            .iter()
+            .cycle()
+            .take(8)
+            .map(Ledger::availability_snapshot),
+    );
     let sending = async {
         wait_for_blocked(&world, 2).await;
         ledger.now().await.expect("a free connection");
@@ -71,10 +69,9 @@ async fn assert_half_stays_free(limit: fn(&Ledger) -> Ledger) {
         done = scans => panic!("the scans ended: {done:?}"),
         () = sending => {}
     }
-    limit(&open(&world, 1))
-        .now()
-        .await
-        .expect("a pool of one works");
+    for handle in limited(&open(&world, 1)) {
+        handle.now().await.expect("a pool of one works");
+    }
 }
 
 #[tokio::test]

@@ -77,9 +77,9 @@ impl Outages {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PoolShare {
     Whole,
-    /// All background tasks together hold at most half of the connections, or the only one.
+    /// Background tasks and API reads together hold at most half of the connections, or the only one.
     Background,
-    /// The same limit applies, separately, to the reads that applications request.
+    /// The reads that applications request. Their wait for that half can time out.
     ApiReads,
 }
 
@@ -102,8 +102,8 @@ pub struct Pool {
     outages: Arc<Outages>,
     /// A permit for each caller that has a connection or is about to get one.
     callers: Arc<Semaphore>,
-    background_callers: Arc<Semaphore>,
-    api_callers: Arc<Semaphore>,
+    /// A permit for each of those callers that does not have [`PoolShare::Whole`].
+    limited_callers: Arc<Semaphore>,
     /// A permit for each connection that is open or being opened.
     capacity: Arc<Semaphore>,
     /// Held by the caller that gets the next connection.
@@ -148,8 +148,7 @@ impl Pool {
             test,
             outages,
             callers: permits(size),
-            background_callers: permits(size / 2),
-            api_callers: permits(size / 2),
+            limited_callers: permits(size / 2),
             capacity: permits(size),
             first_in_line: tokio::sync::Mutex::default(),
             changed: Notify::new(),
@@ -179,12 +178,12 @@ impl Pool {
         let mut share_permit = None;
         if share == PoolShare::Background {
             // No timeout: each holder has one, and this wait says nothing about the database.
-            share_permit = self.background_callers.clone().acquire_owned().await.ok();
+            share_permit = self.limited_callers.clone().acquire_owned().await.ok();
         }
         let began = Instant::now();
         let acquire = async {
             if share == PoolShare::ApiReads {
-                share_permit = self.api_callers.clone().acquire_owned().await.ok();
+                share_permit = self.limited_callers.clone().acquire_owned().await.ok();
             }
             let permit = self.callers.clone().acquire_owned().await.ok();
             let mut pooled = PooledConnection {
