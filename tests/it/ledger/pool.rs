@@ -4,6 +4,7 @@ use futures_util::future::try_join_all;
 use nuncio::ledger::{Ledger, LedgerSettings};
 
 use super::outages::ledger_via;
+use super::round_trips::wait_for_blocked;
 use crate::harness::{Proxy, Server, World, execute};
 
 #[tokio::test]
@@ -19,6 +20,38 @@ async fn a_connection_attempt_outlives_its_caller() {
     proxy.release();
     ledger.now().await.unwrap();
     assert_eq!(proxy.connections(), 1);
+}
+
+#[tokio::test]
+async fn a_connection_that_was_opening_when_another_was_lost_is_tested_before_use() {
+    let world = World::new().await;
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let ledger = ledger_via(&world, &proxy, 2);
+    let mut lock = world.database.pool.begin().await.unwrap();
+    sqlx::raw_sql("lock table pause")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
+    let loses_connection = async {
+        ledger.availability_snapshot().await.unwrap_err();
+        proxy.release();
+    };
+    let opens_another = async {
+        wait_for_blocked(&world, 1).await;
+        proxy.hold_after_statement("synchronous_commit");
+        ledger.now().await
+    };
+    let ends_both_sessions = async {
+        proxy.wait_for_trap().await;
+        // The newest first, so that it is gone when the other's error releases the trap.
+        let sql = "select pg_terminate_backend(pid, 10000) from pg_stat_activity
+            where datname = current_database() and backend_type = 'client backend' and pid <> pg_backend_pid()
+            order by backend_start desc";
+        sqlx::raw_sql(sql).execute(&mut *lock).await.unwrap();
+    };
+    let ((), result, ()) = tokio::join!(loses_connection, opens_another, ends_both_sessions);
+    result.expect("the dead connection is replaced");
+    assert_eq!(proxy.connections(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,7 @@ use super::{claim, open, terms};
 use crate::harness::{Proxy, World, execute, wait_until};
 
 /// Waits until at least this many sessions wait for a lock, and returns their number.
-async fn wait_for_blocked(world: &World, sessions: i64) -> i64 {
+pub(super) async fn wait_for_blocked(world: &World, sessions: i64) -> i64 {
     let sql = "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
     wait_until("sessions wait for a lock", async || {
         let blocked = sqlx::query_scalar(sql)

@@ -282,12 +282,11 @@ impl Pool {
     }
 
     /// Keeps a clean connection for the next caller.
-    fn keep(self: &Arc<Self>, mut held: OpenConnection) {
+    fn keep(self: &Arc<Self>, held: OpenConnection) {
         let mut unused = self.unused.lock();
         if self.closed.is_cancelled() || held.opened_at.elapsed() > MAX_LIFETIME {
             return self.disconnect(held);
         }
-        held.used_at = Instant::now();
         unused.connections.push_back(held);
         self.changed.notify_one();
         if !std::mem::replace(&mut unused.has_sweeper, true) {
@@ -362,12 +361,14 @@ impl Drop for PooledConnection {
             return;
         };
         if !self.needs_reset {
+            held.used_at = Instant::now();
             return self.pool.keep(held);
         }
         let (pool, permits) = (self.pool.clone(), std::mem::take(&mut self.permits));
         let reset = async move {
             // Unlike a bare `rollback`, this logs a warning only if a transaction was open.
             if held.connection.execute("begin; rollback").await.is_ok() {
+                held.used_at = Instant::now();
                 pool.keep(held);
             }
         };
