@@ -9,6 +9,9 @@ const NEW_KEYS_WAIT: &str = "New configuration keys must wait until every proces
 pub(super) async fn warnings(ledger: &Ledger) -> Vec<String> {
     let mut warnings = Vec::new();
     if matches!(ledger.is_migrated().await, Ok(false)) {
+        if matches!(ledger.has_schema().await, Ok(false)) {
+            return vec![LedgerError::NO_SCHEMA.to_owned()];
+        }
         warnings.push(format!("{}. {NEW_KEYS_WAIT}", LedgerError::NO_SCHEMA));
     }
     // Both queries can fail before a migration. The second finds a release that has the same schema.

@@ -61,10 +61,16 @@ pub async fn run(
     .await;
     progress.finish();
     let report = report?;
-    let mut text = match report.built.is_empty() {
-        true => "The schema is up to date, and no index is missing.\n".to_owned(),
-        false => format!("Built {}.\n", report.built.join(", ")),
+    let mut text = match report.migrations_applied {
+        0 => String::new(),
+        1 => "Applied 1 migration.\n".to_owned(),
+        count => format!("Applied {count} migrations.\n"),
     };
+    if report.built.is_empty() {
+        text += "The schema is up to date, and no index is missing.\n";
+    } else {
+        text += &format!("Built {}.\n", report.built.join(", "));
+    }
     for table in &report.sequences_advanced {
         text += &format!("Advanced the sequence of {table}.\n");
     }

@@ -17,6 +17,7 @@ pub struct MigrateRequest<'a> {
 
 #[derive(Default, Serialize)]
 pub struct MigrateReport {
+    pub migrations_applied: i64,
     pub built: Vec<String>,
     /// The tables whose sequences were behind.
     pub sequences_advanced: Vec<String>,
@@ -32,8 +33,8 @@ pub async fn migrate(
     on_blocked: impl Fn(&str),
     progress: impl Fn(&IndexProgress),
 ) -> Result<MigrateReport, OpsError> {
-    ledger.migrate_after_backup(on_blocked).await?;
     let mut report = MigrateReport {
+        migrations_applied: ledger.migrate_after_backup(on_blocked).await?,
         sequences_advanced: ledger.advance_sequences().await?,
         ..MigrateReport::default()
     };

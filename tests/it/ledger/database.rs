@@ -40,10 +40,24 @@ async fn before_the_first_start_commands_explain_how_to_create_the_schema() {
         insta::assert_snapshot!(ended.stderr.split(" (").next().expect("a message"), @"nuncio: the ledger is not set up for this version of nuncio yet: `nuncio run` or `nuncio migrate` creates or upgrades it");
         }
     }
+    let check = world.nuncio(&config, &["check"]).await.stdout;
+    assert!(
+        check.contains("is not set up") && !check.contains("is upgraded"),
+        "{check}"
+    );
     let ended = world.nuncio(&config, &["migrate"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
+    let all = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations")).unwrap();
+    let all = all.filter(|file| file.as_ref().unwrap().path().extension() == Some("sql".as_ref()));
+    let applied = format!("Applied {} migrations.\n", all.count());
+    assert!(ended.stdout.starts_with(&applied), "{ended:?}");
     let ended = world.nuncio(&config, &["list"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
+
+    // As if an earlier release had set it up.
+    execute(&world, "delete from nuncio_migration").await;
+    let check = world.nuncio(&config, &["check"]).await.stdout;
+    assert!(check.contains("until every process is upgraded"), "{check}");
 }
 
 #[tokio::test]

@@ -48,10 +48,10 @@ const BLOCKED_RETRY: Duration = Duration::from_secs(60);
 
 impl Ledger {
     /// [`Ledger::migrate`], which outlasts a backup: it calls `report`, and tries again once a minute, or as soon as the
-    /// transactions that were in its way have ended.
-    pub async fn migrate_after_backup(&self, report: impl Fn(&str)) -> Result<(), LedgerError> {
+    /// transactions that were in its way have ended. Returns the number of migrations that it applied.
+    pub async fn migrate_after_backup(&self, report: impl Fn(&str)) -> Result<i64, LedgerError> {
         loop {
-            match self.migrate().await {
+            match self.migrate_and_count().await {
                 Err(error @ LedgerError::MigrationBlocked) => {
                     report(&format!(
                         "{error}: trying again once a minute, and when it ends"
@@ -85,6 +85,10 @@ impl Ledger {
     /// Applies pending migrations. Processes may start concurrently: a transaction-level lock admits one at a time,
     /// and a killed one leaves nothing behind. If none are pending, no DDL privileges are needed.
     pub async fn migrate(&self) -> Result<(), LedgerError> {
+        self.migrate_and_count().await.map(drop)
+    }
+
+    async fn migrate_and_count(&self) -> Result<i64, LedgerError> {
         if self.pgbouncer {
             self.connect().await?;
         }
@@ -103,6 +107,14 @@ impl Ledger {
         let mut transaction = connection.begin().await?;
         confine(&mut transaction, SettingScope::Transaction).await?;
         is_up_to_date(&mut transaction).await
+    }
+
+    /// Whether any version of nuncio has set up a ledger here.
+    pub async fn has_schema(&self) -> Result<bool, LedgerError> {
+        let mut connection = self.acquire().await?;
+        let mut transaction = connection.begin().await?;
+        confine(&mut transaction, SettingScope::Transaction).await?;
+        Ok(count_migrations(&mut transaction).await? > 0)
     }
 
     /// Checks that this user has the privileges to start a worker, including any pending migration. Changes nothing.
@@ -133,11 +145,12 @@ pub(crate) async fn lacking_privileges(connection: &mut PgConnection) -> sqlx::R
     .await
 }
 
-async fn apply_pending(connection: &mut PgConnection) -> Result<(), LedgerError> {
+async fn apply_pending(connection: &mut PgConnection) -> Result<i64, LedgerError> {
     let mut transaction = connection.begin().await?;
     confine(&mut transaction, SettingScope::Transaction).await?;
+    let mut applied = 0;
     if !is_up_to_date(&mut transaction).await? {
-        update(&mut transaction).await.map_err(explain_failure)?;
+        applied = update(&mut transaction).await.map_err(explain_failure)?;
     }
     repair_timeline(&mut transaction).await?;
     build_if_small(&mut transaction).await?;
@@ -145,7 +158,22 @@ async fn apply_pending(connection: &mut PgConnection) -> Result<(), LedgerError>
     use_row_rules(&mut transaction).await?;
     use_lz4(&mut transaction).await?;
     transaction.commit().await?;
-    Ok(())
+    Ok(applied)
+}
+
+/// The migrations that the ledger has. sqlx creates each of the two tables when it first needs it.
+async fn count_migrations(connection: &mut PgConnection) -> sqlx::Result<i64> {
+    let mut count = 0;
+    for table in ["_sqlx_migrations", LATER] {
+        let exists = sqlx::query_scalar("select to_regclass($1) is not null").bind(table);
+        if exists.fetch_one(&mut *connection).await? {
+            let rows = sqlx::query_scalar::<_, i64>(sqlx::AssertSqlSafe(format!(
+                "select count(*) from {table}"
+            )));
+            count += rows.fetch_one(&mut *connection).await?;
+        }
+    }
+    Ok(count)
 }
 
 fn needs_owner(error: LedgerError) -> LedgerError {
@@ -214,7 +242,8 @@ async fn repair_timeline(transaction: &mut PgConnection) -> Result<(), LedgerErr
     Ok(())
 }
 
-async fn update(transaction: &mut PgConnection) -> Result<(), LedgerError> {
+/// Returns the number of migrations that it applied: none if another process got the lock first.
+async fn update(transaction: &mut PgConnection) -> Result<i64, LedgerError> {
     sqlx::query!(
         "select pg_advisory_xact_lock($1)::text",
         advisory_locks::MIGRATION
@@ -222,6 +251,7 @@ async fn update(transaction: &mut PgConnection) -> Result<(), LedgerError> {
     .fetch_one(&mut *transaction)
     .await?;
     let is_empty = is_empty_database(transaction).await?;
+    let before = count_migrations(transaction).await?;
     if is_empty {
         sqlx::raw_sql(WITHOUT_KEYS)
             .execute(&mut *transaction)
@@ -254,7 +284,7 @@ async fn update(transaction: &mut PgConnection) -> Result<(), LedgerError> {
             .execute(&mut *transaction)
             .await?;
     }
-    Ok(())
+    Ok(count_migrations(transaction).await? - before)
 }
 
 /// Aurora refuses `pg_current_wal_lsn()` with SQLSTATE 55000, which the released migration does not catch. This adds
