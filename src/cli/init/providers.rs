@@ -123,6 +123,16 @@ reference = "$.reference"
 id = "$.id"
 settle = "5m"
 retention = "30d"
+
+[providers.sandbox.listing]
+url = "http://127.0.0.1:8025/messages?after={{ after }}&before={{ before }}&limit={{ page_size }}{% if cursor %}&cursor={{ cursor }}{% endif %}"
+page_size = 1000
+next = "$.next"
+records = "$.records"
+reference = "$.reference"
+id = "$.id"
+at = "$.at"
+to = "$.to"
 "#;
 
 /// A channel and a provider for the tutorial's crash.

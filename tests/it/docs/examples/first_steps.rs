@@ -193,6 +193,32 @@ async fn the_generated_config_forwards_headers_and_allows_attachments_only_for_e
 }
 
 #[tokio::test]
+async fn the_generated_config_can_list_the_log_of_the_sandbox() {
+    let world = World::new().await;
+    let init = "nuncio init --no-broker --provider sandbox --print";
+    let generated = shell(&directory(&world), init, &[]).await.stdout;
+    let config = isolate(&world, &String::from_utf8_lossy(&generated));
+    let worker = world.start(&config).await;
+    let publish = "publish --channel sms-codes --key k --to +442079460018 --text a";
+    world
+        .nuncio(&config, &Vec::from_iter(publish.split(' ')))
+        .await;
+    world.wait_until_terminal(1).await;
+    worker.stop().await;
+    let reconcile = [
+        "reconcile",
+        "--full",
+        "--since",
+        "1h",
+        "--provider",
+        "sandbox",
+    ];
+    let ended = world.nuncio(&config, &reconcile).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert_ne!(world.sandbox.summary().await["listings"], 0, "{ended:?}");
+}
+
+#[tokio::test]
 async fn the_generated_config_runs_without_a_suppression_key_until_one_was_used() {
     const WARNING: &str = "NUNCIO_SUPPRESSION_KEY is not set";
     let world = World::new().await;
