@@ -20,6 +20,7 @@ use nuncio_domain::send::settle::{Attempt, MAX_KEY_ROTATIONS};
 use nuncio_ledger::claim::batch::OwnClaim;
 use nuncio_ledger::transition::Move;
 use nuncio_ledger::transition::unclassified::NewUnclassified;
+use nuncio_provider::facts::VendorFacts;
 use nuncio_telemetry::metrics::result;
 
 /// [Concludes](conclude) a claim, and hands it to the settler.
@@ -162,13 +163,8 @@ fn decide(
         fastrand::f64(),
     );
     let facts = lane.channel.providers[index].facts;
-    // An account with optional deduplication may accept a repeat of a rejected request, and drop it afterwards.
-    let spends_key =
-        |cause| facts.stores_responses || facts.dedupe_key.is_some() && cause != NotSent::Throttled;
     decided.new_key |= decided.to == Phase::Queued
-        && !claim.in_doubt
-        && claim.attempt <= MAX_KEY_ROTATIONS
-        && matches!(outcome, Outcome::NotSent { cause, .. } if cause.reached_provider() && spends_key(*cause));
+        && matches!(outcome, Outcome::NotSent { cause, .. } if spends_key(facts, claim, *cause));
     // These causes use no attempt, and make no request or one that the breaker paces. A code must be due soon after they end.
     if lane.channel.latest_only
         && decided.to == Phase::Queued
@@ -187,6 +183,17 @@ fn decide(
         decided.wait = decided.wait.min(Some(EARLY_PROBE_INTERVAL));
     }
     decided
+}
+
+/// Whether the retry of a rejected request needs a new send key. An account with optional deduplication may accept a
+/// repeat under the old key, and drop it afterwards.
+fn spends_key(facts: &VendorFacts, claim: &OwnClaim, cause: NotSent) -> bool {
+    let is_remembered =
+        facts.stores_responses || facts.dedupe_key.is_some() && cause != NotSent::Throttled;
+    is_remembered
+        && cause.reached_provider()
+        && !claim.in_doubt
+        && claim.attempt <= MAX_KEY_ROTATIONS
 }
 
 /// Converts the decision to a ledger move, with a history entry unless the attempt succeeded without doubt.
@@ -253,4 +260,47 @@ fn as_move(
             }
         },
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use nuncio_provider::SERVICES;
+
+    #[test]
+    fn a_rejection_spends_a_key_that_the_provider_remembers_unless_the_key_is_in_doubt() {
+        for (kind, cause, in_doubt, attempt, expected) in [
+            ("infobip", NotSent::Account, false, 1, true),
+            ("infobip", NotSent::Account, true, 2, false),
+            (
+                "infobip",
+                NotSent::Account,
+                false,
+                MAX_KEY_ROTATIONS + 1,
+                false,
+            ),
+            ("infobip", NotSent::Throttled, false, 1, false),
+            ("infobip", NotSent::Unreachable, false, 1, false),
+            ("bird", NotSent::Throttled, false, 1, true),
+            ("twilio", NotSent::Account, false, 1, false),
+        ] {
+            let (_, service) = SERVICES
+                .iter()
+                .find(|(name, _)| *name == kind)
+                .expect("a service");
+            let mut claims = OwnClaim::first_claims(Uuid::nil(), [Uuid::nil()].into_iter());
+            let claim = OwnClaim {
+                in_doubt,
+                attempt,
+                ..claims.next().expect("a claim")
+            };
+            assert_eq!(
+                spends_key(&service.facts, &claim, cause),
+                expected,
+                "{kind}, {cause:?}, attempt {attempt}"
+            );
+        }
+    }
 }

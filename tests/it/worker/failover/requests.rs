@@ -183,6 +183,35 @@ async fn a_response_after_its_lease_is_recorded_on_the_request_with_its_send_key
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_record_found_by_recipient_nor_a_losing_response_credits_an_earlier_key() {
+    let id = World::reference("sms", "k");
+    let response = |attempt, generation| {
+        let mut claim = first(Uuid::nil(), id);
+        (claim.attempt, claim.send_key) = (attempt, of_generation(id, generation));
+        Move::accepted(claim, Some(format!("id-{generation}"))).unwrap()
+    };
+    for is_by_recipient in [true, false] {
+        let (world, _) = in_doubt_under_two_keys([Fault::Fail500, Fault::CutAfterAccept]).await;
+        let attempt = world.row("sms", "k").await.attempt as u32;
+        let moves = if is_by_recipient {
+            let sent = Move::new(id, attempt, Sending, Sent).unwrap();
+            let sent = sent.proof(Source::Inferred, Some("id-2".into()));
+            vec![sent.under_key(Some(of_generation(id, 1)))]
+        } else {
+            vec![response(attempt, 2), response(1, 1)]
+        };
+        assert_eq!(ledger(&world).apply(&moves).await.unwrap().len(), 1);
+        let made = requests(&world, "k").await;
+        let outcomes = Vec::from_iter(made.iter().map(|it| it.outcome));
+        assert_eq!(
+            outcomes,
+            [Unknown, Accepted],
+            "by recipient: {is_by_recipient}"
+        );
+    }
+}
+
 #[test]
 fn a_proof_under_a_foreign_key_still_names_its_notification() {
     let id = World::reference("sms", "k");

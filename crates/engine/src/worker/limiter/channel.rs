@@ -191,6 +191,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use nuncio_domain::message::notification::Content;
     use nuncio_domain::send::outcome::NotSent;
 
     const PROVIDERS: &str = r#"
@@ -226,6 +227,48 @@ providers.vonage = { kind = "vonage-sms", api_key = "key", api_secret = "secret"
             let is_own = has_campaign_sender(&config, channel, &channel.providers[0]);
             assert_eq!(is_own, expected, "{purpose} beside {other:?}");
         }
+    }
+
+    /// The test never yields, so the limiter's task neither takes the sample nor connects to the ledger.
+    #[tokio::test]
+    async fn the_burst_before_the_first_rejection_is_not_part_of_the_sample() {
+        let config = config(&[("marketing", "vonage", "Shop")]);
+        let (channel, metrics) = (&config.channels[0], Metrics::new().into());
+        let ledger = Ledger::open("postgres://db/nuncio").expect("a URL");
+        let limiter = ChannelLimiter::new(&config, channel, &ledger, &metrics).expect("a campaign");
+        let notification = Notification {
+            id: uuid::Uuid::nil(),
+            channel: channel.name.clone(),
+            key: "k".into(),
+            to: "+442079460018".into(),
+            content: Content::default(),
+            send_at: None,
+            expires_at: None,
+            occurred_at: None,
+            stream: None,
+            seq: None,
+        };
+        let accepted = Outcome::Accepted {
+            provider_id: None,
+            already: false,
+        };
+        let throttled = Outcome::NotSent {
+            cause: NotSent::Throttled,
+            retry_after: None,
+            text: "HTTP 200: 1 Throttled".into(),
+        };
+        let provider = &channel.providers[0];
+        let sample_after = |outcomes: &[&Outcome]| {
+            for outcome in outcomes {
+                let _ = limiter
+                    .unlimited(provider)
+                    .finish(provider, &notification, outcome);
+            }
+            let sample = limiter.limiter.state.lock().channel.sample;
+            (sample.served, sample.throttled)
+        };
+        assert_eq!(sample_after(&[&accepted; 30]), (0, 0));
+        assert_eq!(sample_after(&[&throttled, &accepted, &throttled]), (1, 2));
     }
 
     #[test]
