@@ -660,6 +660,13 @@ groups:
           summary: "The API is open through a proxy{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
           runbook_url: runbook.md#task-the-api-is-open-through-a-proxy
 
+      - alert: NuncioLoginFailing
+        expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="login_failing"}) > 0
+        labels: { severity: ticket, code: login_failing }
+        annotations:
+          summary: "A new database login keeps failing{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-rotate-a-key
+
       - alert: NuncioPruneOverdue
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="prune_overdue"}) > 0
         labels: { severity: ticket, code: prune_overdue }

@@ -70,10 +70,13 @@ impl RunningProcess {
             version: env!("NUNCIO_VERSION"),
             roles: roles.join(","),
             tasks: self.leases.borrow().keys().cloned().collect(),
+            failing_logins: Vec::new(),
         };
         let state = (self.clone(), info, Instant::now());
         self.spawn_periodic(state, |(this, info, began)| {
             Box::pin(async move {
+                let failing = this.config.url_files().filter(|it| it.has_failing_login());
+                info.failing_logins = failing.map(|it| it.section.clone()).collect();
                 // Readiness already reports an unreachable ledger.
                 let held = this.ledger.record_process_heartbeat(info, began.elapsed());
                 let held = held.await.unwrap_or_default();

@@ -31,10 +31,12 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
     if !ledger.has_timelines().await.map_err(|e| e.to_string())? {
         report.warnings.push(NO_TIMELINES.into());
     }
-    if config.database.url_file.is_some() {
+    let is_from_file = config.database.url_file.is_some();
+    if is_from_file {
         report.warnings.extend(unfinished_rotation(&ledger).await);
     }
-    ledger.check_privileges().await.map_err(|e| e.to_string())?;
+    let login = ledger.test_login().await.map_err(|e| e.to_string())?;
+    report.warnings.extend(login.warnings(is_from_file));
     report.warnings.extend(upgrade::warnings(&ledger).await);
     test_setup(config, &ledger, report)
         .await

@@ -395,13 +395,14 @@ tests:
           - { labels: '{alertname="NuncioReceiptsRejected",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioUnsent",severity="ticket"}', value: 2 }
 
-  - name: messages are refused at intake or held in quarantine, the API is exposed, and prune does not run
+  - name: messages are refused at intake or held in quarantine, the API is exposed, a login fails, and prune does not run
     interval: 1m
     input_series:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="intake_refused",level="warning",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="prune_overdue",level="warning"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="api_exposed",level="warning"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="login_failing",level="warning"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="quarantined",level="warning"}', values: "1x20" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
@@ -409,6 +410,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="NuncioIntakeRefused",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioApiExposed",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioLoginFailing",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioPruneOverdue",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioQuarantined",severity="ticket"}', value: 1 }
 

@@ -10,6 +10,7 @@ use url::Url;
 
 use super::url::{parse_url, split_hosts};
 use nuncio_runtime::lock::Mutex;
+use nuncio_runtime::periodic::interval;
 use nuncio_toml::secret_reload::Reloadable;
 use nuncio_toml::{Section, secret_file};
 
@@ -22,15 +23,21 @@ const MAX_LOGINS: usize = 3;
 /// Every connection meets the same refusal, so it is logged once in this time.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The pause after a failed test of a new login. Each test costs Postgres a process.
+const TEST_PAUSE: Duration = Duration::from_secs(5);
+
+/// After this many failed tests, a new login is reported. A single failure may be a restart of the server.
+const REPORTED_FAILURES: u32 = 2;
+
 /// The file that holds a server's URL.
 pub struct UrlFile {
-    /// Names it in the log.
-    section: String,
+    /// Names it in the log and in findings.
+    pub section: String,
     pub path: String,
     /// The URL at startup.
     url: SecretString,
     changes: Reloadable<()>,
-    /// Oldest first, and never empty.
+    /// Oldest first, and never empty. The first is the accepted one: that of the startup, until a later one has worked.
     logins: Mutex<Vec<Arc<Login>>>,
     warned_at: Mutex<Option<Instant>>,
     /// For the ledger: the first user who connected, and the schema that they resolved.
@@ -43,6 +50,14 @@ pub struct Login {
     pub url: SecretString,
     /// Empty if the URL names none.
     pub user: String,
+    tests: Mutex<LoginTests>,
+}
+
+#[derive(Default)]
+struct LoginTests {
+    /// `None` before the first test.
+    next_at: Option<Instant>,
+    failures: u32,
 }
 
 impl UrlFile {
@@ -69,14 +84,11 @@ impl UrlFile {
         attempt: impl Fn(Arc<Login>) -> F,
         is_refusal: fn(&E) -> bool,
     ) -> Result<T, E> {
-        let file = self.clone();
-        let reload = tokio::task::spawn_blocking(move || file.reload());
-        let _ = tokio::time::timeout(READ_TIMEOUT, reload).await;
-        let mut earlier = self.logins.lock().clone();
+        let mut earlier = self.reload_logins().await;
         let newest = earlier.remove(earlier.len() - 1);
         let error = match attempt(newest.clone()).await {
             Ok(connection) => {
-                self.forget_logins_before(&newest);
+                self.accept(&newest);
                 return Ok(connection);
             }
             Err(error) => error,
@@ -84,7 +96,7 @@ impl UrlFile {
         if is_refusal(&error) {
             while let Some(login) = earlier.pop() {
                 if let Ok(connection) = attempt(login.clone()).await {
-                    self.forget_logins_before(&login);
+                    self.accept(&login);
                     self.warn_of_refusal(&error);
                     return Ok(connection);
                 }
@@ -93,9 +105,48 @@ impl UrlFile {
         Err(error)
     }
 
-    /// Whether the file names another user by now.
-    pub fn has_replaced(&self, user: &str) -> bool {
-        self.logins.lock().last().is_some_and(|it| it.user != user)
+    /// Reads the file again. Returns the accepted login, followed by any newer ones.
+    pub async fn reload_logins(self: &Arc<Self>) -> Vec<Arc<Login>> {
+        let file = self.clone();
+        let reload = tokio::task::spawn_blocking(move || file.reload());
+        let _ = tokio::time::timeout(READ_TIMEOUT, reload).await;
+        self.logins.lock().clone()
+    }
+
+    /// Whether the accepted login has this user.
+    pub fn is_accepted_user(&self, user: &str) -> bool {
+        self.logins.lock()[0].user == user
+    }
+
+    /// The file's login, if it is not accepted yet and its next test is due. No other test starts within `timeout`.
+    pub fn begin_test(&self, timeout: Duration) -> Option<Arc<Login>> {
+        let login = self.pending_login()?;
+        let (mut tests, now) = (login.tests.lock(), Instant::now());
+        if tests.next_at.is_some_and(|at| now < at) {
+            return None;
+        }
+        tests.next_at = Some(now + timeout + TEST_PAUSE);
+        Some(login.clone())
+    }
+
+    pub fn record_failed_test(&self, login: &Login, error: &dyn fmt::Display) {
+        let mut tests = login.tests.lock();
+        tests.next_at = Some(Instant::now() + interval(TEST_PAUSE));
+        tests.failures = tests.failures.saturating_add(1);
+        if tests.failures >= REPORTED_FAILURES {
+            self.warn_of_refusal(error);
+        }
+    }
+
+    /// Whether the file's login keeps failing its test.
+    pub fn has_failing_login(&self) -> bool {
+        let login = self.pending_login();
+        login.is_some_and(|it| it.tests.lock().failures >= REPORTED_FAILURES)
+    }
+
+    /// The file's login, unless it is the accepted one.
+    fn pending_login(&self) -> Option<Arc<Login>> {
+        self.logins.lock()[1..].last().cloned()
     }
 
     /// Reads the file again.
@@ -106,8 +157,13 @@ impl UrlFile {
                 .map_err(|problem| format!("the URL in {path} {problem}"))?;
             let mut logins = self.logins.lock();
             // Concurrent connections may notice the same change.
-            logins.pop_if(|last| last.url.expose_secret() == login.url.expose_secret());
-            logins.push(Arc::new(login));
+            if logins
+                .last()
+                .is_none_or(|last| last.url.expose_secret() != login.url.expose_secret())
+            {
+                logins.push(Arc::new(login));
+                *self.warned_at.lock() = None;
+            }
             if logins.len() > MAX_LOGINS {
                 logins.remove(1);
             }
@@ -115,7 +171,8 @@ impl UrlFile {
         });
     }
 
-    fn forget_logins_before(&self, accepted: &Arc<Login>) {
+    /// Forgets the logins before one that has worked.
+    pub fn accept(&self, accepted: &Arc<Login>) {
         let mut logins = self.logins.lock();
         let index = logins.iter().position(|it| Arc::ptr_eq(it, accepted));
         logins.drain(..index.unwrap_or(0));
@@ -177,7 +234,8 @@ fn split_login(text: &str) -> Option<(Vec<Url>, Login)> {
         servers.push(url);
     }
     let url = urls.into_iter().next()?.into();
-    Some((servers, Login { url, user }))
+    let tests = Mutex::default();
+    Some((servers, Login { url, user, tests }))
 }
 
 #[cfg(test)]

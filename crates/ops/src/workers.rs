@@ -155,6 +155,7 @@ mod tests {
             lost_claims: 2,
             schema_version: None,
             forwarded_at: None,
+            failing_logins: Vec::new(),
             now,
         }
     }

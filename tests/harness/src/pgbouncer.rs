@@ -3,6 +3,7 @@
 use std::fs::Permissions;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Stdio;
 
 use sqlx::{Connection as _, PgConnection};
@@ -13,7 +14,7 @@ use super::wait::wait_until;
 use super::world::World;
 
 /// The pool is smaller than the number of clients, so they share server sessions.
-const SETTINGS: &str = "auth_type = any\npool_mode = transaction\ndefault_pool_size = 3\n";
+const SETTINGS: &str = "pool_mode = transaction\ndefault_pool_size = 3\n";
 
 /// Killed when dropped.
 pub struct PgBouncer {
@@ -24,6 +25,31 @@ pub struct PgBouncer {
 impl PgBouncer {
     /// Starts PgBouncer with extra settings, and waits until it responds.
     pub async fn serve(world: &World, more: &str) -> Self {
+        let server = &world.database.url;
+        // PgBouncer rejects an empty password.
+        let password = server
+            .password()
+            .map(|password| format!("password={password}"));
+        let login = format!(
+            "user={} {}",
+            server.username(),
+            password.unwrap_or_default()
+        );
+        Self::start(world, &login, &format!("auth_type = any\n{more}")).await
+    }
+
+    /// Like [`Self::serve`], but admits these users and the world's, and logs in at Postgres under each client's name.
+    pub async fn serve_users(world: &World, users: &[&str], more: &str) -> Self {
+        let file = world.outputs.folder().join("pgbouncer-users.txt");
+        let users = users.iter().copied().chain([world.database.url.username()]);
+        let lines = Vec::from_iter(users.map(|user| format!("\"{user}\" \"\"\n")));
+        write_readable(&file, &lines.concat());
+        let more = format!("auth_type = trust\nauth_file = {}\n{more}", file.display());
+        Self::start(world, "", &more).await
+    }
+
+    /// `login`: the part of the connection string that replaces the client's login.
+    async fn start(world: &World, login: &str, more: &str) -> Self {
         let script = super::tools::script("pgbouncer");
         let found = Command::new(script).stderr(Stdio::inherit()).output();
         let found = found.await.expect("the script can be run");
@@ -34,23 +60,15 @@ impl PgBouncer {
         let address = free.local_addr().expect("the socket is bound");
         drop(free);
         let server = &world.database.url;
-        // PgBouncer rejects an empty password.
-        let password = server
-            .password()
-            .map(|password| format!("password={password}"));
         let file = world.outputs.folder().join("pgbouncer.ini");
         let settings = format!(
-            "[databases]\n* = host={} port={} user={} {}\n\
+            "[databases]\n* = host={} port={} {login}\n\
              [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\n{SETTINGS}{more}",
             server.host_str().expect("the URL has a host"),
             server.port().unwrap_or(5432),
-            server.username(),
-            password.unwrap_or_default(),
             address.port(),
         );
-        std::fs::write(&file, settings).expect("a file can be made in the test's folder");
-        std::fs::set_permissions(&file, Permissions::from_mode(0o644))
-            .expect("the permissions can be set");
+        write_readable(&file, &settings);
 
         let mut command = Command::new(program.trim());
         if rustix::process::geteuid().is_root() {
@@ -91,4 +109,11 @@ impl PgBouncer {
         }
         config
     }
+}
+
+/// PgBouncer may run as another user.
+fn write_readable(file: &Path, text: &str) {
+    std::fs::write(file, text).expect("a file can be made in the test's folder");
+    std::fs::set_permissions(file, Permissions::from_mode(0o644))
+        .expect("the permissions can be set");
 }

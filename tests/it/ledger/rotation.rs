@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use nuncio::domain::phase::Phase;
 
 use super::privileges::sms;
-use crate::harness::{Config, HttpClient, Server, Worker, World, execute, wait_until};
+use super::run_command;
+use crate::harness::{Config, HttpClient, PgBouncer, Server, Worker, World, execute, wait_until};
 
 const ROLES: &str = "
     create role app superuser login password 'MARK1';
@@ -23,35 +24,51 @@ struct Rotation {
     world: World,
     config: Config,
     file: PathBuf,
+    /// With the user `postgres`.
+    url: String,
 }
 
 impl Rotation {
     async fn start(world: World) -> (Self, Worker) {
+        let this = Self::new(world, None).await;
+        let worker = this.start_as("app:MARK1").await;
+        (this, worker)
+    }
+
+    async fn new(world: World, pgbouncer: Option<&PgBouncer>) -> Self {
         let mut config = sms(&world);
         let file = world.file(&config).with_file_name("database-url");
         let reference = format!("file:{}", file.display());
         config.end =
             format!("[outbox.shop]\nurl = \"{reference}\"\n[console]\nlisten = \"127.0.0.1:0\"\n");
-        let url = world.database.url.as_str();
-        config.whole = Some(config.toml().replace(url, &reference));
-        let this = Self {
+        if let Some(pgbouncer) = pgbouncer {
+            config = pgbouncer.before(&config, true);
+        }
+        let url = config.database_url().to_string();
+        config.whole = Some(config.toml().replace(&url, &reference));
+        execute(&world, ROLES).await;
+        Self {
             world,
             config,
             file,
-        };
-        execute(&this.world, ROLES).await;
-        this.write("app:MARK1", "");
-        let install = ["outbox", "install", "--apply", "shop"];
-        let installed = this.world.nuncio(&this.config, &install).await;
-        assert_eq!(installed.code, Some(0), "{installed:?}");
+            url,
+        }
+    }
+
+    async fn start_as(&self, login: &str) -> Worker {
+        self.write(login, "");
+        self.run("outbox install --apply shop").await;
         let roles = "worker,outbox,console";
-        let worker = this.world.start_with_roles(&this.config, roles).await;
-        (this, worker)
+        self.world.start_with_roles(&self.config, roles).await
+    }
+
+    /// Runs a command that must succeed.
+    async fn run(&self, command: &str) -> String {
+        run_command(&self.world, &self.config, command, 0).await
     }
 
     fn write(&self, login: &str, query: &str) {
-        let url = self.world.database.url.as_str();
-        let url = url.replace("postgres@", &format!("{login}@")) + query;
+        let url = self.url.replace("postgres@", &format!("{login}@")) + query;
         std::fs::write(self.file.with_extension("new"), url).unwrap();
         std::fs::rename(self.file.with_extension("new"), &self.file).unwrap();
     }
@@ -109,12 +126,15 @@ async fn a_rotated_password_needs_no_restart_and_an_unusable_file_keeps_the_last
         .wait_for_log("resolves the schema elsewhere, but the ledger is in public")
         .await;
     rotation.send("other-schema").await;
-    // The worker has no session while it replaces its connections.
-    let check = wait_until("check names the old user", async || {
-        let check = rotation.world.nuncio(&rotation.config, &["check"]).await;
-        Some(check.stdout).filter(|it| it.contains("still connected to the database as app"))
-    })
-    .await;
+    let check = rotation
+        .world
+        .nuncio(&rotation.config, &["check"])
+        .await
+        .stdout;
+    assert!(
+        check.contains("still connected to the database as app"),
+        "{check}"
+    );
     assert!(check.contains("whether running processes use"), "{check}");
 
     rotation.write("app:WRONG-MARK", "");
@@ -175,4 +195,29 @@ async fn the_user_can_change_before_and_after_a_failover() {
         !log.contains("MARK") && !log.contains("login is refused"),
         "{log}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_prints_the_statements_that_repair_a_session_behind_pgbouncer() {
+    let (mut world, server) = tokio::join!(World::new(), Server::primary());
+    let _route = server.host(&mut world).await;
+    let through_new_pgbouncer = async || {
+        let pgbouncer = PgBouncer::serve(&world, "max_prepared_statements = 50\n").await;
+        run_command(&world, &pgbouncer.before(&sms(&world), true), "check", 0).await
+    };
+    execute(&world, "alter role postgres set jit = off").await;
+    let report = through_new_pgbouncer().await;
+    let statements = report
+        .split('`')
+        .find(|it| it.starts_with("alter role"))
+        .expect(&report);
+    assert!(
+        statements.contains("enable_seqscan") && !statements.contains("jit"),
+        "{report}"
+    );
+    let direct = run_command(&world, &sms(&world), "check", 0).await;
+    execute(&world, statements).await;
+    for report in [direct, through_new_pgbouncer().await] {
+        assert!(!report.contains("alter role"), "{report}");
+    }
 }

@@ -11,6 +11,7 @@ use crate::harness::{Channel, Proxy, Supports, World, execute, wait_until};
 
 async fn leases(process: &Ledger, tasks: &str) -> String {
     let info = ProcessInfo {
+        failing_logins: Vec::new(),
         host: "host".into(),
         pid: 1,
         version: "1",

@@ -188,6 +188,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         | FindingCode::NoWorker
         | FindingCode::CrashLoop
         | FindingCode::ApiExposed
+        | FindingCode::LoginFailing
         | FindingCode::ForeignConsumers
         | FindingCode::OutboxUnreadable
         | FindingCode::OutboxDelayed => ("View workers", "/workers".into()),

@@ -335,6 +335,11 @@ catalogue! {
         define(Warning, "The API is open through a proxy", "runbook.md#task-the-api-is-open-through-a-proxy")
         .alert("NuncioApiExposed", 0)
         .remedy("Give each application a token, or set `intake.local_only = true`, and restart the intake processes."),
+    /// A URL's file has a new Postgres login that keeps failing its test.
+    LoginFailing = "login_failing" =>
+        define(Warning, "A new database login keeps failing", "runbook.md#task-rotate-a-key")
+        .alert("NuncioLoginFailing", 0)
+        .remedy("Correct the new database user, or the login in the URL's file, before the previous user is deleted."),
     /// A destination does not accept events.
     EventsLate = "events_late" => define(Warning, "Events are late", "runbook.md#task-events-are-delayed")
         .remedy("Repair the webhook or exchange that does not accept events."),

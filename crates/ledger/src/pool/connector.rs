@@ -1,4 +1,7 @@
 //! Opens the pool's connections, and remembers why that failed.
+//!
+//! A new login from a URL's file is tested in the background, and connections use the previous one until it has passed.
+//! No caller should wait for that test: PgBouncer admits a user that Postgres refuses, and then leaves it waiting.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -7,14 +10,13 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use secrecy::SecretString;
 use sqlx::postgres::PgConnectOptions;
-use sqlx::{Connection as _, PgConnection};
+use sqlx::{Connection as _, Executor as _, PgConnection};
 use tokio::time::timeout;
 
 use crate::LedgerSettings;
 use crate::error::has_sqlstate;
 use crate::restore::switchover::mark_session;
-use crate::schema::lacking_privileges;
-use crate::schema::search_path::effective_schema;
+use crate::schema::login::LoginReport;
 use crate::schema::session::{self, CommitLevel};
 use nuncio_config::{Login, UrlFile};
 
@@ -37,8 +39,8 @@ pub struct Connector {
     pub(super) options: PgConnectOptions,
     build_options: OptionsBuilder,
     url_file: Option<Arc<UrlFile>>,
-    /// Statements do not name their schema, so another user's search path could lead to another ledger.
-    uses_search_path: bool,
+    /// Otherwise a new login only has to reach the server.
+    is_for_ledger: bool,
     commit_level: Option<CommitLevel>,
     marks_sessions: bool,
 }
@@ -54,7 +56,7 @@ impl Connector {
             options: build_options(url)?,
             build_options: Box::new(build_options),
             url_file,
-            uses_search_path: false,
+            is_for_ledger: false,
             commit_level: None,
             marks_sessions: false,
         })
@@ -68,7 +70,7 @@ impl Connector {
             session::options(url, pgbouncer)
         })?;
         Ok(Self {
-            uses_search_path: true,
+            is_for_ledger: true,
             // Behind PgBouncer, this would reach one server session, and hide the level of the others.
             commit_level: (!pgbouncer).then_some(commit_level),
             marks_sessions: settings.marks_sessions,
@@ -77,7 +79,7 @@ impl Connector {
     }
 
     /// Opens and sets up a session. Also returns its user, if the URL is in a file.
-    pub(super) async fn connect(&self) -> sqlx::Result<(PgConnection, Option<String>)> {
+    pub(super) async fn connect(self: &Arc<Self>) -> sqlx::Result<(PgConnection, Option<String>)> {
         let connect = async {
             let (mut connection, user) = self.log_in(|options| options).await?;
             if let Some(level) = self.commit_level {
@@ -88,75 +90,109 @@ impl Connector {
             }
             Ok((connection, user))
         };
-        timeout(CONNECT_TIMEOUT, connect).await.unwrap_or_else(|_| {
-            Err(io::Error::new(ErrorKind::TimedOut, "the server did not respond").into())
-        })
+        with_connect_timeout(connect).await
     }
 
     /// Like [`Self::connect`], without the setup and the timeout.
     pub(super) async fn log_in(
-        &self,
+        self: &Arc<Self>,
         adjust: AdjustOptions,
     ) -> sqlx::Result<(PgConnection, Option<String>)> {
         let Some(file) = &self.url_file else {
             let options = adjust(self.options.clone());
             return Ok((PgConnection::connect_with(&options).await?, None));
         };
-        let attempt = |login: Arc<Login>| self.log_in_as(login, file, adjust).boxed();
-        file.connect(attempt, is_refusal).await
+        let logins = file.reload_logins().await;
+        self.start_due_test(file);
+        let result = self.log_in_as(&logins[0], file, adjust).boxed().await;
+        if result.as_ref().is_err_and(is_refusal) {
+            // The accepted login was revoked first, as when only the password changes.
+            for login in logins[1..].iter().rev() {
+                if self.test_login(login, file).boxed().await.is_ok() {
+                    return self.log_in_as(login, file, adjust).boxed().await;
+                }
+            }
+        }
+        result
     }
 
     async fn log_in_as(
         &self,
-        login: Arc<Login>,
+        login: &Login,
         file: &UrlFile,
         adjust: AdjustOptions,
     ) -> sqlx::Result<(PgConnection, Option<String>)> {
         let options = adjust((self.build_options)(&login.url)?);
         let mut connection = PgConnection::connect_with(&options).await?;
-        let is_first_user =
-            matches!(file.first_schema.get(), Some((user, _)) if *user == login.user);
-        if self.uses_search_path && !is_first_user {
-            let schema = effective_schema(&mut connection).await?;
-            let (first_user, expected) = file
-                .first_schema
-                .get_or_init(|| (login.user.clone(), schema.clone()));
-            if schema != *expected {
-                let _ = connection.close().await;
-                let [found, expected] =
-                    [&schema, expected].map(|it| it.as_deref().unwrap_or("none"));
-                let message = format!(
-                    "the new user resolves the schema {found}, but the ledger is in {expected}: give the user `usage` on \
-                     that schema, and put it first on the user's search path"
-                );
-                return Err(sqlx::Error::Configuration(message.into()));
-            }
-            if *first_user != login.user
-                && let Some(privilege) = lacking_privileges(&mut connection).await?.first()
-            {
-                let _ = connection.close().await;
-                let message = format!(
-                    "the new user lacks privileges, such as {privilege}: give it the old user's grants"
-                );
-                return Err(sqlx::Error::Configuration(message.into()));
-            }
+        if self.is_for_ledger && file.first_schema.get().is_none() {
+            let schema = LoginReport::read(&mut connection).await?.schema;
+            file.first_schema
+                .get_or_init(|| (login.user.clone(), schema));
         }
         Ok((connection, Some(login.user.clone())))
     }
 
-    /// Whether the URL's file names another user than this one from [`Self::connect`].
-    pub(super) fn has_replaced(&self, user: Option<&str>) -> bool {
-        let file_and_user = self.url_file.as_ref().zip(user);
-        file_and_user.is_some_and(|(file, user)| file.has_replaced(user))
+    /// Whether a login of another user has been accepted since [`Self::connect`] returned this one. Also starts the test
+    /// of a new login, because a busy pool may not connect for half an hour.
+    pub(super) fn has_replaced(self: &Arc<Self>, user: Option<&str>) -> bool {
+        let Some((file, user)) = self.url_file.as_ref().zip(user) else {
+            return false;
+        };
+        self.start_due_test(file);
+        !file.is_accepted_user(user)
     }
+
+    fn start_due_test(self: &Arc<Self>, file: &Arc<UrlFile>) {
+        let Some(login) = file.begin_test(CONNECT_TIMEOUT) else {
+            return;
+        };
+        let (this, file) = (self.clone(), file.clone());
+        tokio::spawn(async move {
+            if let Err(error) = with_connect_timeout(this.test_login(&login, &file).boxed()).await {
+                file.record_failed_test(&login, &error);
+            }
+        });
+    }
+
+    /// Accepts a new login, unless it fails or is [rejected](LoginReport::rejection).
+    async fn test_login(&self, login: &Arc<Login>, file: &UrlFile) -> sqlx::Result<()> {
+        let (mut connection, _) = self.log_in_as(login, file, |options| options).await?;
+        // Only a statement makes PgBouncer log in at Postgres.
+        let report = if self.is_for_ledger {
+            LoginReport::read(&mut connection).await?
+        } else {
+            connection.execute("select 1").await?;
+            LoginReport::default()
+        };
+        let _ = connection.close().await;
+        // The first user is never rejected, at startup or with a new password. Nor is the current one.
+        if let Some((first_user, schema)) = file.first_schema.get()
+            && *first_user != login.user
+            && !file.is_accepted_user(&login.user)
+            && let Some(why) = report.rejection(schema.as_deref())
+        {
+            return Err(sqlx::Error::Configuration(why.into()));
+        }
+        file.accept(login);
+        tracing::info!(section = file.section, "the new login has passed its test");
+        for warning in report.warnings(true) {
+            tracing::warn!(section = file.section, %warning, "the new login is used, but needs a repair");
+        }
+        Ok(())
+    }
+}
+
+async fn with_connect_timeout<T>(
+    attempt: impl Future<Output = sqlx::Result<T>>,
+) -> sqlx::Result<T> {
+    timeout(CONNECT_TIMEOUT, attempt).await.unwrap_or_else(|_| {
+        Err(io::Error::new(ErrorKind::TimedOut, "the server did not respond").into())
+    })
 }
 
 /// Whether another login could succeed. PgBouncer's refusals have no code of their own.
 fn is_refusal(error: &sqlx::Error) -> bool {
-    matches!(
-        error,
-        sqlx::Error::Database(_) | sqlx::Error::Configuration(_)
-    )
+    matches!(error, sqlx::Error::Database(_))
 }
 
 /// Omits the options, which contain the password.

@@ -32,10 +32,6 @@ const MAX_UNUSED: Duration = Duration::from_secs(300);
 /// An older connection is replaced, which frees the memory that its session has accumulated.
 const MAX_LIFETIME: Duration = Duration::from_secs(1800);
 
-/// The same for a connection whose user the URL's file no longer names, because that user is about to lose its
-/// privileges. While the server refuses the new user, this is the time between attempts.
-const MAX_LIFETIME_OF_FORMER_USER: Duration = Duration::from_secs(5);
-
 /// How long the test of a connection may take. It leaves most of [`ACQUIRE_TIMEOUT`] for opening another.
 const TEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -96,7 +92,7 @@ pub enum ConnectionTest {
 /// A pool that connects on first use, and serves its callers in order.
 #[derive(Debug)]
 pub struct Pool {
-    connector: Connector,
+    connector: Arc<Connector>,
     size: u32,
     test: ConnectionTest,
     outages: Arc<Outages>,
@@ -143,7 +139,7 @@ impl Pool {
     ) -> Arc<Self> {
         let permits = |count: u32| Arc::new(Semaphore::new(count.max(1) as usize));
         Arc::new(Self {
-            connector,
+            connector: Arc::new(connector),
             size,
             test,
             outages,
@@ -217,7 +213,10 @@ impl Pool {
                 Some(held) if self.outages.state().timed_out_at > Some(held.used_at) => {
                     self.disconnect(held)
                 }
-                Some(held) if self.has_former_user(&held) => self.disconnect(held),
+                // Its user is about to lose its privileges.
+                Some(held) if self.connector.has_replaced(held.user.as_deref()) => {
+                    self.disconnect(held)
+                }
                 Some(held) => return Ok(held),
                 None => {
                     self.failures.lock().take_error_since(began)?;
@@ -227,11 +226,6 @@ impl Pool {
             }
         }
         Err(sqlx::Error::PoolClosed)
-    }
-
-    fn has_former_user(&self, held: &OpenConnection) -> bool {
-        self.connector.has_replaced(held.user.as_deref())
-            && held.opened_at.elapsed() > MAX_LIFETIME_OF_FORMER_USER
     }
 
     async fn test_connection(&self, held: &mut OpenConnection) -> sqlx::Result<()> {

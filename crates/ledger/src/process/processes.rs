@@ -58,6 +58,8 @@ pub struct ProcessInfo {
     pub roles: String,
     /// The leases that it asks for.
     pub tasks: Vec<String>,
+    /// The sections of its configuration whose URL file has a new login that keeps failing its test.
+    pub failing_logins: Vec<String>,
 }
 
 /// A process that has run within the last hour.
@@ -84,6 +86,8 @@ pub struct ProcessRecord {
     pub schema_version: Option<i64>,
     /// When its API, without tokens, last served a request that came through a proxy.
     pub forwarded_at: Option<DateTime<Utc>>,
+    /// See [`ProcessInfo`].
+    pub failing_logins: Vec<String>,
     /// The database's clock.
     pub now: DateTime<Utc>,
 }
@@ -128,6 +132,7 @@ impl Ledger {
                 "schema_version": "bigint" = schema_version(),
                 "tzdata_version": "text" = time_zone::database().version,
                 "wanted_tasks": "text[]" = &presence.tasks,
+                "failing_logins": "text[]" = &presence.failing_logins,
                 "timeout": "float8" = seconds(HEARTBEAT_TIMEOUT),
                 "retention": "float8" = seconds(PROCESS_RETENTION),
             },
@@ -140,7 +145,8 @@ impl Ledger {
             ),
             -- Update this process's row, or insert it. The insert also covers a restored ledger that has lost the row.
             seen as (
-                update process set seen_at = now() from arg where id = arg.own_id returning started_at
+                update process set seen_at = now(), failing_logins = arg.failing_logins from arg where id = arg.own_id
+                returning started_at
             ), added as (
                 insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version, tasks)
                 select arg.own_id, arg.host, arg.pid, arg.version, arg.roles, now() - make_interval(secs => arg.age),
@@ -249,7 +255,8 @@ impl Ledger {
             r#"select host, pid, version, roles, started_at, seen_at,
                     stopped_at is not null as "stopped!",
                     stopped_at is null and seen_at < now() - make_interval(secs => $1) as "died!",
-                    lost_claims, schema_version, forwarded_at, now() as "now!"
+                    lost_claims, schema_version, forwarded_at, coalesce(failing_logins, '{}') as "failing_logins!",
+                    now() as "now!"
                from process where seen_at >= now() - make_interval(secs => $2)
                order by host, started_at desc, pid"#,
             seconds(HEARTBEAT_TIMEOUT),

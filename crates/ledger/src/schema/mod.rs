@@ -2,6 +2,7 @@
 
 pub mod database;
 pub mod indexes;
+pub mod login;
 pub(crate) mod search_path;
 pub mod sequences;
 pub(crate) mod session;
@@ -116,33 +117,6 @@ impl Ledger {
         confine(&mut transaction, SettingScope::Transaction).await?;
         Ok(count_migrations(&mut transaction).await? > 0)
     }
-
-    /// Checks that this user has the privileges to start a worker, including any pending migration. Changes nothing.
-    pub async fn check_privileges(&self) -> Result<(), LedgerError> {
-        let mut connection = self.acquire().await?;
-        let mut transaction = connection.begin().await?;
-        confine(&mut transaction, SettingScope::Transaction).await?;
-        if !is_up_to_date(&mut transaction).await? {
-            return may_update(&mut transaction).await;
-        }
-        let lacking = lacking_privileges(&mut transaction).await?;
-        match lacking.is_empty() {
-            true => Ok(()),
-            false => Err(LedgerError::MissingPrivileges(lacking.join(", "))),
-        }
-    }
-}
-
-/// The privileges on the ledger's existing tables that this session's user needs and lacks, such as `insert on entry`.
-pub(crate) async fn lacking_privileges(connection: &mut PgConnection) -> sqlx::Result<Vec<String>> {
-    sqlx::query_scalar!(
-        r#"select needed || ' on ' || name as "lacking!"
-               from unnest($1::text[]) name, unnest(array['select', 'insert', 'update', 'delete']) needed
-               where not has_table_privilege(to_regclass(name), needed)"#,
-        &tables().collect::<Vec<_>>() as &[&str],
-    )
-    .fetch_all(connection)
-    .await
 }
 
 async fn apply_pending(connection: &mut PgConnection) -> Result<i64, LedgerError> {

@@ -26,18 +26,6 @@ pub(crate) async fn ledger_schemas(connection: &mut PgConnection) -> sqlx::Resul
     .await
 }
 
-/// The schema that holds the ledger, or in which this session would create it.
-pub(crate) async fn effective_schema(
-    connection: &mut PgConnection,
-) -> sqlx::Result<Option<String>> {
-    if let Some(schema) = ledger_schemas(connection).await?.into_iter().next() {
-        return Ok(Some(schema));
-    }
-    sqlx::query_scalar!("select quote_ident(current_schema())")
-        .fetch_one(connection)
-        .await
-}
-
 /// Reduces the search path to the ledger's schema, or to the one in which it will be created. Otherwise
 /// `drop … if exists` could reach a second ledger, and `to_regclass` another application's tables.
 pub(super) async fn confine(

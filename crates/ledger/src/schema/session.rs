@@ -18,6 +18,21 @@ use tokio::time::timeout;
 use crate::{ACQUIRE_TIMEOUT, Ledger, LedgerError, with_timeout};
 use nuncio_config::connect_options;
 
+/// What every session needs, spelled as `current_setting` returns it. Behind PgBouncer, the user's role must have them.
+pub(super) const SETTINGS: [(&str, &str); 7] = [
+    ("statement_timeout", "9s"),
+    ("idle_in_transaction_session_timeout", "10s"),
+    // A prepared statement keeps the sequential scan that it planned while the table was empty: at 31,000 rows,
+    // settling 40 took 9.2 ms instead of 0.7. These settings force index scans from the start.
+    ("enable_seqscan", "off"),
+    ("enable_hashjoin", "off"),
+    ("enable_mergejoin", "off"),
+    // Disabled plan types get a huge cost, which triggers JIT compilation and parallel plans: 200 ms for a
+    // statement on an empty table without an index.
+    ("jit", "off"),
+    ("max_parallel_workers_per_gather", "0"),
+];
+
 /// The connection options.
 pub(crate) fn options(
     url: &SecretString,
@@ -28,19 +43,7 @@ pub(crate) fn options(
         // PgBouncer rejects unknown startup parameters.
         return Ok(options.extra_float_digits(None));
     }
-    Ok(options.options([
-        ("statement_timeout", "9s"),
-        ("idle_in_transaction_session_timeout", "10s"),
-        // A prepared statement keeps the sequential scan that it planned while the table was empty: at 31,000 rows,
-        // settling 40 took 9.2 ms instead of 0.7. These settings force index scans from the start.
-        ("enable_seqscan", "off"),
-        ("enable_hashjoin", "off"),
-        ("enable_mergejoin", "off"),
-        // Disabled plan types get a huge cost, which triggers JIT compilation and parallel plans: 200 ms for a
-        // statement on an empty table without an index.
-        ("jit", "off"),
-        ("max_parallel_workers_per_gather", "0"),
-    ]))
+    Ok(options.options(SETTINGS))
 }
 
 /// The lowest `synchronous_commit` with which a claim survives a crash, or a failover that is declared lossless.

@@ -131,6 +131,7 @@ impl StatusSnapshot {
         all.extend(self.stalls(names));
         all.extend(self.intake_findings(names));
         all.extend(super::exposure::finding(&self.processes));
+        all.extend(super::logins::finding(&self.processes));
         all.extend(self.delivery_findings(names));
         let levels = Vec::from_iter(all.iter().map(|one| one.code.level(self.extent(one, &all))));
         for (finding, level) in all.iter_mut().zip(levels) {

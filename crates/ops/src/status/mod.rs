@@ -23,6 +23,7 @@ pub(crate) mod health;
 mod intake_failures;
 mod intake_refusals;
 mod interruptions;
+mod logins;
 mod losses;
 pub mod outages;
 mod outboxes;
