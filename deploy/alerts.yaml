@@ -653,6 +653,13 @@ groups:
           summary: "Messages were refused at intake{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
           runbook_url: runbook.md#task-messages-are-refused-at-intake
 
+      - alert: NuncioTokenRejected
+        expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="token_rejected"}) > 0
+        labels: { severity: ticket, code: token_rejected }
+        annotations:
+          summary: "An application's token is rejected{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-messages-are-refused-at-intake
+
       - alert: NuncioApiExposed
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="api_exposed"}) > 0
         labels: { severity: ticket, code: api_exposed }

@@ -15,6 +15,7 @@ use nuncio_ledger::LedgerError;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ops::status::queues::{QueueDepths, measure};
 use nuncio_ops::status::{StatusSection, StatusSnapshot};
+use nuncio_provider::Provider;
 use nuncio_runtime::periodic::repeat;
 use nuncio_runtime::periodic::schedule::{GAUGES, HEALTH, HEARTBEAT, QUEUES, REPEATED_MESSAGES};
 use nuncio_telemetry::metrics;
@@ -156,6 +157,7 @@ impl RunningProcess {
         }
         let sources = status.sources(names, self.config.broker.is_enabled());
         let mut evaluation = status.evaluation(names, &findings, &sources);
+        evaluation.accounts = Provider::group_by_credentials(&self.config.providers);
         evaluation.database_failed_at = *self.database_failed_at.borrow();
         let unstored = &self.refusals.unstored;
         evaluation.refused_requests = unstored.load(Ordering::Relaxed);

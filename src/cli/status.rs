@@ -6,6 +6,7 @@ use nuncio_domain::health::Level;
 use nuncio_ops::incident::{IncidentView, for_display};
 use nuncio_ops::list::Listing;
 use nuncio_ops::status::findings::HealthFinding;
+use nuncio_output::format::number;
 
 /// Show whether all is well, or what is wrong and what to do next.
 ///
@@ -34,6 +35,28 @@ pub(super) struct StatusArgs {
 
 /// The first line. What has not been checked never counts as well.
 pub(super) fn summary(listing: &Listing, health_problem: Option<String>) -> String {
+    let first = for_display(&listing.incidents).into_iter().next();
+    let is_about_crash = first
+        .and_then(|it| it.fault)
+        .is_some_and(|it| it.is_crash());
+    let crash = match listing.status.unsettled_after_crashes {
+        0 => None,
+        _ if is_about_crash && health_problem.is_none() => None,
+        1 => Some("A worker has died, and 1 of its messages is not settled yet.".to_owned()),
+        count => Some(format!(
+            "A worker has died, and {} of its messages are not settled yet.",
+            number(count)
+        )),
+    };
+    match (describe_problem(listing, health_problem), crash) {
+        (Some(problem), Some(crash)) => format!("{}. {crash}\n", problem.trim_end_matches('.')),
+        (Some(line), None) | (None, Some(line)) => format!("{line}\n"),
+        (None, None) => format!("{}\n", describe_without_incidents(listing)),
+    }
+}
+
+/// The first incident, or why there may be one that is not known.
+fn describe_problem(listing: &Listing, health_problem: Option<String>) -> Option<String> {
     let is_running = listing
         .status
         .processes
@@ -49,40 +72,39 @@ pub(super) fn summary(listing: &Listing, health_problem: Option<String>) -> Stri
         .iter()
         .any(|it| it.level == Level::Critical);
     if let Some(problem) = problem.filter(|_| !is_critical) {
-        return format!("UNKNOWN: {problem}\n");
+        return Some(format!("UNKNOWN: {problem}"));
     }
-    match &for_display(&listing.incidents)[..] {
-        [first, others @ ..] => {
-            let level = label(first);
-            let count = match others.len() {
-                0 => "1 incident".to_owned(),
-                others => format!("{} incidents", others + 1),
-            };
-            let critical = if is_critical && first.level != Level::Critical {
-                ", some critical"
-            } else {
-                ""
-            };
-            let action = if first.needs_operator() || !is_running {
-                "action needed"
-            } else {
-                "no action needed"
-            };
-            format!("{level}: {} ({count}{critical}, {action})\n", first.title)
-        }
-        [] if !listing.rows.is_empty() || !listing.overdue_rows.is_empty() => {
-            "No incident is open, but some notifications are delayed.\n".to_owned()
-        }
-        [] if listing.status.channels.iter().any(|it| it.in_doubt > 0) => {
-            "No incident is open, but nuncio is checking notifications in doubt: `nuncio list --phase resolving`.\n".to_owned()
-        }
-        [] if !listing.status.resend_offers.is_empty() => {
-            "No incident is open, but failed messages can be resent.\n".to_owned()
-        }
-        [] if !listing.status.queues.unmeasured().is_empty() => {
-            "No incident is open, but dead letters could not be checked.\n".to_owned()
-        }
-        [] => "All is well.\n".to_owned(),
+    let incidents = for_display(&listing.incidents);
+    let first = incidents.first()?;
+    let count = match incidents.len() {
+        1 => "1 incident".to_owned(),
+        several => format!("{several} incidents"),
+    };
+    let critical = if is_critical && first.level != Level::Critical {
+        ", some critical"
+    } else {
+        ""
+    };
+    let action = if first.needs_operator() || !is_running {
+        "action needed"
+    } else {
+        "no action needed"
+    };
+    let (level, title) = (label(first), &first.title);
+    Some(format!("{level}: {title} ({count}{critical}, {action})"))
+}
+
+fn describe_without_incidents(listing: &Listing) -> &'static str {
+    if !listing.rows.is_empty() || !listing.overdue_rows.is_empty() {
+        "No incident is open, but some notifications are delayed."
+    } else if listing.status.channels.iter().any(|it| it.in_doubt > 0) {
+        "No incident is open, but nuncio is checking notifications in doubt: `nuncio list --phase resolving`."
+    } else if !listing.status.resend_offers.is_empty() {
+        "No incident is open, but failed messages can be resent."
+    } else if !listing.status.queues.unmeasured().is_empty() {
+        "No incident is open, but dead letters could not be checked."
+    } else {
+        "All is well."
     }
 }
 

@@ -403,6 +403,7 @@ tests:
       - { series: 'nuncio_health_finding{job="n",instance="a",code="prune_overdue",level="warning"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="api_exposed",level="warning"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="login_failing",level="warning"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="token_rejected",level="warning",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="quarantined",level="warning"}', values: "1x20" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
@@ -411,6 +412,7 @@ tests:
           - { labels: '{alertname="NuncioIntakeRefused",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioApiExposed",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioLoginFailing",severity="ticket"}', value: 1 }
+          - { labels: '{alertname="NuncioTokenRejected",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioPruneOverdue",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioQuarantined",severity="ticket"}', value: 1 }
 

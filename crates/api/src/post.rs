@@ -100,9 +100,14 @@ pub(super) async fn post(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let caller = api.callers.authenticate(&headers)?;
-    let deadline = wait::preferred(&headers).map(|wait| Instant::now() + wait);
     let channel = query.channel.as_deref();
+    let caller = api.callers.authenticate(&headers).map_err(|problem| {
+        // A stranger's body is not read, so only the query can name the channel.
+        let named = channel.and_then(|name| api.channels.get(name));
+        let named = named.filter(|_| problem.status == StatusCode::UNAUTHORIZED);
+        problem.on_channel(named.map(|it| &it.channel))
+    })?;
+    let deadline = wait::preferred(&headers).map(|wait| Instant::now() + wait);
     let received = receive(
         api.clone(),
         &caller,

@@ -61,6 +61,11 @@ pub(super) async fn record(
             caller: problem.caller,
             channel: problem.channel,
         };
+        // The rules that page count messages and people, and a stranger must not reach them.
+        if problem.status == StatusCode::UNAUTHORIZED {
+            log.record(refusal, 1, None, None, &problem.detail);
+            continue;
+        }
         let message = problem.fingerprint.unwrap_or(of_request);
         let person = problem.person.fingerprint_or(message);
         log.record(refusal, 1, Some((message, at)), person, &problem.detail);

@@ -62,6 +62,8 @@ struct StartPage<'a> {
     title: &'a str,
     notice: Option<RichText>,
     urgent: usize,
+    #[serde(skip_serializing_if = "is_json")]
+    has_crash: bool,
     troubles: Vec<StatusProblem>,
     /// The same, by their cause.
     incidents: Vec<IncidentView<StatusProblem>>,
@@ -270,6 +272,9 @@ impl Console {
             .filter(|it| it.level == Level::Critical)
             .count()
         {
+            0 if cards.is_empty() && status.unsettled_after_crashes > 0 => {
+                "A worker has died".to_owned()
+            }
             0 if cards.is_empty() && status.resend_offers.is_empty() => "No problems".to_owned(),
             0 => "No urgent problems".to_owned(),
             1 => "1 urgent problem".to_owned(),
@@ -281,6 +286,7 @@ impl Console {
             title: &title,
             notice,
             urgent,
+            has_crash: status.unsettled_after_crashes > 0,
             troubles: problems,
             incidents,
             ended_incidents,

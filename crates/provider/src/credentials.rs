@@ -1,12 +1,13 @@
 //! The test of a provider's credentials, which sends no message.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
 
 use thiserror::Error;
 use tokio::time::timeout;
 
 use super::client::{Client, RequestFailure};
-use super::{Provider, Response};
+use super::{Credentials, Provider, Request, Response};
 use nuncio_domain::send::outcome::NotSent;
 
 /// What a failed test shows.
@@ -96,6 +97,35 @@ pub enum ApiResponse {
 }
 
 impl Provider {
+    /// Maps each name to that of the first provider with the same server and credentials, such as another of Postmark's
+    /// streams. A provider whose credentials cannot be compared is its own first.
+    #[must_use]
+    pub fn group_by_credentials(providers: &[Self]) -> BTreeMap<String, String> {
+        let requests = Vec::from_iter(providers.iter().map(Self::authenticated_request));
+        let groups = providers.iter().zip(&requests).map(|(provider, own)| {
+            let is_same = |other: &Option<reqwest::Request>| {
+                let both = own.as_ref().zip(other.as_ref());
+                both.is_some_and(|(a, b)| a.url() == b.url() && a.headers() == b.headers())
+            };
+            let first = requests
+                .iter()
+                .position(is_same)
+                .map_or(provider, |index| &providers[index]);
+            (provider.name.to_string(), first.name.to_string())
+        });
+        groups.collect()
+    }
+
+    /// A request that depends only on its server and credentials. It is never sent.
+    fn authenticated_request(&self) -> Option<reqwest::Request> {
+        let test = self.current_adapter().credentials_test()?;
+        let credentials = test
+            .credentials
+            .filter(|it| !matches!(it, Credentials::Token(_)))?;
+        let request = Request::get(test.url.join("/").ok()?).with_credentials(&credentials);
+        Some(request.into_reqwest_at(UNIX_EPOCH))
+    }
+
     /// Whether its API can be tested without sending a message. The credentials test of an `http` provider reaches only
     /// its token server.
     #[must_use]

@@ -111,7 +111,12 @@ impl Request {
 
     /// The request to send, including credentials. Never log it.
     #[must_use]
-    pub fn into_reqwest(mut self) -> reqwest::Request {
+    pub fn into_reqwest(self) -> reqwest::Request {
+        self.into_reqwest_at(SystemTime::now())
+    }
+
+    /// [`Request::into_reqwest`], with the time that a signature includes.
+    pub(super) fn into_reqwest_at(mut self, now: SystemTime) -> reqwest::Request {
         let mut signature = None;
         match self.credentials {
             None => {}
@@ -133,7 +138,7 @@ impl Request {
         let mut request = reqwest::Request::new(self.method, self.url);
         *request.headers_mut() = self.headers;
         if let Some(signature) = signature {
-            signature.sign(&mut request, &self.body, SystemTime::now());
+            signature.sign(&mut request, &self.body, now);
         }
         *request.body_mut() = Some(self.body.into());
         request

@@ -146,6 +146,41 @@ async fn the_stuck_list_and_its_export_have_the_rows_of_a_removed_channel_like_t
 }
 
 #[tokio::test]
+async fn the_overviews_table_and_chart_both_count_retries_during_an_outage_and_the_quarantine() {
+    let world = World::new().await;
+    let h = harness(&world);
+    let waiting = sqlx::raw_sql(
+        "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, due_at,
+            owner, request_hash)
+         select gen_random_uuid(), 'sms', 'q-' || n, '+33612345678', '{}', now() - interval '3 min', 'queued', 1, 1, 'sms',
+            now() + interval '1 hour', gen_random_uuid(), sha256('') from generate_series(1, 40) n;
+         insert into quarantine (queue, reason, detail, body, body_size, body_sha256, digest)
+         select 'former', 'not_json', '', '', 0, hash, hash from generate_series(1, 60) n, sha256(int4send(n)) hash",
+    );
+    waiting.execute(&h.pool).await.unwrap();
+    let hour = Duration::from_secs(3600);
+    let marked = h
+        .ledger
+        .mark_unavailable("sms", TripCause::Failing, "timeout", hour, 1);
+    assert!(marked.await.unwrap());
+    collect(&h).await;
+    let mut process = world.start_with_roles(&config(&world, ""), "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let page = console
+        .get("/", &[("accept", "application/json")])
+        .await
+        .json();
+    let rows = page["balance"].as_array().unwrap().iter();
+    let table = rows.filter_map(|it| it["waiting_too_long"].as_u64());
+    assert_eq!(Vec::from_iter(table.filter(|it| *it > 0)), [40, 60]);
+    for path in ["/", "/stats", "/stats?by=provider"] {
+        let html = console.get(path, &[]).await.text;
+        assert!(html.contains("Waiting too long <strong>100<"), "{html}");
+    }
+    process.stop().await;
+}
+
+#[tokio::test]
 async fn an_outage_is_in_the_stuck_list_the_shares_and_the_chart() {
     let world = World::new().await;
     let mut process = world.start_with_roles(&config(&world, ""), "console").await;

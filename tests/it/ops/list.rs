@@ -120,7 +120,7 @@ fn unavailable_providers_are_listed_first_with_cause_and_next_step() {
         // `over` is not listed, because its Retry-After has passed. No channel lists the others, so neither is critical.
         insta::assert_snapshot!(normalize(&h.list(&["--stuck"]).await), @r"
         WARNING: gateway has rejected the credentials (401) since TIME
-        Next: Replace the token or key of gateway, and restart the workers.
+        Next: Correct what gateway means by error 401; if that is unclear, replace the token or key of gateway, and restart the workers.
         nuncio providers try gateway
         See runbook.md#task-a-provider-is-unavailable
         WARNING: Provider gateway is unavailable

@@ -17,16 +17,18 @@ pub struct OverdueCount {
     pub count: u64,
 }
 
-/// The filter for [`Overdue::read`]. [`in_scope`] applies the other conditions, which have no index.
+/// The filter for [`Overdue::read`]. [`in_scope`] needs whole channels, and applies the other conditions itself.
 pub fn filter(scope: &GroupKey) -> Filter {
     Filter {
         channel: scope.channel.clone(),
-        provider: scope.provider.clone(),
         ..Filter::default()
     }
 }
 
 /// The overdue messages in `scope`, of any age, keyed like the groups of the `report`.
+///
+/// Each channel has as many as its balance says, like the overview's table and the metrics. The rows only add the
+/// provider, the destination and the time.
 pub fn in_scope(
     overdue: &Overdue,
     names: &ConfiguredNames,
@@ -34,30 +36,35 @@ pub fn in_scope(
     by: &[Dimension],
     report: &StatsReport,
 ) -> Vec<OverdueCount> {
-    // The notification of a waiting resend is counted as sent.
-    let rows = overdue
-        .waiting
-        .iter()
-        .filter(|(row, _)| row.wait != Wait::Resend);
-    let in_ledger = rows.map(|(row, _)| {
-        let key = GroupKey {
-            channel: Some(row.channel.clone()),
-            provider: Some(row.provider.clone()),
-            ..report.recipient_key(scope, &row.recipient)
-        };
-        (key, row.since, 1)
-    });
-    // A stopped channel leaves its messages in RabbitMQ, which shows neither their recipients nor their ages.
-    let in_queues = overdue.balances.iter().filter_map(|one| {
-        let key = GroupKey {
-            channel: one.channel.clone(),
-            provider: names.providers_of(one.channel.as_ref()?).first().cloned(),
-            ..GroupKey::default()
-        };
-        Some((key, report.coverage.now, one.late.outside.in_queue))
-    });
-    in_ledger
-        .chain(in_queues)
+    let mut all = Vec::new();
+    for balance in &overdue.balances {
+        let (channel, outside) = (balance.channel.as_ref(), balance.late.outside);
+        let in_ledger = balance.waiting_too_long - outside.total();
+        let rows = overdue.waiting.iter().map(|(row, _)| row);
+        // The notification of a waiting resend is counted as sent.
+        let rows = rows.filter(|row| Some(&row.channel) == channel && row.wait != Wait::Resend);
+        let mut rest = balance.waiting_too_long - outside.in_queue;
+        for row in rows.take(usize::try_from(in_ledger).unwrap_or(usize::MAX)) {
+            let key = GroupKey {
+                channel: channel.cloned(),
+                provider: Some(row.provider.clone()),
+                ..report.recipient_key(scope, &row.recipient)
+            };
+            all.push((key, row.since, 1));
+            rest -= 1;
+        }
+        // A stopped channel leaves its messages in RabbitMQ, which shows neither their recipients nor their ages.
+        let first_provider = channel.and_then(|name| names.providers_of(name).first());
+        for (provider, count) in [(first_provider, outside.in_queue), (None, rest)] {
+            let key = GroupKey {
+                channel: channel.cloned(),
+                provider: provider.cloned(),
+                ..GroupKey::default()
+            };
+            all.push((key, report.coverage.now, count));
+        }
+    }
+    all.into_iter()
         .filter(|(key, _, count)| *count > 0 && key.is_in(scope))
         .map(|(key, since, count)| OverdueCount {
             key: key.project(by),

@@ -29,7 +29,7 @@ pub fn checks(has_broker: bool) -> Vec<&'static str> {
         "messages that were lost or dropped within the last day",
         "regular channels that have stopped sending",
         "the last reconciliation",
-        "messages refused over HTTP or SMTP",
+        "messages refused over HTTP or SMTP, and rejected API tokens",
         "overdue pruning",
     ];
     all.extend(has_broker.then_some("queues and dead letters in RabbitMQ"));
@@ -208,6 +208,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         | FindingCode::TopologyBroken
         | FindingCode::TopologyRecreated
         | FindingCode::IntakeRefused
+        | FindingCode::TokenRejected
         | FindingCode::PruneOverdue
         | FindingCode::LostCallbacks
         | FindingCode::EventsLate

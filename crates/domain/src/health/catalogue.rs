@@ -324,12 +324,17 @@ catalogue! {
     /// Messages are in quarantine.
     Quarantined = "quarantined" => define(ByRule, "Messages are quarantined", "runbook.md#task-messages-in-quarantine")
         .acknowledgeable().critical_alert("NuncioMostQuarantined", 2)
-        .remedy("Fix the application or template behind the quarantined messages, and then release them or publish them again."),
+        .remedy("Correct the cause that the quarantine names, in your application, a template or nuncio's configuration, and then release the messages or publish them again."),
     /// Many messages were refused over HTTP or SMTP.
     IntakeRefused = "intake_refused" =>
         define(ByRule, "Messages were refused at intake", "runbook.md#task-messages-are-refused-at-intake")
         .acknowledgeable().alert("NuncioIntakeRefused", 0)
         .remedy("Fix what nuncio's log reports as `refused at intake` or `dropped recipients`, and send again only to those who were left out."),
+    /// Requests for a channel get 401, and it accepts nothing. A stranger can cause this, so it is never critical.
+    TokenRejected = "token_rejected" =>
+        define(Warning, "An application's token is rejected", "runbook.md#task-messages-are-refused-at-intake")
+        .reads(&[Statistics]).alert("NuncioTokenRejected", 0)
+        .remedy("Give the application that posts to {channel} a token that nuncio's configuration has, unless the requests come from a stranger."),
     /// An API without tokens serves requests that came through a proxy.
     ApiExposed = "api_exposed" =>
         define(Warning, "The API is open through a proxy", "runbook.md#task-the-api-is-open-through-a-proxy")

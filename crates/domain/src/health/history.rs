@@ -102,6 +102,8 @@ pub struct Evaluation {
     /// The sources that it has read.
     pub sources: BTreeSet<String>,
     pub providers: BTreeMap<String, ProviderState>,
+    /// Each provider, with the name of the first provider that has the same credentials.
+    pub accounts: BTreeMap<String, String>,
     /// The routes, crashes, doubts and intakes that findings show, the most urgent first.
     pub signs: Vec<FaultSign>,
     /// The commonest reason of each finding `channel_failing` that counts people.

@@ -14,6 +14,15 @@ use crate::send::outcome::NotSent;
 const THROTTLED: &str =
     "Ask {provider} for a higher rate limit, or set its `rate` below the current limit.";
 
+/// These have many possible reasons, so the vendor's code comes before the remedy for the usual one. For example, a
+/// carrier's daily cap looks like an unregistered sender, and a blocked IP address like a revoked key.
+const GUESSED: [CauseKind; 4] = [
+    CauseKind::Credentials,
+    CauseKind::Refusals,
+    CauseKind::Undelivered,
+    CauseKind::Deferred,
+];
+
 impl FindingKey {
     /// The catalogue's remedy, with this finding's names.
     #[must_use]
@@ -102,6 +111,16 @@ impl Incident {
             }
             (CauseKind::Crash | CauseKind::Unknown, _) => return None,
         };
+        let sentence = match &cause.code {
+            Some(code) if GUESSED.contains(&cause.kind) => {
+                let (initial, rest) = sentence.split_at(1);
+                &format!(
+                    "Correct what {{provider}} means by error {code}; if that is unclear, {}{rest}",
+                    initial.to_lowercase()
+                )
+            }
+            Some(_) | None => sentence,
+        };
         Some(self.key.fill(sentence))
     }
 
@@ -155,8 +174,12 @@ mod tests {
     }
 
     fn remedy(kind: CauseKind, destination: Option<&str>) -> Option<String> {
+        remedy_for(Cause::new(kind), destination)
+    }
+
+    fn remedy_for(cause: Cause, destination: Option<&str>) -> Option<String> {
         let incident = Incident {
-            cause: Some(Cause::new(kind)),
+            cause: Some(cause),
             fault: Some(Fault::Route {
                 provider: "twilio".into(),
                 destination: destination.map(str::to_owned),
@@ -197,6 +220,20 @@ mod tests {
                 !sentence.contains(['{', '&', '<', '>', '@']),
                 "{name}: {sentence}"
             );
+        }
+    }
+
+    #[test]
+    fn the_vendors_code_comes_before_a_guess() {
+        let with_code = "Correct what twilio means by error 42; if that is unclear,";
+        for (kind, expected) in [
+            (CauseKind::Undelivered, format!("{with_code} register")),
+            (CauseKind::Credentials, format!("{with_code} replace")),
+            (CauseKind::Credit, "Add credit".to_owned()),
+        ] {
+            let code = Some("42".to_owned());
+            let sentence = remedy_for(Cause { kind, code }, Some("US")).unwrap();
+            assert!(sentence.starts_with(&expected), "{sentence}");
         }
     }
 

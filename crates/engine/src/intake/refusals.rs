@@ -28,7 +28,7 @@ pub struct Refusal {
     pub code: u16,
     pub reason: &'static str,
     pub caller: Option<Arc<str>>,
-    /// Only a channel that the caller may use.
+    /// Only a channel that the caller may use, or a configured one that a request without a valid token names.
     pub channel: Option<Arc<str>>,
     /// A message was refused, and its client will not retry. If the channel is known, the ledger counts it.
     pub loses_message: bool,

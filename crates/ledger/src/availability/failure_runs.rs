@@ -6,7 +6,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use crate::{Ledger, LedgerError, seconds, to_usize};
+use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::health::incident::cause::{Cause, CauseKind};
 
 /// A run counts its messages up to this number, at which they can no longer be a few bad ones.
@@ -24,7 +24,8 @@ pub struct FailureRun {
     /// When the latest began, and why it failed. Both outlast the run by a day.
     pub last_at: Option<DateTime<Utc>>,
     pub cause: Option<Cause>,
-    pub messages: usize,
+    /// Up to [`RUN_MESSAGES`] of its notifications.
+    pub ids: Vec<Uuid>,
     /// When a receipt last blamed the account, if nothing sent later was delivered.
     pub refused_at: Option<DateTime<Utc>>,
     /// The database's clock.
@@ -71,7 +72,7 @@ impl Ledger {
             r#"select provider, nullif(requested_at, '-infinity') as accepted_at,
                 case when is_recent and failing_since > requested_at then failing_since end as since, failing_since,
                 case when is_recent then failed_at end as last_at, case when is_recent then failure_cause end as cause,
-                failure_code, coalesce(cardinality(failed_ids), 0)::bigint as "messages!", now() as "now!",
+                failure_code, coalesce(failed_ids, '{}') as "ids!", now() as "now!",
                 (select refused_at from account_refusal r where r.provider = a.provider) as refused_at
              from last_acceptance a, lateral (select failed_at > now() - interval '1 day' as is_recent) age"#
         );
@@ -93,7 +94,7 @@ impl Ledger {
                         kind,
                         code: row.failure_code,
                     }),
-                messages: to_usize(row.messages),
+                ids: row.ids,
                 refused_at: row.refused_at,
                 now: row.now,
             });

@@ -50,6 +50,7 @@ pub struct DoubtGroup {
 /// What became of a recent request.
 #[derive(Clone, Debug, Default)]
 pub struct RouteResult {
+    pub id: Uuid,
     pub provider: String,
     pub channel: String,
     /// See [`destination::of_route`].
@@ -167,7 +168,7 @@ impl Ledger {
                         select id, provider from entry where accepted_at >= $2 order by accepted_at desc limit 20 * $3) latest
                     where provider = $1 limit $3)
              )
-             select n.channel as "channel!", recipient as "recipient!", r.at as "at!", r.status, r.code
+             select n.id as "id!", n.channel as "channel!", recipient as "recipient!", r.at as "at!", r.status, r.code
              from found cross join lateral (select * from notification where id = found.id offset 0) n
              cross join lateral (
                 -- After a resend, only the records have each provider's result.
@@ -190,6 +191,7 @@ impl Ledger {
             .await?
             .into_iter()
             .map(|row| RouteResult {
+                id: row.id,
                 provider: provider.to_owned(),
                 channel: row.channel,
                 destination: destination::of_route(&row.recipient),
@@ -202,6 +204,23 @@ impl Ledger {
                 is_delivered: row.status.as_deref() == Some("delivered"),
             });
         Ok(results.collect())
+    }
+
+    /// Up to `limit` of the notifications of a channel that have failed since a time, newest first.
+    pub async fn latest_failed(
+        &self,
+        channel: &str,
+        since: DateTime<Utc>,
+        limit: usize,
+    ) -> Result<Vec<Uuid>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select id from entry where phase = 'failed' and phase <> 'sent' and channel = $1 and settled_at >= $2
+             order by settled_at desc limit $3",
+            channel,
+            since,
+            limit as i64,
+        );
+        self.fetch_all(query).await
     }
 
     /// Those of the last 15 minutes in which requests of these channels failed.

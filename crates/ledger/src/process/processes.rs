@@ -8,6 +8,7 @@ use chrono::{DateTime, Utc};
 use uuid::{Builder, Uuid, Version};
 
 use crate::named_query::named_query;
+use crate::query::filter::Filter;
 use crate::schema::schema_version;
 use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::health::history::CONFIRM_AFTER;
@@ -246,6 +247,25 @@ impl Ledger {
             version,
         );
         self.fetch_all(query).await
+    }
+
+    /// Counts the notifications that dead processes had in flight, and that are neither final nor parked yet. Their
+    /// leases need not have ended.
+    pub async fn count_unsettled_after_crashes(&self, filter: &Filter) -> Result<i64, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"with dead as materialized (
+                select id from process where stopped_at is null and seen_at < now() - make_interval(secs => $1)
+             )
+             select count(*) as "count!" from open_notification
+             where attempt > 0 and phase <> 'parked'
+                and ($2::text is null or channel = $2) and ($3::text is null or provider = $3)
+                and (phase = 'sending' and doubt_since is null and token_process(owner) in (table dead)
+                    or id in (select notification_id from lost_claim where process in (table dead)))"#,
+            seconds(HEARTBEAT_TIMEOUT),
+            filter.channel,
+            filter.provider,
+        );
+        self.fetch_one(query).await
     }
 
     /// The processes of the last hour, by host, the newest first.

@@ -37,6 +37,9 @@ pub struct ChannelCounts {
     /// Notifications that wait for a retry, 15 minutes or more after they first came due.
     #[serde(skip)]
     pub retrying: i64,
+    /// Notifications of any age that wait for a retry after a request that reached the provider.
+    #[serde(skip)]
+    pub awaiting_retry: i64,
     /// Notifications parked for an operator.
     pub parked: i64,
     /// When the oldest doubt began, including parked notifications.
@@ -81,6 +84,7 @@ impl Ledger {
                         -- A failed connection is no send. `attempt` spares the lookup for a closed send window.
                         and (sends > 0 or attempt > 1 and (select true from failed_request d
                             where d.notification_id = n.id and d.attempt = n.attempt limit 1))) as retrying,
+                    count(*) filter (where phase = 'queued' and due_at > now() and sends > 0) as awaiting_retry,
                     count(*) filter (where phase = 'parked') as parked,
                     count(*) filter (where phase = 'sending' and due_at > now()) as later,
                     min(coalesce(doubt_since, look_at)) filter (where phase <> 'queued' and doubtful) as since
@@ -91,7 +95,8 @@ impl Ledger {
             select c.name as "channel!", w.waiting as "waiting!", w.since as "waiting_since?",
                 w.expiring as "expiring!", l.later as "later!", coalesce(t.in_flight, 0) as "in_flight!",
                 coalesce(t.in_doubt, 0) as "in_doubt!", coalesce(t.neglected, 0) as "neglected!", coalesce(t.parked, 0) as "parked!",
-                coalesce(t.retrying, 0) as "retrying!", t.since as "doubt_since?", now() as "now!",
+                coalesce(t.retrying, 0) as "retrying!", coalesce(t.awaiting_retry, 0) as "awaiting_retry!",
+                t.since as "doubt_since?", now() as "now!",
                 (select count(*) from (select from entry where channel = c.name and waits_since is not null
                     order by stream, seq limit $2::bigint + 1) line) as "in_line!"
             from unnest($1::text[]) with ordinality c(name, ordinal)

@@ -18,7 +18,10 @@ pub const ABANDONED_RECIPIENTS: &str = "abandoned_recipients";
 /// The reason for the invalid entries of a rule's `each`.
 pub const DROPPED_RECIPIENTS: &str = "dropped_recipients";
 
-/// The event of their lines in the history of the message's first copy.
+/// The reason for requests without a valid token. Anyone can cause them, so they are counted apart from the others.
+const UNAUTHORIZED: &str = "unauthorized";
+
+/// The event of dropped recipients' lines in the history of the message's first copy.
 pub const DROPPED_EVENT: &str = "dropped";
 
 /// Refused messages by channel and reason.
@@ -81,7 +84,46 @@ impl ChannelRefusals {
     }
 }
 
+/// The requests without a valid token that have named a channel since it last accepted a message, within a day.
+#[derive(Clone, Debug, Default)]
+pub struct RejectedRequests {
+    pub channel: String,
+    pub count: i64,
+    /// The starts of the first and the last minute that have any.
+    pub first_minute: DateTime<Utc>,
+    pub last_minute: DateTime<Utc>,
+}
+
 impl Ledger {
+    /// Those of these channels that have any. Omits requests that are newer than the statistics, which may yet show an
+    /// accepted message.
+    pub async fn rejected_requests(
+        &self,
+        channels: &[String],
+    ) -> Result<Vec<RejectedRequests>, LedgerError> {
+        let query = sqlx::query_as!(
+            RejectedRequests,
+            r#"with rejected as materialized (
+                select channel, hour as minute, count from intake_refusal
+                where channel = any($1) and reason = $2
+                    and hour between now() - interval '1 day' and (select max(counted_until) from stats_state)
+             ), accepted as materialized (
+                select channel, (select max(at) from stats_rollup s
+                    where seconds = 60 and detail = 0 and at > min(minute) - interval '1 minute'
+                        and s.channel = rejected.channel and status = 'accepted' and s.count > 0) as last_accepted
+                from rejected group by channel
+             )
+             select channel as "channel!", sum(count)::bigint as "count!",
+                min(minute) as "first_minute!", max(minute) as "last_minute!"
+             from rejected join accepted using (channel)
+             where (minute < last_accepted + interval '1 minute') is not true
+             group by channel order by channel"#,
+            channels,
+            UNAUTHORIZED,
+        );
+        self.fetch_all(query).await
+    }
+
     /// Adds to the counts of the current minute, and deletes those that are no longer read. It never waits for another
     /// writer: if the row is locked, it adds a second one. An acknowledgement also starts a new row.
     pub async fn record_intake_refusals(&self, counts: &RefusalCounts) -> Result<(), LedgerError> {
@@ -186,10 +228,12 @@ impl Ledger {
              from (
                 select channel, reason, sum(count)::bigint as count, min(hour) as since from intake_refusal
                 where channel = any($1) and hour > now() - interval '25 hours' and ($2::timestamptz is null or hour >= $2)
+                    and reason <> $3
                 group by channel, reason
              ) r group by channel order by channel"#,
             channels,
             acknowledged_at,
+            UNAUTHORIZED,
         );
         let rows = self.fetch_all(query).await?.into_iter().map(|row| {
             let counts = row.counts.into_iter().map(i64::unsigned_abs);

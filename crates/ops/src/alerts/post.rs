@@ -67,6 +67,7 @@ impl Post {
             // A crash or doubt is posted because of its counts, even if it has ended while the webhook was failing.
             parts.extend(cost.map(IncidentCost::describe));
         }
+        parts.extend(describe_others(incident));
         let link = console.map(|url| {
             format!(
                 "{}/incidents/{}",
@@ -129,6 +130,13 @@ fn describe_step(step: Option<&NextStep>, details: Option<&str>) -> Option<Strin
     }
     parts.extend(details.map(|command| format!("(details: `{command}`)")));
     Some(parts.join(" "))
+}
+
+/// Their incidents get no post of their own.
+fn describe_others(incident: &Incident) -> Option<String> {
+    let names = incident.also_affects.iter();
+    let names = Vec::from_iter(names.map(|name| format!("`{}`", plain_name(name)))).join(", ");
+    (!names.is_empty()).then(|| format!("Also affected: {names} (see `nuncio status`)."))
 }
 
 /// The warnings among them get no post of their own. `unsent` only repeats the counts.

@@ -10,6 +10,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::cost::{IncidentCost, RemainingWork};
+use super::next_step::example::Example;
 use super::next_step::{self, NextStep, StepKind};
 use super::status::StatusSnapshot;
 use super::status::findings::HealthFinding;
@@ -213,7 +214,7 @@ pub async fn current<F: From<HealthFinding>>(
             unsettled: Vec::new(),
         };
         let step = next_step::of_incident(ledger, names, &incident, own.first(), Some(&remaining));
-        let step = match step.await {
+        let mut step = match step.await {
             _ if is_stopped && incident.key.code == FindingCode::ReconcileStale.as_str() => {
                 Some(next_step::start_process())
             }
@@ -223,6 +224,13 @@ pub async fn current<F: From<HealthFinding>>(
             }
             result => result?,
         };
+        if let Some(step) = step.as_mut().filter(|it| it.kind == StepKind::Finding) {
+            let example = Box::pin(Example::read(ledger, names, status, &incident, &own));
+            step.example = match example.await {
+                Err(error) if error.is_timeout() => None,
+                result => result?,
+            };
+        }
         let has_doubt = step.as_ref().is_some_and(NextStep::has_messages);
         if own.is_empty()
             && incident.failing_provider().is_none()

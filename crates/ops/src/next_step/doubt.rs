@@ -84,6 +84,7 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
         text = text.then(" The preview skips what was resent before, and says how to include it.");
     }
     NextStep {
+        example: None,
         kind,
         needs_operator: outlook.needs_operator(),
         text,

@@ -1,6 +1,7 @@
 //! The one next step of an incident, or of a notification in doubt. Posts, the console and the commands all show it.
 
 mod doubt;
+pub mod example;
 mod outlooks;
 
 use std::collections::BTreeMap;
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use uuid::Uuid;
 
+use self::example::Example;
 use super::incident::cost::RemainingWork;
 use super::incident::resend;
 use super::status::campaigns::PAUSE_COMMAND;
@@ -43,6 +45,9 @@ const AFTER_OUTAGE: &str = "runbook.md#task-messages-failed-during-an-outage";
 pub struct NextStep {
     pub kind: StepKind,
     pub needs_operator: bool,
+    /// Only [`current`](crate::incident::current) sets it, so no post has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub example: Option<Example>,
     /// Whole sentences, without keys or recipients.
     pub text: RichText,
     pub command: Option<String>,
@@ -70,22 +75,31 @@ pub enum StepKind {
 
 impl NextStep {
     pub fn of_finding(finding: &HealthFinding) -> Self {
-        Self::remedy(&finding.key(), Some(&finding.command))
+        Self::remedy(&finding.key(), None, Some(&finding.command))
     }
 
-    /// The catalogue's sentence, followed by the finding's command.
-    fn remedy(key: &FindingKey, command: Option<&String>) -> Self {
+    /// The sentence for the cause, or else the catalogue's, followed by the finding's command.
+    fn remedy(key: &FindingKey, for_cause: Option<String>, command: Option<&String>) -> Self {
         let code = FindingCode::from_name(&key.code);
-        let text = if command.is_some_and(|it| it.starts_with(PAUSE_COMMAND)) {
-            "Pause the campaign, because more of it is waiting, and then check its list of recipients.".to_owned()
-        } else {
-            key.remedy()
-        };
+        let mut text = for_cause.unwrap_or_else(|| key.remedy());
+        if command.is_some_and(|it| it.starts_with(PAUSE_COMMAND)) {
+            let pause = "Pause the campaign, because more of it is waiting";
+            text = if matches!(code, Some(FindingCode::Bounces | FindingCode::Complaints)) {
+                format!("{pause}, and then check its list of recipients.")
+            } else {
+                format!("{pause}. {text}")
+            };
+        }
         let runbook = code.map_or(AFTER_OUTAGE, |it| it.definition().runbook);
         Self {
             // No command lists what the intake has refused or dropped, because it was not stored.
             command: command
-                .filter(|_| code != Some(FindingCode::IntakeRefused))
+                .filter(|_| {
+                    !matches!(
+                        code,
+                        Some(FindingCode::IntakeRefused | FindingCode::TokenRejected)
+                    )
+                })
                 .cloned(),
             needs_operator: code != Some(FindingCode::Paused),
             ..Self::new(StepKind::Finding, &text, runbook)
@@ -96,6 +110,7 @@ impl NextStep {
         Self {
             kind,
             needs_operator: kind != StepKind::Wait,
+            example: None,
             text: text.into(),
             command: None,
             resend: None,
@@ -110,7 +125,14 @@ impl NextStep {
 
     /// The lines that a command prints.
     pub fn render(&self) -> String {
-        let mut text = format!("Next: {}\n", self.text);
+        let mut text = String::new();
+        if let Some(example) = &self.example {
+            text += &format!("Example: {}\n", example.text);
+            if self.command.as_ref() != Some(&example.command) {
+                text += &format!("  {}\n", example.command);
+            }
+        }
+        text += &format!("Next: {}\n", self.text);
         if let Some(command) = &self.command {
             text += &format!("  {command}\n");
         }
@@ -189,10 +211,7 @@ async fn repair(
         .filter(|_| !has_provider)
         .map_or_else(|| incident.key.clone(), HealthFinding::key);
     let command = leading.map_or(incident.command.as_ref(), |it| Some(&it.command));
-    let mut step = NextStep::remedy(&key, command);
-    if let Some(remedy) = incident.remedy() {
-        step.text = remedy.into();
-    }
+    let mut step = NextStep::remedy(&key, incident.remedy(), command);
     if let Some(provider) = incident.failing_provider()
         && holds_resends(ledger, provider).await?
     {

@@ -166,16 +166,24 @@ impl StatusSnapshot {
         };
         let unrenderable = own().filter(|one| one.code == FindingCode::Unrenderable);
         let unrenderable: u64 = unrenderable.map(|one| one.count).sum();
-        let failing = own().find(|one| one.code == FindingCode::ChannelFailing);
+        let is_unavailable = hold == Some(OverdueCause::ProviderUnavailable);
         balance.late = LateWaits {
             due: hold.or(is_overdue(None).then_some(OverdueCause::Backlog)),
-            in_doubt: has(InDoubt) || has(ResolverStalled),
-            retries: failing.is_some(),
+            in_doubt: is_unavailable || has(InDoubt) || has(ResolverStalled),
+            retries: is_unavailable || has(FindingCode::ChannelFailing),
             ..LateWaits::default()
         };
-        let failing = failing.and_then(|one| one.waiting).unwrap_or_default();
+        let late_retries = if balance.late.retries {
+            // Only these include requests that never reached the provider.
+            let failed = self.health.failed_requests.iter();
+            let own = failed.filter(|it| it.channel == *channel);
+            own.map(|it| it.retrying)
+                .fold(counts.awaiting_retry, i64::max)
+        } else {
+            0
+        };
         // The two may overlap, which errs towards waiting too long.
-        let reported = counts.retrying.max(failing.cast_signed()) + unrenderable.cast_signed();
+        let reported = counts.retrying.max(late_retries) + unrenderable.cast_signed();
         let retrying = (counts.retrying).max(counts.later.min(reported));
         for (count, is_late) in [
             (counts.in_flight, false),

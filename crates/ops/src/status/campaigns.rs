@@ -9,7 +9,8 @@ use nuncio_config::purpose::Purpose;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::backlog::Progress;
 use nuncio_domain::health::paced::{Completion, PacedBacklog};
-use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
+use nuncio_domain::health::rates::Cohort;
+use nuncio_ledger::traffic::channel_stats::{ChannelCounts, MAX_COUNTED};
 use nuncio_output::format::{self, number};
 
 /// The start of the command that [`StatusSnapshot::advise_pause`] gives a finding.
@@ -91,33 +92,30 @@ impl StatusSnapshot {
         })
     }
 
-    /// Makes a pause the command of a finding about bounces or complaints, if most of them come from a campaign that has
-    /// more to send.
+    /// Makes a pause the command of a finding about failed deliveries, refusals or complaints, if most of those at its
+    /// provider come from a campaign that has more to send. The campaign can be what makes other channels fail, as when
+    /// it reaches a carrier's daily cap.
     pub(super) fn advise_pause(&self, names: &ConfiguredNames, finding: &mut HealthFinding) {
-        if !matches!(finding.code, FindingCode::Bounces | FindingCode::Complaints) {
-            return;
-        }
-        let caused_by = |channel: &str| -> u64 {
-            self.health
-                .cohorts
-                .iter()
-                .filter(|it| {
-                    it.channel == channel && Some(&it.provider) == finding.provider.as_ref()
-                })
-                .filter(|it| {
-                    Some(it.start) >= finding.since
-                        && (finding.domain.is_none() || it.domain == finding.domain)
-                })
-                .map(|it| {
-                    if finding.code == FindingCode::Bounces {
-                        it.bounced
-                    } else {
-                        it.complained
-                    }
-                })
-                .sum()
+        #[expect(clippy::wildcard_enum_match_arm, reason = "cohorts count only these")]
+        let failures: fn(&Cohort) -> u64 = match finding.code {
+            FindingCode::Bounces => |it| it.bounced,
+            FindingCode::Complaints => |it| it.complained,
+            FindingCode::Undelivered => |it| it.undelivered,
+            FindingCode::Refusals => |it| it.refused,
+            _ => return,
         };
-        let Some(counts) = self.channels.iter().max_by_key(|it| caused_by(&it.channel)) else {
+        let caused_by = |counts: &&ChannelCounts| -> u64 {
+            let own = self.health.cohorts.iter().filter(|it| {
+                it.channel == counts.channel
+                    && Some(&it.provider) == finding.provider.as_ref()
+                    && Some(it.start) >= finding.since
+                    && (finding.country.is_none() || it.country == finding.country)
+                    && (finding.domain.is_none() || it.domain == finding.domain)
+            });
+            own.map(failures).sum()
+        };
+        let most = self.channels.iter().max_by_key(caused_by);
+        let Some(counts) = most.filter(|it| caused_by(it) > 0) else {
             return;
         };
         let channel = &counts.channel;
@@ -140,4 +138,48 @@ pub(super) fn is_marketing(names: &ConfiguredNames, channel: &str) -> bool {
         .channels
         .get(channel)
         .is_some_and(|it| it.purpose == Some(Purpose::Marketing))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_campaign_with_most_failures_and_more_to_send_is_to_be_paused() {
+        let mut names = ConfiguredNames::of_sms(&[("codes", &["a"], ""), ("news", &["a"], "")]);
+        names.channels.get_mut("news").unwrap().purpose = Some(Purpose::Marketing);
+        // The undelivered texts of the two channels, the campaign's country, and its waiting texts.
+        for (undelivered, country, waiting, expected) in [
+            ([20, 300], "US", 600, true),
+            ([20, 300], "US", 0, false),
+            ([20, 300], "FR", 600, false),
+            ([20, 3], "US", 600, false),
+            ([0, 0], "US", 600, false),
+        ] {
+            let mut status = StatusSnapshot::default();
+            for (index, (channel, to)) in [("codes", "US"), ("news", country)].iter().enumerate() {
+                status.channels.push(ChannelCounts {
+                    channel: (*channel).into(),
+                    waiting,
+                    ..ChannelCounts::default()
+                });
+                status.health.cohorts.push(Cohort {
+                    channel: (*channel).into(),
+                    provider: "a".into(),
+                    country: Some((*to).into()),
+                    undelivered: undelivered[index],
+                    ..Cohort::default()
+                });
+            }
+            let mut finding = HealthFinding {
+                provider: Some("a".into()),
+                country: Some("US".into()),
+                ..HealthFinding::new(FindingCode::Undelivered, Default::default())
+                    .on_channel("codes", 20)
+            };
+            status.advise_pause(&names, &mut finding);
+            let is_advised = finding.command == "nuncio pause --channel news --reason undelivered";
+            assert_eq!(is_advised, expected, "{undelivered:?} {country} {waiting}");
+        }
+    }
 }

@@ -48,7 +48,7 @@ impl Outages {
             let is_lasting = |(first, last): (DateTime<Utc>, DateTime<Utc>)| {
                 last - first >= MIN_RUN_SPAN && run.now - last < TRIPPED_FAILING_FOR
             };
-            run.messages >= RUN_MESSAGES && run.since.zip(run.last_at).is_some_and(is_lasting)
+            run.ids.len() >= RUN_MESSAGES && run.since.zip(run.last_at).is_some_and(is_lasting)
         })
     }
 
@@ -321,7 +321,7 @@ mod tests {
                 provider: provider.into(),
                 since: first.map(|seconds| now - TimeDelta::seconds(seconds)),
                 last_at: Some(now - TimeDelta::seconds(last)),
-                messages,
+                ids: vec![uuid::Uuid::nil(); messages],
                 now,
                 ..FailureRun::default()
             });

@@ -4,9 +4,11 @@ use chrono::TimeDelta;
 
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
+use crate::next_step::example::explain_command;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::failing_channel::{self, ChannelFailure, Stage, StoppedQueue};
+use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::send::outcome::NotSent;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
@@ -39,7 +41,7 @@ impl StatusSnapshot {
             number(failure.people)
         );
         let command = match (failure.reason.stage, &failure.example) {
-            (_, Some(_)) => format!("nuncio explain --channel {channel} KEY"),
+            (_, Some(key)) => explain_command(notification_id(channel, key)),
             (Stage::Quarantined, None) => format!("nuncio quarantine list --channel {channel}"),
             (_, None) => "nuncio workers".to_owned(),
         };
@@ -126,7 +128,7 @@ impl StatusSnapshot {
             )),
         ];
         let headline = format!("Requests keep failing on {channel}");
-        let command = format!("nuncio explain --channel {channel} KEY");
+        let command = explain_command(notification_id(channel, &failed.key));
         let code = FindingCode::ChannelFailing;
         let finding = HealthFinding::with_times(code, headline, details, command);
         is_lasting.then(|| HealthFinding {

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use chrono::TimeDelta;
+use uuid::Uuid;
 
 use super::StatusSnapshot;
 use super::doubts::Doubts;
 use super::findings::HealthFinding;
 use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::failing_channel::{Reason, Stage};
+use nuncio_domain::health::incident::Incident;
 use nuncio_domain::health::incident::cause::Cause;
 use nuncio_domain::health::incident::fault::{Fault, FaultSign, ROUTE_CODES};
 use nuncio_domain::health::{FindingCode, Level};
@@ -62,6 +65,23 @@ impl StatusSnapshot {
             data.failed_minutes = ledger.failed_minutes(&channels).await?;
         }
         Ok(data)
+    }
+
+    /// Up to `limit` messages whose requests or deliveries show the fault of an incident's provider or route.
+    pub(crate) fn failed_ids(&self, incident: &Incident, limit: usize) -> Vec<Uuid> {
+        let Some((provider, destination)) = incident.route() else {
+            let runs = self.outages.runs.iter();
+            let own = runs.filter(|run| Some(&*run.provider) == incident.failing_provider());
+            return own.flat_map(|run| run.ids.clone()).collect();
+        };
+        let code = incident.cause.as_ref().and_then(|it| it.code.as_ref());
+        let failures = self.faults.route_results.iter().filter(|it| {
+            it.provider == provider
+                && destination.is_none_or(|to| to == it.destination)
+                && it.failure.map(FindingCode::as_str) == Some(&incident.key.code)
+                && (code.is_none() || it.error_code.as_ref() == code)
+        });
+        failures.map(|it| it.id).take(limit).collect()
     }
 
     pub(super) fn fault_signs(
@@ -159,7 +179,16 @@ fn intake_sign(finding: &HealthFinding) -> Option<FaultSign> {
         .channel
         .clone()
         .filter(|_| is_intake && finding.level == Level::Critical)?;
+    let stage = if finding.code == FindingCode::Quarantined {
+        Stage::Quarantined
+    } else {
+        Stage::RefusedAtIntake
+    };
     Some(FaultSign {
+        reason: finding
+            .cause
+            .as_ref()
+            .map(|name| Reason::without_request(stage, name)),
         cause: finding.location.as_deref().map(Cause::of_template),
         since: finding.since,
         ..FaultSign::new(Fault::Intake { channel }, finding.key())

@@ -189,10 +189,10 @@ impl StatusSnapshot {
             posts_receipts,
         );
         let mut all: Vec<_> = rates.iter().map(|one| rate(one, now)).collect();
+        all.extend(routes::findings(&self.health, names, now));
         for finding in &mut all {
             self.advise_pause(names, finding);
         }
-        all.extend(routes::findings(&self.health, names, now));
         let channels = names.channels.keys();
         all.extend(channels.filter_map(|channel| self.backlog(names, channel, now)));
         let budgets = self.health.budgets.iter();
@@ -227,6 +227,8 @@ impl StatusSnapshot {
         all.extend(ranges.map(|range| pumping::finding(range, now)));
         let repeated = self.health.repeated_messages.iter();
         all.extend(repeated.filter_map(|one| repeats::finding(one, &self.health, now)));
+        let rejected = self.health.rejected_requests.iter();
+        all.extend(rejected.filter_map(|one| super::rejected_tokens::finding(one, now)));
         all.extend(self.health.outboxes.iter().filter_map(outboxes::finding));
         all.extend(
             self.health

@@ -33,7 +33,7 @@ use nuncio_ledger::receipt::uptime::TimerRest;
 use nuncio_ledger::request::waiting::WaitingResends;
 use nuncio_ledger::restore::gaps::ByChannel;
 use nuncio_ledger::traffic::intake_failures::IntakeFailures;
-use nuncio_ledger::traffic::intake_refusals::ChannelRefusals;
+use nuncio_ledger::traffic::intake_refusals::{ChannelRefusals, RejectedRequests};
 use nuncio_ledger::traffic::losses::day_start;
 use nuncio_ledger::traffic::ranges::DenseRange;
 use nuncio_ledger::traffic::repeats::RepeatedMessage;
@@ -83,6 +83,7 @@ pub struct HealthData {
     /// Only the channels that have any.
     pub intake_refusals: Vec<ChannelRefusals>,
     pub intake_failures: Vec<IntakeFailures>,
+    pub rejected_requests: Vec<RejectedRequests>,
     pub is_prune_overdue: bool,
     pub held_by_gaps: ByChannel,
     /// The channels that some running process evaluates.
@@ -152,6 +153,7 @@ impl HealthData {
             missing_controls: ledger.missing_controls(&providers).await?,
             intake_refusals: ledger.intake_refusals(&channels, None).await?,
             intake_failures: ledger.intake_failures(&channels, &queues).await?,
+            rejected_requests: ledger.rejected_requests(&channels).await?,
             is_prune_overdue: match names.keep {
                 Some(keep) => {
                     ledger

@@ -127,6 +127,7 @@ fn quarantined(held: &[&HeldMessages], channel: Option<&str>) -> Option<HealthFi
     let command = format!("nuncio quarantine list{filter}");
     Some(HealthFinding {
         channel: channel.map(str::to_owned),
+        cause: Some(most.reason.clone()),
         count,
         total: count,
         ..HealthFinding::with_times(FindingCode::Quarantined, headline, details, command)

@@ -30,6 +30,7 @@ mod outboxes;
 pub mod overdue;
 mod pumping;
 pub mod queues;
+mod rejected_tokens;
 mod repeats;
 mod resends;
 mod routes;
@@ -118,6 +119,8 @@ pub struct StatusSnapshot {
     unsendable_runs: Vec<UnsendableRun>,
     pub orphans: Vec<Orphans>,
     pub processes: Vec<ProcessRecord>,
+    /// What dead processes had in flight, and is not settled yet. Loaded with `Processes`.
+    pub unsettled_after_crashes: i64,
     pub quarantined: Vec<HeldMessages>,
     /// The channel to which `quarantined` is limited.
     quarantined_on: Option<String>,
@@ -138,7 +141,7 @@ pub struct StatusSnapshot {
 }
 
 impl StatusSnapshot {
-    /// Reads `sections` in order. `filter` narrows the stuck groups, missing templates, orphans and the quarantine.
+    /// Reads `sections` in order. `filter` narrows the stuck groups, missing templates, orphans, crashes and the quarantine.
     #[nuncio_runtime::boxed]
     pub async fn read(
         ledger: &Ledger,
@@ -184,7 +187,13 @@ impl StatusSnapshot {
                 self.unsendable_runs = ledger.unsendable_runs().await?;
             }
             StatusSection::Orphans => self.orphans = ledger.orphans(names, filter).await?,
-            StatusSection::Processes => self.processes = ledger.processes().await?,
+            StatusSection::Processes => {
+                self.processes = ledger.processes().await?;
+                if self.processes.iter().any(|it| it.died) {
+                    self.unsettled_after_crashes =
+                        ledger.count_unsettled_after_crashes(filter).await?;
+                }
+            }
             StatusSection::Quarantined => {
                 // A channel that is not configured has no queue.
                 let queue = |channel| names.queue_of(channel).map_or("", String::as_str);

@@ -4,8 +4,10 @@ use chrono::TimeDelta;
 
 use super::findings::HealthFinding;
 use super::{OVERDUE_AFTER, StatusSnapshot};
+use crate::next_step::example::explain_command;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
+use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::send::outcome::{Doubt, describe_doubt};
 use nuncio_ledger::process::processes::ProcessRecord;
 use nuncio_ledger::query::stuck::StuckGroup;
@@ -197,7 +199,7 @@ fn unrenderable(group: &MissingTemplate) -> HealthFinding {
         )),
     ];
     let headline = format!("{} cannot be sent on {channel}", number(group.rows));
-    let command = format!("nuncio explain --channel {channel} KEY");
+    let command = explain_command(notification_id(&group.channel, &group.key));
     let finding = HealthFinding::with_times(FindingCode::Unrenderable, headline, details, command);
     HealthFinding {
         provider: Some(group.provider.clone()),

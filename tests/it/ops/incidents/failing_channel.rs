@@ -83,7 +83,8 @@ async fn refusals_for_many_people_page_once_until_an_acknowledgement_or_a_send()
 
     let status = shop.nuncio("status").await;
     assert!(
-        status.contains("Next: Correct what twilio names in its refusals"),
+        status.contains("Example: HTTP 400: 21211 Ask @channel\n  Next: Correct what twilio names in its refusals")
+            && !status.contains("KEY\n  See"),
         "{status}"
     );
 

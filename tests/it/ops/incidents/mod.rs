@@ -1,5 +1,6 @@
 //! Incidents: their posts, their pages and their resends.
 
+mod causes;
 mod failing_channel;
 mod offers;
 mod partial;

@@ -47,7 +47,7 @@ async fn a_failing_country_is_one_incident_across_channels_and_outlasts_the_nigh
     text_france(&mut shop, "codes", 200..220, "delivered").await;
     assert!(!shop.nuncio(&preview).await.contains(warning));
     insta::assert_snapshot!(stable(&shop.posts(2).await), @r#"
-    {"text":"nuncio CRITICAL: twilio's route to `FR` has failed to deliver (30008) since TIME UTC. 23 messages were not delivered. Next: Register your sender in `FR`, or ask twilio for another route to that country. `nuncio list --delivery undelivered --channel codes --provider twilio --country FR --ended-since TIME` (details: `nuncio status`)"}
+    {"text":"nuncio CRITICAL: twilio's route to `FR` has failed to deliver (30008) since TIME UTC. 23 messages were not delivered. Next: Correct what twilio means by error 30008; if that is unclear, register your sender in `FR`, or ask twilio for another route to that country. `nuncio list --delivery undelivered --channel codes --provider twilio --country FR --ended-since TIME` (details: `nuncio status`)"}
     {"text":"nuncio RESOLVED: twilio's route to `FR` is back after 8 h TIME. 23 messages were not delivered. Next: Resend what failed. `nuncio resolve --incident ID --resend --reason TEXT` (details: `nuncio findings`)"}
     "#);
 
@@ -76,7 +76,7 @@ async fn a_failing_mail_domain_counts_and_resends_its_own_messages_on_all_channe
         shop.email("logins", &format!("u{number}@example.com"), record_type)
             .await;
     }
-    insta::assert_snapshot!(stable(&shop.posts(1).await), @r#"{"text":"nuncio CRITICAL: postmark's route to `gmail.com` has failed to deliver (Blocked) since TIME UTC. 25 messages were not delivered. Next: Correct the SPF, DKIM and DMARC records of your sender's domain, or ask postmark to have the block at `gmail.com` lifted. (details: `nuncio status`)"}"#);
+    insta::assert_snapshot!(stable(&shop.posts(1).await), @r#"{"text":"nuncio CRITICAL: postmark's route to `gmail.com` has failed to deliver (Blocked) since TIME UTC. 25 messages were not delivered. Next: Correct what postmark means by error Blocked; if that is unclear, correct the SPF, DKIM and DMARC records of your sender's domain, or ask postmark to have the block at `gmail.com` lifted. (details: `nuncio status`)"}"#);
 
     let resend = format!(
         "resolve --incident {} --resend --reason fixed --by ann",

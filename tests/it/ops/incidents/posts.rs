@@ -104,7 +104,7 @@ async fn a_revoked_key_pages_once_and_its_warnings_do_not() {
     let posts = shop.posts(2).await;
     assert_eq!(posts[0]["dedup_key"], posts[1]["dedup_key"]);
     insta::assert_snapshot!(stable(&posts), @r#"
-    {"dedup_key":"nuncio-ID","event_action":"trigger","links":[],"payload":{"severity":"critical","source":"nuncio","summary":"nuncio CRITICAL: twilio has rejected the credentials (20003) since TIME UTC. 1 message waits on codes, and 1 on orders. Next: Replace the token or key of twilio, and restart the workers. nuncio providers try twilio (details: nuncio status)"},"routing_key":"R0UT1NG"}
+    {"dedup_key":"nuncio-ID","event_action":"trigger","links":[],"payload":{"severity":"critical","source":"nuncio","summary":"nuncio CRITICAL: twilio has rejected the credentials (20003) since TIME UTC. 1 message waits on codes, and 1 on orders. Next: Correct what twilio means by error 20003; if that is unclear, replace the token or key of twilio, and restart the workers. nuncio providers try twilio (details: nuncio status)"},"routing_key":"R0UT1NG"}
     {"dedup_key":"nuncio-ID","event_action":"resolve","links":[],"payload":{"severity":"critical","source":"nuncio","summary":"nuncio RESOLVED: twilio is back after TIME. 1 message was sent late, and 1 was lost (expired). Next: nuncio findings"},"routing_key":"R0UT1NG"}
     "#);
 }
@@ -174,7 +174,7 @@ async fn two_unrelated_faults_are_two_incidents_that_end_separately() {
     posts[..2].sort_by_key(Value::to_string);
     insta::assert_snapshot!(stable(&posts), @r#"
     {"text":"nuncio CRITICAL: Messages were refused at intake (channel `events`). Count: 5. Since TIME UTC. Cause: a template failed at `1.toml:37`. Next: Correct that line of the template, restart nuncio, and have your application repeat the refused requests. (details: `nuncio status`)"}
-    {"text":"nuncio CRITICAL: twilio has rejected the credentials (20003) since TIME UTC. 1 message waits on codes, and 1 on orders. Next: Replace the token or key of twilio, and restart the workers. `nuncio providers try twilio` (details: `nuncio status`)"}
+    {"text":"nuncio CRITICAL: twilio has rejected the credentials (20003) since TIME UTC. 1 message waits on codes, and 1 on orders. Next: Correct what twilio means by error 20003; if that is unclear, replace the token or key of twilio, and restart the workers. `nuncio providers try twilio` (details: `nuncio status`)"}
     {"text":"nuncio RESOLVED: twilio is back after TIME. 2 messages were sent late. Next: `nuncio findings`"}
     "#);
 }

@@ -17,7 +17,7 @@ async fn a_blocked_domain_asks_for_the_repair_and_then_for_the_resend_until_that
     let incident = shop.incidents("incidents").await.remove(0);
     let step = &incident["next_step"];
     let [repair, resend] = ["text", "resend"].map(|field| step[field].as_str().unwrap());
-    assert!(repair.starts_with("Correct the SPF"), "{repair}");
+    assert!(repair.contains("correct the SPF"), "{repair}");
     assert!(post["text"].as_str().unwrap().contains(repair), "{post}");
     let status = shop.nuncio("status").await;
     let (before, _) = status.split_once(resend).expect(&status);
@@ -30,7 +30,12 @@ async fn a_blocked_domain_asks_for_the_repair_and_then_for_the_resend_until_that
         format!("incidents/{}", incident["id"].as_str().unwrap()),
     ] {
         let page = http.get(&format!("{console}/{path}")).await.text;
-        for expected in ["Correct the SPF", resend, &format!("href=\"{link}\"")] {
+        for expected in [
+            "correct the SPF",
+            "Example:",
+            resend,
+            &format!("href=\"{link}\""),
+        ] {
             assert!(page.contains(expected), "{expected}: {page}");
         }
     }

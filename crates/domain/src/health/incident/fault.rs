@@ -11,6 +11,7 @@ use super::cause::Cause;
 use crate::health::FindingCode::{self, *};
 use crate::health::Level;
 use crate::health::alert::{DATABASE_UNREACHABLE, plain_name};
+use crate::health::failing_channel::Reason;
 use crate::health::history::FindingKey;
 use crate::recipient::destination::OTHER;
 
@@ -93,6 +94,8 @@ pub struct FaultSign {
     /// The highest level that the finding gives this fault's incident.
     pub max_level: Level,
     pub cause: Option<Cause>,
+    /// Why the latest message of a [`Fault::Intake`] failed.
+    pub reason: Option<Reason>,
     /// The first and the latest failure, if they are known.
     pub since: Option<DateTime<Utc>>,
     pub failed_at: Option<DateTime<Utc>>,
@@ -117,6 +120,7 @@ impl FaultSign {
             finding,
             max_level: Level::Critical,
             cause: None,
+            reason: None,
             since: None,
             failed_at: None,
             channels: BTreeSet::new(),

@@ -95,6 +95,7 @@ impl Evaluation {
                 Some(_) | None => {}
             }
         }
+        self.share_posts(incidents, now);
     }
 
     /// Adds to the open `incidents` the findings that they lack, as if those were recorded now. New ones have a nil id.
@@ -377,6 +378,14 @@ impl Evaluation {
             && incident.key.code == ChannelFailing.as_str()
         {
             incident.channels.entry(channel.clone()).or_default();
+        }
+        if let Some(account) = incident
+            .key
+            .provider
+            .as_ref()
+            .and_then(|it| self.accounts.get(it))
+        {
+            incident.account = Some(account.clone());
         }
         let reason = incident
             .findings

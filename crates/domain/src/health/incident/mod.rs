@@ -7,6 +7,7 @@ pub mod effect;
 pub mod fault;
 pub mod grouping;
 mod recovery;
+mod shared_cause;
 #[cfg(test)]
 mod tests;
 
@@ -42,8 +43,16 @@ pub struct Incident {
     /// 0.6.0 neither writes nor keeps this, so read it with [`Incident::fault`].
     pub fault: Option<Fault>,
     pub cause: Option<Cause>,
-    /// The commonest reason of its finding `channel_failing`.
+    /// The commonest reason of its finding `channel_failing`, or the latest of its failing intake.
     pub failure_reason: Option<Reason>,
+    /// See [`Evaluation::accounts`](super::history::Evaluation::accounts).
+    pub account: Option<String>,
+    /// Its post is withheld, because that of another incident has the same cause.
+    #[serde(default)]
+    pub is_withheld: bool,
+    /// The providers or channels of the incidents that its posts stand for.
+    #[serde(default)]
+    pub also_affects: BTreeSet<String>,
     /// Its warning is recorded, but not worth a post yet.
     #[serde(default)]
     pub is_tolerated: bool,
@@ -139,6 +148,9 @@ impl Incident {
             fault: None,
             cause: None,
             failure_reason: None,
+            account: None,
+            is_withheld: false,
+            also_affects: BTreeSet::new(),
             is_tolerated: false,
             is_intermittent: false,
             level,
@@ -340,6 +352,7 @@ impl Incident {
 
     fn add_sign(&mut self, sign: &FaultSign) {
         self.cause = sign.cause.clone().or(self.cause.take());
+        self.failure_reason = sign.reason.clone().or(self.failure_reason.take());
         self.count = self.count.max(sign.count);
         self.failed_at = self.failed_at.max(sign.failed_at);
         for id in &sign.messages {

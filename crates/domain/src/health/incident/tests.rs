@@ -18,6 +18,7 @@ const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
 /// finding shows that route (`*` is all of them) or crash, with `?` while it is pending. `>sms` after `in_doubt` or `parked`
 /// is the channel's doubt. `notable` and `decisions=COUNT@MINUTE` describe the last sign.
 /// `@STAGE` is the commonest reason of the last finding, and `tolerated` says that it is not worth a post.
+/// `revoked` is the cause at `twilio` and `second`, and `same-key` says that the two share their credentials.
 fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
     let (mut evaluation, mut twilio) = (Evaluation::default(), ProviderState::default());
     twilio
@@ -30,6 +31,14 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
             "accepted" => twilio.accepted_at = Some(now),
             "blamed" => twilio.refused_at = Some(now),
             "database" => evaluation.database_failed_at = Some(START),
+            "same-key" => {
+                let names = ["twilio", "second"].map(|it| (it.into(), "twilio".into()));
+                evaluation.accounts = names.into();
+            }
+            "revoked" => {
+                twilio.cause = Some(Cause::new(CauseKind::Credentials));
+                evaluation.providers.insert("second".into(), twilio.clone());
+            }
             "tolerated" => drop(evaluation.tolerated.insert(last.clone())),
             "@Refused" | "@Waiting" | "@InDoubt" | "@Quarantined" => {
                 let stage = Stage::ALL.into_iter().find(|it| format!("@{it:?}") == word);
@@ -158,6 +167,51 @@ fn check(steps: &[(i64, &str)], expected: &[&str]) {
 }
 
 const DOWN: &str = "failing provider_unavailable//twilio!";
+
+#[test]
+fn incidents_with_one_cause_share_a_post_while_that_is_current() {
+    let (a, b) = ("channel_failing/a! @Refused", "channel_failing/b! @Refused");
+    let both = &*format!("{a} {b}");
+    let revoked = &*format!("{DOWN} revoked provider_unavailable//second!");
+    // The minutes of each incident's changes, in the order in which the incidents end.
+    for (steps, expected) in [
+        (vec![(10, both), (30, "")], "11 35;"),
+        (vec![(10, a), (20, both), (30, b), (33, "")], "11 35;"),
+        (vec![(10, both), (30, b), (50, "")], "11 35;35 55"),
+        (vec![(10, a), (80, both)], "11;81"),
+        (
+            vec![(10, &format!("{a} channel_failing/b! @Quarantined"))],
+            "11;11",
+        ),
+        (vec![(10, &both.replace("Refused", "Waiting"))], "11;11"),
+        (vec![(10, &format!("same-key {revoked}"))], "11;"),
+        (vec![(10, revoked)], "11;11"),
+        (
+            vec![(
+                10,
+                &format!("same-key {DOWN} revoked credentials_rejected//second"),
+            )],
+            ";11",
+        ),
+        (
+            vec![
+                (10, "same-key credentials_rejected//second"),
+                (
+                    20,
+                    &format!("same-key {DOWN} revoked credentials_rejected//second"),
+                ),
+            ],
+            "11;21",
+        ),
+    ] {
+        let minutes = |incident: &Incident| {
+            let changes = incident.changes.iter();
+            Vec::from_iter(changes.map(|it| (it.at - START).num_minutes().to_string())).join(" ")
+        };
+        let posts = Vec::from_iter(play(&steps, 200).0.iter().map(minutes));
+        assert_eq!(posts.join(";"), expected, "{steps:?}");
+    }
+}
 
 #[test]
 fn an_outage_absorbs_its_symptoms_and_what_remains_is_not_posted_again() {
