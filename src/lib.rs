@@ -32,7 +32,8 @@
 //!   ([`worker::strict_order`]).
 //! - The [`resolver`] takes over rows whose lease has expired, gathers evidence, and decides with [`domain::evidence::resolve`].
 //!   Its replays take the step "send". [`resolver::reconcile`] compares a provider's whole log with the ledger.
-//!   [`resolver::absent_resend`] requeues what a complete listing lacks.
+//!   [`resolver::absent_resend`] requeues what a complete listing lacks. After a restore, [`resolver::gap`] lists the
+//!   logs of all providers.
 //! - [`receipts`] records delivery reports, which are evidence too. [`events`] reports results to the application.
 //! - A message that was accepted and did not arrive enters at "render" once more, usually for a spare ([`worker::delivery_resend`]).
 //!   [`domain::request`] keeps the requests of a notification apart.
@@ -48,8 +49,8 @@
 //!    its own fence, and changes only under the row's lock.
 //! 4. Only evidence ends doubt.
 //! 5. At-most-once: no request while in doubt, except a replay of the same key and bytes inside the provider's
-//!    deduplication window, or with `resend_absent` one counted resend of what the provider's settled log lacks. That
-//!    resend is a duplicate if the log has delayed only the first request's record.
+//!    deduplication window, or with `resend_absent` one counted resend of what the provider's settled log lacks
+//!    (after a short gap, every provider's). That resend is a duplicate if the log has delayed only the first request's record.
 //! 6. At-least-once: doubt ends as sent or in a bounded number of resends, unless the message has expired, its attempts
 //!    are exhausted, or an operator closes it. A sent message has at most one delivery resend, counted by its claim.
 //! 7. Same generation, same key, same bytes.

@@ -18,7 +18,8 @@ use nuncio_config::Config;
 use nuncio_domain::evidence::reconciliation::{Finding, Reconciliation, ReconciliationStatus};
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::filter::{Filter, Moment};
-use nuncio_ops::time;
+use nuncio_ops::restored::require_recorded;
+use nuncio_ops::{OpsError, time};
 use nuncio_output::progress::Progress;
 use nuncio_output::terminal::{print_result, print_stderr};
 use nuncio_output::{format, json};
@@ -139,6 +140,12 @@ async fn compare(
     let ledger = &resolver.ledger;
     let failed = |error| (COULD_NOT_RUN, format!("{error}"));
     ledger.migrate().await.map_err(failed)?;
+    require_recorded(ledger)
+        .await
+        .map_err(|error| match error {
+            OpsError::Usage(message) => (USAGE, message),
+            error => (COULD_NOT_RUN, error.to_string()),
+        })?;
     let now = ledger.now().await.map_err(failed)?;
     let since = args.since.unwrap_or(Moment::Ago(DEFAULT_PERIOD));
     let period = since.at(now)..args.until.map_or(now, |until| until.at(now).min(now));

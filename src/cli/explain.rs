@@ -305,7 +305,7 @@ pub(super) fn render_details(
     );
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
-    for entry in timeline(row, lines) {
+    for entry in timeline(row, requests, lines) {
         let at = format::time(entry.at, row.now);
         table.add_row([at, entry.actor, entry.description.to_string()]);
     }

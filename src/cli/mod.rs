@@ -325,8 +325,8 @@ async fn command(cli: Cli) -> ExitCode {
         }
         Command::Events(args) => on_ledger!(events::run, &args),
         Command::Restored(args) => {
-            with_ledger(file.outline(), async |ledger, _, terminal| {
-                restored::run(ledger, &args, terminal).await
+            with_ledger(file.outline(), async |ledger, outline, terminal| {
+                restored::run(ledger, &outline.names, &args, terminal).await
             })
             .await
         }

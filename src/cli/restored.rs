@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::cli::OptionalOperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
+use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::gap::GapSignal;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::bulk_action::{BulkAction, BulkKind};
@@ -63,6 +64,8 @@ These changes made during the gap are not recovered automatically:
   carry their event time are marked as in doubt instead of being treated as new.
 Then, if no producer uses `reschedule` in the gap or the hour after it, release what is scheduled for later:
   nuncio restored --nothing-rescheduled
+Workers mark as sent what a provider's log has. To resend what an at-most-once channel holds and every log lacks:
+  nuncio resolve --channel NAME --proof-listing --rest resend --reason \"...\"
 If the database lost no writes, release the backlog: nuncio restored --nothing-lost
 ";
 
@@ -123,6 +126,7 @@ impl From<&RecordedGap> for RecordedGapReport {
 /// When the times are out of order, confirmation is impossible, or the ledger or the terminal fails.
 pub async fn run(
     ledger: &Ledger,
+    names: &ConfiguredNames,
     args: &RestoredArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
@@ -135,7 +139,7 @@ pub async fn run(
         now,
     }) = plan_gap(ledger, args.since, args.until).await?
     else {
-        return show_recorded(ledger, args, terminal).await;
+        return show_recorded(ledger, names, args, terminal).await;
     };
     let (since, until, dry_run) = (gap.since, gap.until, args.dry_run);
     if !args.json {
@@ -161,11 +165,30 @@ pub async fn run(
         missing,
         in_doubt,
     };
-    args.print(&report, &format!("{text}\n{MANUAL_STEPS}"), terminal)
+    let steps = manual_steps(names, since);
+    args.print(&report, &format!("{text}\n{steps}"), terminal)
+}
+
+/// [`MANUAL_STEPS`], and the logs that workers do not list by themselves.
+fn manual_steps(names: &ConfiguredNames, since: DateTime<Utc>) -> String {
+    let mut text = MANUAL_STEPS.to_owned();
+    let providers = names.providers.values();
+    for provider in providers.filter(|it| it.is_listable && !it.is_listed_after_gap()) {
+        let (name, since) = (
+            format::name(&provider.name),
+            since.format("%Y-%m-%dT%H:%M:%SZ"),
+        );
+        text += &format!(
+            "{name} charges for listings, so workers do not list its log. To find what it sent in the gap, run this before \
+             they start, and again once producers have republished:\n  nuncio reconcile --full --provider {name} --since {since}\n"
+        );
+    }
+    text
 }
 
 async fn show_recorded(
     ledger: &Ledger,
+    names: &ConfiguredNames,
     args: &RestoredArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
@@ -177,10 +200,11 @@ async fn show_recorded(
     let text = match gaps.iter().find(|gap| !gap.nothing_lost) {
         None => "Nothing is missing, as far as the ledger shows. After restoring a disk snapshot, give --since.\n".to_owned(),
         Some(last) => format!(
-            "{}It was detected at {}. Marked as in doubt: {}.\n{MANUAL_STEPS}",
+            "{}It was detected at {}. Marked as in doubt: {}.\n{}",
             format_gap(last.gap.since, last.gap.until, last.sign, now),
             format::ago(last.noticed_at, now),
             plural(last.doubted, "notification"),
+            manual_steps(names, last.gap.since),
         ),
     };
     let (missing, recorded) = ((), gaps.iter().map(Into::into).collect());

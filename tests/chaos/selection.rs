@@ -187,6 +187,9 @@ async fn evidence_and_limits_hold_when_workers_are_killed() {
     }
 }
 
+#[path = "restores.rs"]
+mod restores;
+
 /// `scripts/chaos` runs these on servers of their own, beside the others.
 mod alone {
     use super::{DATABASE_ERRORS, alone};

@@ -3,6 +3,7 @@
 use nuncio::domain::change::Change;
 use nuncio::domain::evidence::absent_resend::{AbsenceCase, DoubtHistory};
 use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy;
 use nuncio::domain::send::outcome::Doubt;
 
 use crate::restore::IN_GAP;
@@ -21,6 +22,25 @@ pub struct AbsentResend {
     /// A lower bound of the age of the last request. A late outcome resets that age.
     last_request: i8,
     change: Change,
+}
+
+impl AbsentResend {
+    fn of(row: Row, case: &AbsenceCase) -> Self {
+        Self {
+            attempt: row.attempt,
+            from: row.phase,
+            last_request: row.last_request.min(1),
+            change: case.resend(),
+        }
+    }
+}
+
+/// `gap_resend`: the resend of a row that the logs of all providers lack.
+pub fn after_gap(scenario: &Scenario, state: &State, row: Row) -> Option<AbsentResend> {
+    let mut case = case(scenario, state, row).filter(|_| scenario.resends_absent)?;
+    case.history.is_gap_short = scenario.has_short_gap;
+    case.history.was_resent = row.possible_duplicates > 0;
+    (scenario.policy == Policy::AtMostOnce && case.is_ready()).then(|| AbsentResend::of(row, &case))
 }
 
 /// Whether the pending resend can no longer apply. The behaviour then equals one without the listing, so it is not explored.
@@ -62,12 +82,7 @@ fn prove(steps: &mut Steps<'_>, row: Row) {
     }
     let mut next = steps.now();
     next.listings -= 1;
-    next.absent_resend = Some(AbsentResend {
-        attempt: row.attempt,
-        from: row.phase,
-        last_request: row.last_request.min(1),
-        change: case.resend(),
-    });
+    next.absent_resend = Some(AbsentResend::of(row, &case));
     steps.add(WHO, "lacks the message", is_shown.into(), next);
 }
 
@@ -100,6 +115,7 @@ fn case(scenario: &Scenario, state: &State, row: Row) -> Option<AbsenceCase> {
         possible_duplicates: row.possible_duplicates.into(),
         was_restored: doubt.generation == IN_GAP
             && !scenario.mutated(Mutation::AbsenceIgnoresARestore),
+        is_gap_short: false,
         was_unclassified: false,
         was_resent: row.resent_absent,
         is_outdated: state.expired,

@@ -386,6 +386,22 @@ fn every_property_holds_when_the_ledger_may_be_restored() {
 }
 
 #[test]
+fn every_property_holds_when_the_logs_are_listed_after_a_restore() {
+    let edits: [fn(&mut Scenario); _] = [
+        |_| {},
+        |it| (it.log, it.may_expire) = (Log::ByRecipient, true),
+        |it| it.dedupe = Deduplication::Replay,
+        |it| (it.policy, it.resends_absent) = (AtMostOnce, true),
+        Scenario::resend_after_short_gap,
+        |it| {
+            it.resend_after_short_gap();
+            (it.log, it.may_opt_out) = (Log::ByRecipient, true);
+        },
+    ];
+    assert_all_hold(edits.map(Scenario::listing_gap));
+}
+
+#[test]
 fn resending_what_a_listing_lacks_keeps_every_property() {
     let edits: [fn(&mut Scenario); _] = [
         |it| (it.operator_actions, it.max_sends) = (1, 2),

@@ -5,8 +5,8 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use crate::check::find_counterexample;
 use crate::properties::{
     AN_EFFECT, AT_MOST_ONE, BOUNDED, BY_DEADLINE, CLAIMED, COUNTED, GATED, IN_TIME, LATEST_ONLY,
-    LEGAL, NO_EFFECT, NOT_EARLY, NOTHING_VANISHES, ONE_ABSENT_RESEND, ONE_BODY, ONE_OWNER,
-    ONE_PROVIDER, PROOF_KEPT, REFUSAL_ENDS, TERMINATES, UNCLASSIFIED, UNSENT_HAS_REASON,
+    LEGAL, NO_EFFECT, NO_GAP_COPY, NOT_EARLY, NOTHING_VANISHES, ONE_ABSENT_RESEND, ONE_BODY,
+    ONE_OWNER, ONE_PROVIDER, PROOF_KEPT, REFUSAL_ENDS, TERMINATES, UNCLASSIFIED, UNSENT_HAS_REASON,
 };
 use crate::scenario::{Deduplication, Log, LogFault, Mutation, Scenario};
 
@@ -372,6 +372,19 @@ fn detects_a_gap_that_covers_only_the_recorded_send_key() {
         ..BY_REFERENCE
     };
     assert_detected(Mutation::GapCoversOneKey, scenario, AT_MOST_ONE);
+}
+
+#[test]
+fn detects_each_missing_condition_of_the_listing_after_a_gap() {
+    for mutation in [
+        Mutation::GapCoversOneProvider,
+        Mutation::GapListingIsNotAwaited,
+        Mutation::GapIsListedEarly,
+    ] {
+        assert_detected(mutation, Scenario::listing_gap(|_| {}), NO_GAP_COPY);
+    }
+    let scenario = Scenario::listing_gap(Scenario::resend_after_short_gap);
+    assert_detected(Mutation::GapCoversOneProvider, scenario, AT_MOST_ONE);
 }
 
 #[test]

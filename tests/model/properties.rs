@@ -34,6 +34,8 @@ pub const NOT_IN_DOUBT: &str =
     "at-most-once: no worker sends in doubt, unless an operator or `resend_absent` requested it";
 pub const ONE_ABSENT_RESEND: &str =
     "`resend_absent` resends a message at most once, and counts that";
+pub const NO_GAP_COPY: &str =
+    "if the logs are listed after a restore, nothing that any provider has sent is sent again";
 pub const REFUSAL_ENDS: &str = "a logged refusal that forbids a resend ends the message";
 pub const ONE_BODY: &str = "a send key never carries two bodies";
 pub const ONE_PROVIDER: &str =
@@ -103,9 +105,12 @@ pub fn all() -> Vec<Property<Protocol>> {
         always(GATED, |_, s| !s.history.blocked_request),
         always(LATEST_ONLY, |_, s| !s.history.overtaken_request),
         always(NOT_IN_DOUBT, |_, s| !s.history.sent_in_doubt),
-        always(ONE_ABSENT_RESEND, |_, s| {
+        always(NO_GAP_COPY, |_, s| !s.history.repeated_gap_copy),
+        always(ONE_ABSENT_RESEND, |m, s| {
             let counted = s.row.map_or(0, |row| row.possible_duplicates) + s.history.lost_count;
-            s.history.absent_resends <= counted.min(1)
+            // A gap may have lost the record of a resend that no log has either.
+            let after_gap = m.lists_gap && m.has_short_gap && s.backup == Backup::Restored;
+            s.history.absent_resends <= counted.min(1 + u8::from(after_gap))
         }),
         always(ONE_BODY, |m, s| {
             !s.provider.mismatch || resends_after_restore(m, s)

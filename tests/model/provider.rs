@@ -362,6 +362,12 @@ impl Provider {
         LookupResult::of(sent.chain(failed).collect())
     }
 
+    /// The providers whose listings show the message, under any send key.
+    pub fn listed_at(&self, scenario: &Scenario) -> impl Iterator<Item = u8> {
+        let shown = self.effects.iter().filter(|it| scenario.shows(it.age));
+        shown.map(|it| it.at)
+    }
+
     /// The age of the message's first record, if it was sent.
     pub fn record_age(&self) -> Option<u8> {
         self.effects.iter().map(|effect| effect.age).max()

@@ -16,6 +16,7 @@ use crate::controls::lookups;
 use crate::decisions::{blocked, resolve as decide};
 use crate::process::Resolver;
 use crate::provider::{Flight, Observed, Provider};
+use crate::restore::until_listing;
 use crate::row::{Lease, Takeover};
 use crate::scenario::{
     Assumption, Deduplication, Log, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, in_ticks, ticks,
@@ -366,6 +367,8 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         request_unchanged: takeover.request == Some(rendered(scenario, state, takeover)),
         in_gap: takeover.in_gap,
         after_short_gap: takeover.in_gap && scenario.has_short_gap,
+        awaits_logs: until_listing(scenario, state)
+            .filter(|_| !scenario.mutated(Mutation::GapListingIsNotAwaited)),
         other_scope: is_other_scope(scenario, state, takeover)
             && !scenario.mutated(Mutation::ScopeIsIgnored),
         hidden_by: None,

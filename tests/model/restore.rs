@@ -1,11 +1,17 @@
 //! Backup and restore. All processes end at the restore; their requests may still arrive.
 
+use std::time::Duration;
+
+use nuncio::domain::change::Change;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::send::outcome::Doubt;
+use nuncio::domain::send::settle::Source;
 
+use crate::absent_resend;
 use crate::process::{Resolver, Worker};
 use crate::row::{InDoubt, Lease, Row};
-use crate::scenario::{LEASE, Mutation, Scenario};
+use crate::scenario::{LEASE, Mutation, SETTLE, Scenario, ticks};
+use crate::state::State;
 use crate::steps::Steps;
 
 /// The doubt generation that stands for every send key at every provider.
@@ -30,7 +36,47 @@ pub fn steps(steps: &mut Steps<'_>) {
             steps.add("operator", "takes a backup", 1, next);
         }
         Backup::Taken(row) => restore(steps, row),
+        Backup::Restored if is_listing_due(scenario, steps.state) => list_logs(steps),
         Backup::NotTaken | Backup::Restored => {}
+    }
+}
+
+/// The time until the logs are listed for the row, if they have yet to be.
+pub fn until_listing(scenario: &Scenario, state: &State) -> Option<Duration> {
+    let row = state.row.filter(|row| {
+        let is_open = matches!(row.phase, Phase::Sending | Phase::Parked);
+        is_open && row.doubt.is_some_and(|it| it.generation == IN_GAP)
+    })?;
+    let left = u8::try_from(SETTLE as i8 - row.last_request).unwrap_or(0);
+    let is_early = scenario.mutated(Mutation::GapIsListedEarly);
+    (scenario.lists_gap && !state.is_gap_checked).then(|| ticks(if is_early { 0 } else { left }))
+}
+
+pub fn is_listing_due(scenario: &Scenario, state: &State) -> bool {
+    until_listing(scenario, state) == Some(Duration::ZERO)
+}
+
+/// `crates/resolver/src/gap.rs`: the gap counts as one request at each provider.
+fn list_logs(steps: &mut Steps<'_>) {
+    let (scenario, mut next) = (steps.scenario, steps.now());
+    let Some(row) = next.row else { return };
+    next.is_gap_checked = true;
+    let is_listed =
+        |at: &u8| *at == row.provider || !scenario.mutated(Mutation::GapCoversOneProvider);
+    if let Some(sender) = steps.state.provider.listed_at(scenario).find(is_listed) {
+        let sent = Change {
+            source: Some(Source::LookUp),
+            next_provider: Some(sender.into()),
+            ..Change::to(Phase::Sent)
+        };
+        next.write(scenario, row.attempt, row.phase, &sent);
+        steps.add("listing", "finds the message in a provider's log", 0, next);
+        return;
+    }
+    steps.add("listing", "proves nothing about the gap", 0, next.clone());
+    next.absent_resend = absent_resend::after_gap(scenario, steps.state, row);
+    if next.absent_resend.is_some() {
+        steps.add("listing", "finds the message in no provider's log", 0, next);
     }
 }
 

@@ -131,6 +131,9 @@ pub enum Mutation {
     UnclassifiedIsResent,
     LateProofIsDropped,
     GapCoversOneKey,
+    GapCoversOneProvider,
+    GapListingIsNotAwaited,
+    GapIsListedEarly,
     LostRowIsNew,
     ClaimSkipsTheGate,
     ReplaySkipsTheGate,
@@ -189,6 +192,8 @@ pub struct Scenario {
     pub may_restore: bool,
     /// The resolver treats the row as scheduled for after a short gap, whatever really happened in the gap.
     pub has_short_gap: bool,
+    /// After a restore, the resolver lists each provider's log.
+    pub lists_gap: bool,
     /// The configuration may change, and with it the bytes of the request.
     pub may_change: bool,
     /// The channel may move to another provider of the same kind.
@@ -254,6 +259,7 @@ impl Scenario {
             may_pause: false,
             may_restore: false,
             has_short_gap: false,
+            lists_gap: false,
             may_change: false,
             may_move: false,
             fails_over: false,
@@ -290,6 +296,30 @@ impl Scenario {
         };
         edit(&mut scenario);
         scenario
+    }
+
+    /// At-least-once with a spare, a restore, and logs by reference that can be listed, and then `edit`.
+    pub fn listing_gap(edit: fn(&mut Self)) -> Self {
+        let mut scenario = Self {
+            may_restore: true,
+            lists_gap: true,
+            fails_over: true,
+            max_sends: 3,
+            faults: 2,
+            redeliveries: 0,
+            ..Self::new(
+                Policy::AtLeastOnce,
+                Deduplication::Nothing,
+                Log::ByReference,
+            )
+        };
+        edit(&mut scenario);
+        scenario
+    }
+
+    /// Switches to at-most-once with `resend_absent`, and a short gap.
+    pub fn resend_after_short_gap(&mut self) {
+        (self.policy, self.resends_absent, self.has_short_gap) = (Policy::AtMostOnce, true, true);
     }
 
     pub fn mutated(&self, mutation: Mutation) -> bool {
@@ -486,6 +516,7 @@ impl fmt::Display for Scenario {
             (", pause", self.may_pause),
             (", restore", self.may_restore),
             (", short gap", self.has_short_gap),
+            (", listed gap", self.lists_gap),
             (", configuration may change", self.may_change),
             (", provider may change", self.may_move),
             (", two providers", self.fails_over),

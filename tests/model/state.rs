@@ -7,7 +7,7 @@ use nuncio::domain::phase::Phase;
 use crate::absent_resend::AbsentResend;
 use crate::process::{Operator, Resolver, Worker};
 use crate::provider::Provider;
-use crate::restore::Backup;
+use crate::restore::{self, Backup};
 use crate::row::{Lease, Row};
 use crate::scenario::{Mutation, Scenario};
 
@@ -36,6 +36,10 @@ pub struct History {
     pub was_overtaken: bool,
     /// Possible duplicates that were counted, and lost in the restore.
     pub lost_count: u8,
+    /// A request has started since a restore that is followed by a listing.
+    pub requested_after_gap: bool,
+    /// The first such request repeated a message that a provider had sent.
+    pub repeated_gap_copy: bool,
     /// Under at-most-once, a worker sent in doubt without an operator's request.
     pub sent_in_doubt: bool,
     /// The row is open and no step is possible.
@@ -72,6 +76,8 @@ pub struct State {
     /// Ticks until the pause ends.
     pub paused: u8,
     pub backup: Backup,
+    /// The logs have been compared with the row since the restore.
+    pub is_gap_checked: bool,
     /// The number of claims started from the queue.
     pub tokens: u8,
     pub faults: u8,
@@ -98,6 +104,7 @@ impl State {
             recovered: false,
             paused: 0,
             backup: Backup::NotTaken,
+            is_gap_checked: false,
             tokens: 0,
             faults: scenario.faults,
             redeliveries: scenario.redeliveries,
@@ -142,6 +149,7 @@ impl State {
     /// The state one tick later, unless another step must come first. Expiring a live process's lease costs a fault.
     pub fn after_tick(&self, scenario: &Scenario) -> Option<Self> {
         let waits = self.provider.is_due()
+            || restore::is_listing_due(scenario, self)
             || self.workers.iter().any(Worker::is_response_due)
             || self.resolvers.iter().any(Resolver::is_response_due);
         if waits {
@@ -182,6 +190,7 @@ impl State {
             u32::from(budgets + 2 * self.listings)
                 + u32::from(self.absent_resend.is_some())
                 + u32::from(!self.recovered)
+                + 2 * u32::from(!self.is_gap_checked)
                 + u32::from(!self.history.was_overtaken),
             u32::from(u8::MAX - attempt),
             10 * u32::from(self.queue) + steps + operator,
@@ -242,6 +251,10 @@ impl State {
         self.history.unclaimed_request |= !claimed;
         self.history.overtaken_request |= self.overtaken
             && (scenario.latest_only || self.row.is_some_and(|row| row.doubt.is_some()));
+        if scenario.lists_gap && self.backup == Backup::Restored {
+            let is_first = !std::mem::replace(&mut self.history.requested_after_gap, true);
+            self.history.repeated_gap_copy |= is_first && self.provider.effects() > 0;
+        }
         self.history.late_request |= self.expired;
         self.history.blocked_request |= self.opted_out || self.paused > 0;
     }

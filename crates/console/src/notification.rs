@@ -97,7 +97,7 @@ impl Console {
             outcome: OutcomeSummary::of(row, &explanation.requests),
             facts: explanation.details(),
             extended: extended.flat_map(|more| more.labelled()).collect(),
-            events: timeline(row, &explanation.history),
+            events: timeline(row, &explanation.requests, &explanation.history),
             ways: actions(&explanation),
             content_hidden: self
                 .ledger

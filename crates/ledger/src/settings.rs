@@ -7,7 +7,8 @@ use std::time::Duration;
 use secrecy::SecretString;
 
 use super::query::offers::OfferSettings;
-use super::{ConnectionTest, SegmentCounter};
+use super::{ConnectionTest, Ledger, SegmentCounter};
+
 use nuncio_config::visibility::ContentVisibility;
 use nuncio_config::{Channel, Config, Outline, UrlFile};
 use nuncio_domain::gate::consent::ConsentRules;
@@ -98,6 +99,19 @@ impl From<&Config> for LedgerSettings {
             longest_lease: leases.max().unwrap_or_default(),
             segment_counter: None,
             visibility: ContentVisibility::default(),
+        }
+    }
+}
+
+impl Ledger {
+    /// A handle that knows the channels of this configuration, for a command that has opened the ledger without them.
+    #[must_use]
+    pub fn with_channels(&self, config: &Config) -> Self {
+        let settings = LedgerSettings::from(config);
+        Self {
+            consent: settings.consent.into(),
+            channels: settings.channels,
+            ..self.clone()
         }
     }
 }

@@ -226,7 +226,7 @@ fn applies(row: &Row, decision: &Decision) -> bool {
         (_, Decision::LiftBounces) => false,
         (Phase::Sending, _) => !is_in_flight(row),
         // An attempt that was recorded as not sent may have been sent after all.
-        (Phase::Queued, Decision::Sent { .. }) => row.attempt > 0,
+        (Phase::Queued, Decision::Sent { .. }) => row.attempt > 0 || row.doubt_since.is_some(),
         (Phase::Sent, Decision::Resend) => row.has_failed_delivery(),
         (Phase::Failed | Phase::Suppressed, Decision::Resend) => {
             !row.has_no_recipient() && !row.is_same_text_copy()

@@ -40,6 +40,8 @@ pub struct ProviderSettings {
     pub capability: Option<Capability>,
     /// Whether its log can be listed.
     pub is_listable: bool,
+    /// Whether it charges for a listing.
+    pub is_listing_paid: bool,
     /// How long its listing may lag. Without the secrets this is an estimate, so it only serves to tell operators.
     pub listing_settle: Duration,
     /// Whether it has a `receipts` key.
@@ -91,6 +93,12 @@ impl ProviderSettings {
     #[must_use]
     pub fn resends_absent(&self) -> bool {
         self.resend_absent == Some(true) && self.trust_absence != AbsenceTrust::Never
+    }
+
+    /// Whether the resolver lists its log after a gap in the ledger.
+    #[must_use]
+    pub fn is_listed_after_gap(&self) -> bool {
+        self.is_listable && (!self.is_listing_paid || self.resends_absent())
     }
 
     /// Whether its `regions` allow this recipient.
@@ -264,6 +272,9 @@ pub(super) fn read(
         .as_ref()
         .and_then(|limits| section.optional("validity", |value| limits.check(duration(value)?)));
     let extra = Arc::new(ExtraValues::read(&mut section, facts.extra_fields));
+    let paid = section
+        .peek("listing")
+        .and_then(|it| it.pointer("/paid")?.as_bool());
     let own = service.map(|service| (service.read)(&mut section, &common));
     let capability = own.as_ref().and_then(|own| own.capability);
     if let Some(capability) = capability {
@@ -292,6 +303,7 @@ pub(super) fn read(
         facts,
         capability,
         is_listable: facts.is_listable || section.is_specified("listing"),
+        is_listing_paid: facts.is_listing_paid || paid == Some(true),
         listing_settle: adapter
             .and_then(|it| Some(it.listing()?.properties().settle))
             .or(capability.and_then(|it| Some(it.look_up.times()?.0)))

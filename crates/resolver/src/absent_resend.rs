@@ -39,7 +39,7 @@ use nuncio_provider::{LookupQuery, Provider};
 use nuncio_runtime::periodic::{interval, repeat, schedule};
 
 /// The shortest pause between two listings of a provider's log.
-const MIN_PAUSE: Duration = Duration::from_secs(60);
+pub(super) const MIN_PAUSE: Duration = Duration::from_secs(60);
 
 /// However rarely its send window opens, a notification that has been parked for this many days is left to an operator.
 const MAX_PARKED_DAYS: u32 = 30;
@@ -241,23 +241,17 @@ impl Resolver {
         let Some((first, last)) = first.zip(rows.iter().map(|it| it.row.requests.1).max()) else {
             return Ok(None);
         };
-        let needs_control = |hold: &AbsenceHold| {
-            matches!(
-                hold.reason,
-                HoldReason::NoLaterControl | HoldReason::SenderQueue
-            )
-        };
         let lacks_control = |found: &Absences| {
             rows.iter().any(|it| {
                 found
                     .covered_requests(it.row.id, it.row.requests.1)
-                    .is_err_and(|hold| needs_control(&hold))
+                    .is_err_and(|hold| hold.reason.needs_later_control())
             })
         };
         let lacked_control = rows
             .iter()
             .flat_map(|it| &it.previous)
-            .any(|it| needs_control(&it.hold));
+            .any(|it| it.hold.reason.needs_later_control());
         if !lacked_control {
             let found = self.reconciler.find_absent(provider, first..last).await?;
             if !found.as_ref().is_some_and(lacks_control) {
@@ -284,17 +278,11 @@ impl Resolver {
         let Some(notification) = ledger.sendable_notification(id).await? else {
             return Ok(Err(HoldReason::Unsendable.into()));
         };
-        let text = match channel.kind {
-            Kind::Sms => &notification.content.text,
-            Kind::Email => &notification.content.subject,
-        };
-        let likeness = Likeness::new(Some(&notification.to), text.as_deref());
-        if let Err(hold) = absences.prove(id, listed.requests.1, &likeness) {
+        if let Err(hold) = absences.prove(id, listed.requests.1, &likeness(&notification, channel))
+        {
             return Ok(Err(hold));
         }
-        while !self.resends.lock().try_take(Instant::now()) {
-            tokio::time::sleep(self.every).await;
-        }
+        self.await_resend_budget().await;
         let query = LookupQuery {
             message: channel.message(&notification, listed.generation),
             from: listed.requests.0,
@@ -327,21 +315,28 @@ impl Resolver {
             &notification,
             channel,
             name,
-            absences.listed_at,
+            Some(absences.listed_at),
         )
         .await
         .map(Ok)
     }
 
+    /// Takes one resend of `resolver.max_resends`.
+    pub(super) async fn await_resend_budget(&self) {
+        while !self.resends.lock().try_take(Instant::now()) {
+            tokio::time::sleep(self.every).await;
+        }
+    }
+
     /// Resends a notification whose absence is proved. A blocked resend must not be counted, so the gate is read first.
-    async fn write_absence(
+    pub(super) async fn write_absence(
         &self,
         row: &AbsenceCandidate,
         case: &AbsenceCase,
         notification: &Notification,
         channel: &Channel,
         name: &str,
-        listed_at: DateTime<Utc>,
+        listed_at: Option<DateTime<Utc>>,
     ) -> Result<Option<CheckResult>, LedgerError> {
         let (ledger, id) = (&self.ledger, row.id);
         let (change, verdict, decision) =
@@ -401,7 +396,7 @@ impl Resolver {
     }
 
     /// The phase in which the gate would end the resend, if any. Reserves nothing.
-    async fn inspect_gate(
+    pub(super) async fn inspect_gate(
         &self,
         row: &AbsenceCandidate,
         notification: &Notification,
@@ -429,6 +424,15 @@ impl Resolver {
         gate.inspect_recipient_quota().await?;
         Ok(gate.check().err().and_then(|it| final_phase(it.cause)))
     }
+}
+
+/// What a record of this notification would look like.
+pub(super) fn likeness(notification: &Notification, channel: &Channel) -> Likeness {
+    let text = match channel.kind {
+        Kind::Sms => &notification.content.text,
+        Kind::Email => &notification.content.subject,
+    };
+    Likeness::new(Some(&notification.to), text.as_deref())
 }
 
 /// When the channel's send window opens, if it is closed after `wait`.

@@ -1,4 +1,4 @@
-//! Lookups for the earlier requests of a resent notification.
+//! Lookups for the earlier requests of a resent notification, and for those that a gap may hide.
 
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -30,11 +30,8 @@ impl Resolver {
         let is_resend = matches!(verdict(case), Verdict::SendAgain { .. });
         let is_last_chance =
             is_resend || matches!(verdict(case), Verdict::Park | Verdict::Unconfirmed);
-        if row.possible_duplicates == 0
-            || row.generation == 1
-            || row.undecodable.is_some()
-            || !is_last_chance
-        {
+        let has_earlier_keys = row.possible_duplicates > 0 && row.generation > 1;
+        if !(has_earlier_keys || row.in_gap) || row.undecodable.is_some() || !is_last_chance {
             return Ok(());
         }
         let compared = self.ledger.compared_rows(&[row.notification.id]).await?;
@@ -45,6 +42,7 @@ impl Resolver {
         let keys = requests.chunk_by(|one, next| one.send_key == next.send_key);
         let earlier: Vec<StaleRow> = keys
             .filter_map(|requests| under_earlier_key(row, requests))
+            .chain(at_unlisted_spares(row, channel))
             .collect();
         let mut refused = None;
         for earlier in earlier {
@@ -79,6 +77,7 @@ impl Resolver {
             };
             // As with receipts, a copy that did not arrive must not stop the one at the spare.
             if is_resend
+                && row.possible_duplicates > 0
                 && earlier.provider != row.provider
                 && matches!(&result, Found(records) if records.iter().all(|it| is_undelivered(it) && it.cause.is_some_and(FailureCause::allows_resend)))
             {
@@ -157,6 +156,23 @@ fn under_earlier_key(row: &StaleRow, requests: &[&ProviderRequest]) -> Option<St
         last_request_at: last.ended_at?,
         ..row.clone()
     })
+}
+
+/// The row as a gap may have sent it through the other providers whose logs the resolver does not list. A failover usually
+/// starts the next send key.
+fn at_unlisted_spares(row: &StaleRow, channel: &Channel) -> Vec<StaleRow> {
+    let mut rows = Vec::new();
+    for spare in &channel.providers {
+        if row.in_gap && *spare.name != *row.provider && !spare.is_listed_after_gap() {
+            let keys = 1 + u32::from(spare.adapter.capability().look_up.proves_absence());
+            rows.extend((0..keys).map(|later| StaleRow {
+                provider: spare.name.to_string(),
+                generation: row.generation + later,
+                ..row.clone()
+            }));
+        }
+    }
+    rows
 }
 
 fn is_undelivered(record: &LogRecord) -> bool {

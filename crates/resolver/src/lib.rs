@@ -39,6 +39,7 @@ mod budget;
 mod controls;
 mod earlier_requests;
 mod evidence;
+pub mod gap;
 mod listing;
 mod listing_cost;
 mod log_health;
@@ -165,6 +166,7 @@ impl Resolver {
                 provider: provider.clone(),
                 limiter: limiters.log(&provider.name)?.clone(),
                 health: Mutex::default(),
+                gap_turn: tokio::sync::Mutex::default(),
             };
             Some((provider.name.clone(), log))
         };

@@ -38,6 +38,8 @@ pub(super) struct ProviderLog {
     pub(super) provider: Provider,
     pub(super) limiter: Arc<Limiter>,
     pub(super) health: Mutex<LogHealth>,
+    /// The channels that share it take turns to compare their rows with its listing of a gap.
+    pub(super) gap_turn: tokio::sync::Mutex<()>,
 }
 
 impl ProviderLog {

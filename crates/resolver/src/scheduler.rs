@@ -28,6 +28,8 @@ const ALL_STEPS: [ResolverStep; 4] = [
 const RESEND_STEPS: [ResolverStep; 2] = [ResolverStep::Policy, ResolverStep::Deadline];
 /// The shortest time between passes that deadlines can cause, which bounds the database's load during an outage.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
+/// The longest pause after a comparison with the logs of a gap, for which rows that arrive later must wait.
+const MAX_GAP_PAUSE: Duration = Duration::from_secs(30);
 /// How often a database that failed is checked for accepting writes.
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -57,6 +59,9 @@ pub struct Scheduler {
     api_tests: JoinSet<()>,
     /// A task for each provider with `resend_absent`, whose listings may outlast many passes.
     absent_resends: JoinSet<()>,
+    /// A task for each channel whose rows are being compared with the logs after a gap. It returns the channel's name.
+    gap_checks: JoinSet<Arc<str>>,
+    checked_channels: HashSet<Arc<str>>,
     running: HashSet<(String, ResolverStep)>,
     report: Arc<Mutex<ResolverReport>>,
     next_pass: Instant,
@@ -76,6 +81,8 @@ impl Scheduler {
             queues: JoinSet::new(),
             api_tests: JoinSet::new(),
             absent_resends: JoinSet::new(),
+            gap_checks: JoinSet::new(),
+            checked_channels: HashSet::new(),
             running: HashSet::new(),
             report: Arc::default(),
             next_pass: Instant::now(),
@@ -96,6 +103,7 @@ impl Scheduler {
             let started = Instant::now();
             self.scan().await?;
             self.start_absent_resends();
+            self.start_gap_checks().await?;
             self.start_queues(&ALL_STEPS, None).await?;
             let min_pause = (started.elapsed() * SCAN_SHARE).min(every * 4);
             self.next_pass = started + every.max(min_pause);
@@ -175,6 +183,7 @@ impl Scheduler {
             while let Some(test) = self.api_tests.join_next().await {
                 joined(test);
             }
+            self.check_gaps().await?;
             let mut steps = &ALL_STEPS[..];
             loop {
                 let now = self.resolver.ledger.now().await?;
@@ -214,6 +223,54 @@ impl Scheduler {
             let results = self.stop.run_until_cancelled(pass).await.transpose()?;
             for result in results.unwrap_or_default() {
                 self.report.lock().add(result);
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a task for each channel that has none, if the ledger has a gap. A listing may outlast many passes.
+    async fn start_gap_checks(&mut self) -> Result<(), LedgerError> {
+        while let Some(ended) = self.gap_checks.try_join_next() {
+            self.checked_channels.remove(&joined(ended));
+        }
+        if !self.resolver.ledger.has_gap(!self.is_idle).await? {
+            return Ok(());
+        }
+        // A kept listing has recipients and texts.
+        self.resolver.ledger.prune_runs().await?;
+        for channel in self.resolver.channels.values() {
+            if !self.checked_channels.insert(channel.name.clone()) {
+                continue;
+            }
+            let (resolver, channel) = (self.resolver.clone(), channel.clone());
+            let (report, stop) = (self.report.clone(), self.shutdown.clone());
+            self.gap_checks.spawn(async move {
+                let check = async {
+                    let started = Instant::now();
+                    match resolver.check_gap(&channel).await {
+                        Ok(results) => results.into_iter().for_each(|it| report.lock().add(it)),
+                        Err(error) => {
+                            tracing::error!(channel = %channel.name, %error, "cannot compare a gap with the providers' logs");
+                        }
+                    }
+                    tokio::time::sleep(MAX_GAP_PAUSE.min(started.elapsed() * SCAN_SHARE)).await;
+                };
+                stop.run_until_cancelled(Box::pin(check)).await;
+                channel.name.clone()
+            });
+        }
+        Ok(())
+    }
+
+    /// What those tasks do, for a single run.
+    async fn check_gaps(&self) -> Result<(), LedgerError> {
+        if self.resolver.ledger.has_gap(true).await? {
+            for channel in self.resolver.channels.values() {
+                let check = Box::pin(self.resolver.check_gap(channel));
+                let results = self.stop.run_until_cancelled(check).await.transpose()?;
+                for result in results.unwrap_or_default() {
+                    self.report.lock().add(result);
+                }
             }
         }
         Ok(())

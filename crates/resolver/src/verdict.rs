@@ -306,6 +306,10 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
         Verdict::Wait { pause, .. } if case.overtaken => {
             format!("not sent again, since {OVERTAKEN}; next check in {}", rounded_duration(*pause))
         }
+        Verdict::Wait { pause, .. } if case.awaits_logs.is_some() && !case.is_overdue() => format!(
+            "the logs of the channel's providers are yet to be listed for the gap, next check in {}",
+            rounded_duration(*pause)
+        ),
         Verdict::Wait { pause, .. } if case.paused && !case.lookup_failed() => format!(
             "nothing is sent while the channel is paused or its send window is closed, next check in {}",
             rounded_duration(*pause)
@@ -339,7 +343,7 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
             )
         }
         Verdict::Park if case.in_gap => {
-            "it, or a newer notification in its stream, may have been sent in the gap under any send key: parked".into()
+            "it, or a newer notification in its stream, may have been sent in the gap through any provider: parked".into()
         }
         Verdict::Park => format!(
             "cannot be settled, so {} parks it for an operator",

@@ -269,6 +269,7 @@ impl<'a> Judge<'a> {
             | Fact::Stalled { .. }
             | Fact::SlowStatement { .. }
             | Fact::Restored { .. }
+            | Fact::GapSurvived
             | Fact::RowLost
             | Fact::LostCount(_) => return None,
         })

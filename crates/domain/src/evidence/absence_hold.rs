@@ -22,6 +22,7 @@ codes! {
         Refused = "refused",
         LookupFailed = "lookup_failed",
         Unsendable = "unsendable",
+        Unlisted = "unlisted",
     }
 }
 
@@ -54,7 +55,14 @@ impl HoldReason {
             Self::Refused => "the log has a refusal for the recipient",
             Self::LookupFailed => "the final lookup failed",
             Self::Unsendable => "the content is erased, or needs a newer release",
+            Self::Unlisted => "the channel has lost a provider or changed an account since the gap",
         }
+    }
+
+    /// Whether listing the log up to the present may end it.
+    #[must_use]
+    pub const fn needs_later_control(self) -> bool {
+        matches!(self, Self::NoLaterControl | Self::SenderQueue)
     }
 }
 

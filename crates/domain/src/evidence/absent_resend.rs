@@ -46,6 +46,9 @@ pub struct DoubtHistory {
     pub possible_duplicates: u32,
     /// A restore may have lost some of its requests, or the record of this very resend.
     pub was_restored: bool,
+    /// Each of those gaps lasted under a minute, and a worker survived it. A longer gap may have lost a cancel. Set it only
+    /// for a decision from the logs of all of the channel's providers.
+    pub is_gap_short: bool,
     /// Any of its requests got a response that no rule matches.
     pub was_unclassified: bool,
     /// It has had its resend on absence.
@@ -59,7 +62,7 @@ pub struct DoubtHistory {
 pub enum AbsenceObstacle {
     #[error("the provider has `trust_absence = \"never\"`")]
     Distrusted,
-    #[error("the ledger was restored since the request")]
+    #[error("the ledger has a gap that was not short, and may have lost a cancellation")]
     Restored,
     #[error("the provider responded, and a resend would get the same response")]
     UnusableResponse,
@@ -76,6 +79,14 @@ pub enum AbsenceObstacle {
     TooOld,
     #[error("a replay or a lookup may still settle the doubt without a possible duplicate")]
     HasBetterEvidence,
+}
+
+/// How long after a request a provider's listing, a lookup or a receipt may first show it.
+#[must_use]
+pub fn settle_time(capability: &Capability, listing_settle: Duration) -> Duration {
+    let (lookup, _) = capability.look_up.times().unwrap_or_default();
+    let receipt = capability.receipts.settle_within().unwrap_or_default();
+    listing_settle.max(lookup).max(receipt)
 }
 
 impl AbsenceCase {
@@ -96,10 +107,11 @@ impl AbsenceCase {
                 && history.possible_duplicates >= self.max_possible_duplicates;
         let is_too_old = history.doubt_age.saturating_add(wait) >= MAX_DOUBT_AGE;
         let has_better_evidence = !history.is_parked
+            && !was_restored
             && (capability.dedupe != Dedupe::None || capability.look_up.proves_absence());
         [
             (is_distrusted, Obstacle::Distrusted),
-            (was_restored, Obstacle::Restored),
+            (was_restored && !history.is_gap_short, Obstacle::Restored),
             (is_unusable, Obstacle::UnusableResponse),
             (history.was_resent, Obstacle::AlreadyResent),
             (!self.is_in_scope, Obstacle::OutOfScope),
@@ -119,12 +131,10 @@ impl AbsenceCase {
         self.decides_in() == Ok(Duration::ZERO)
     }
 
-    /// How long after a request the listing, a lookup or a receipt may first show it.
+    /// See [`settle_time`].
     #[must_use]
     pub fn settle_time(&self) -> Duration {
-        let (lookup, _) = self.capability.look_up.times().unwrap_or_default();
-        let receipt = self.capability.receipts.settle_within().unwrap_or_default();
-        self.listing_settle.max(lookup).max(receipt)
+        settle_time(&self.capability, self.listing_settle)
     }
 
     /// The resend. A log may delay a single record, so the doubt remains and the resend is counted.

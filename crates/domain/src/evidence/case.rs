@@ -63,11 +63,14 @@ pub struct Case {
     /// about the current key can disprove it.
     pub older_key_in_doubt: bool,
     /// It may have been sent in a [gap](super::gap), through any provider and under any send key. A replay could be a
-    /// second message, and no log proves its absence.
+    /// second message, and no lookup proves its absence.
     pub in_gap: bool,
     /// It was scheduled for after that gap, which lasted under a minute and which a worker survived. So it was almost
     /// certainly not sent, and waiting for evidence would only make it late.
     pub after_short_gap: bool,
+    /// The logs of its channel's providers have yet to be listed for that gap, which begins after this time. One of them
+    /// may show that it was sent.
+    pub awaits_logs: Option<Duration>,
     /// A request was made to another account, stream or domain than the lookup searches, or without a reference.
     pub other_scope: bool,
     /// A header of the message may hide it from the lookup.

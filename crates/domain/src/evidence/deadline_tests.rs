@@ -101,6 +101,41 @@ fn only_a_first_resend_that_the_policy_and_the_gate_allow_is_hastened() {
 }
 
 #[test]
+fn a_row_of_a_gap_is_neither_resent_nor_given_up_before_the_logs_are_listed() {
+    for policy in BOTH {
+        let waiting = |evidence| Case {
+            in_gap: true,
+            awaits_logs: Some(HOUR),
+            cause: Doubt::LedgerRestored,
+            ..case(policy, Dedupe::None, EXACT, evidence)
+        };
+        let expired = Case {
+            expired: true,
+            ..waiting(ABSENT)
+        };
+        for case in [waiting(ABSENT), expired] {
+            assert_eq!(decide(&case), wait(3600));
+            let listed = Case {
+                awaits_logs: None,
+                ..case
+            };
+            assert!(!matches!(decide(&listed), Verdict::Wait { .. }));
+        }
+        assert!(matches!(
+            decide(&waiting(found(&["id"]))),
+            Verdict::Sent { .. }
+        ));
+    }
+    let after_short_gap = Case {
+        in_gap: true,
+        after_short_gap: true,
+        awaits_logs: Some(HOUR),
+        ..aged(20, Dedupe::None, EXACT, ABSENT)
+    };
+    assert_eq!(decide(&after_short_gap), COUNTED);
+}
+
+#[test]
 fn after_a_short_gap_only_the_first_resend_of_at_least_once_has_a_deadline() {
     for dedupe in [Dedupe::None, REPLAY] {
         let scheduled = |seconds, evidence| Case {

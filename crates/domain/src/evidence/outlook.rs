@@ -12,7 +12,7 @@ use crate::send::outcome::Doubt;
 pub enum Outlook {
     /// This configuration lacks its channel, so nothing can be predicted.
     UnknownChannel,
-    /// It may have been sent in a gap of the ledger, so no single log proves its absence.
+    /// It may have been sent in a gap of the ledger, and the listings of its channel's providers cannot prove its absence.
     Restored,
     /// The response needs a rule.
     Unclassified,
@@ -66,7 +66,7 @@ pub struct DoubtState {
     /// Its channel or its provider is paused.
     pub is_paused: bool,
     pub has_resolver: bool,
-    /// `None` if no listing can prove its absence.
+    /// `None` if no listing can prove its absence. In a gap, this and the later acceptance are about all providers.
     pub log_settles_at: Option<DateTime<Utc>>,
     /// From when `resend_absent` decides, if it applies.
     pub automatic_at: Option<DateTime<Utc>>,
@@ -146,7 +146,7 @@ impl DoubtState {
 
     fn for_operator(&self) -> Outlook {
         match self.log_settles_at {
-            _ if self.is_in_gap || self.cause == Some(Doubt::LedgerRestored) => Outlook::Restored,
+            None if self.is_in_gap => Outlook::Restored,
             _ if self.cause == Some(Doubt::Unclassified) => Outlook::Unclassified,
             _ if self.is_outdated || self.cause == Some(Doubt::KeyMismatch) => {
                 Outlook::NotResendable
@@ -210,7 +210,8 @@ mod tests {
             (DoubtState { now: at(14), ..parked }, UnsettledLog(at(15)), true),
             (DoubtState { has_later_acceptance: false, ..parked }, UnprovenLog { is_automatic: false }, true),
             (DoubtState { log_settles_at: None, ..parked }, Export, true),
-            (DoubtState { is_in_gap: true, ..parked }, Restored, true),
+            (DoubtState { is_in_gap: true, ..parked }, SettledLog, true),
+            (DoubtState { is_in_gap: true, log_settles_at: None, ..parked }, Restored, true),
             (DoubtState { is_outdated: true, ..parked }, NotResendable, true),
             (DoubtState { cause: Some(Doubt::KeyMismatch), ..parked }, NotResendable, true),
             (DoubtState { cause: Some(Doubt::Unclassified), ..parked }, Unclassified, true),

@@ -74,8 +74,21 @@ pub enum Verdict {
 /// Decides about one row in doubt. Comments name the rules of the decision table in `docs/internals/resolver.md`.
 #[must_use]
 pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
-    let verdict = apply_deadline(case, by_evidence(case, schedule, chance));
-    mark_for_older_resolvers(case, verdict)
+    let mut verdict = by_evidence(case, schedule, chance);
+    if let Some(left) = case.awaits_logs
+        && gives_up_on_evidence(case, &verdict)
+    {
+        let backoff = schedule.pause(case.checks.saturating_add(1), None, chance);
+        verdict = wait_for(left.max(backoff)); // gap
+    }
+    mark_for_older_resolvers(case, apply_deadline(case, verdict))
+}
+
+fn gives_up_on_evidence(case: &Case, verdict: &Verdict) -> bool {
+    matches!(
+        verdict,
+        Verdict::SendAgain { .. } | Verdict::Park | Verdict::Unconfirmed
+    ) && !matches!(case.evidence, Evidence::LookUp(LookupResult::Refused(_)))
 }
 
 /// The *deadline* caps every wait. After it, one lookup is all that can prevent the resend.

@@ -55,6 +55,7 @@ fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> 
         older_key_in_doubt: false,
         in_gap: false,
         after_short_gap: false,
+        awaits_logs: None,
         other_scope: false,
         hidden_by: None,
         trust_absence: AbsenceTrust::Checked,

@@ -109,6 +109,12 @@ impl ConsentRules {
         channel.consent.scope(channel.kind, reason)
     }
 
+    /// The names of a channel's providers.
+    pub fn providers_of<'a>(&'a self, channel: &'a str) -> impl Iterator<Item = &'a str> {
+        let channel = self.channels.iter().filter(move |it| *it.name == *channel);
+        channel.flat_map(|it| &it.senders).map(|(name, _)| &**name)
+    }
+
     /// The sender of a channel's messages at a provider, unless they have their own.
     #[must_use]
     pub fn default_sender(&self, channel: &str, provider: &str) -> Option<&str> {

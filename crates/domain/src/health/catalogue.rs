@@ -272,7 +272,7 @@ catalogue! {
     /// Waiting notifications are in doubt because of a restore, failover or move.
     LedgerGap = "ledger_gap" => define(Warning, "A gap in the ledger holds messages", "runbook.md#task-a-gap-holds-messages")
         .alert("NuncioHeldByGap", 5)
-        .remedy("Repeat the cancellations and opt-outs that the gap lost, and then release the messages with `nuncio restored`."),
+        .remedy("Repeat the cancellations and opt-outs that the gap lost, and then decide from the providers' logs, or release the messages with `nuncio restored`."),
     /// A provider's log cannot be searched.
     LookupsFailing = "lookups_failing" =>
         define(Warning, "A log cannot be searched", "runbook.md#task-why-is-it-still-in-doubt")

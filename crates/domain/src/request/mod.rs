@@ -117,6 +117,12 @@ impl ProviderRequest {
             .filter(|at| self.outcome == RequestOutcome::Unknown && self.ended_at < Some(*at))
     }
 
+    /// Whether it may have been in flight at this time. One that spans the start of a gap stands for all that the gap may hide.
+    #[must_use]
+    pub fn spans(&self, at: DateTime<Utc>) -> bool {
+        self.requested_at.is_some_and(|start| start <= at) && self.ended_at > Some(at)
+    }
+
     /// Whether a receipt has said what became of it.
     #[must_use]
     pub fn has_final_receipt(&self) -> bool {

@@ -135,10 +135,11 @@ async fn prepare(
         in_doubt,
         ..
     } = row.claim;
-    // Before the first attempt the row is bound to no provider, whichever was available when it arrived.
+    // Before the first attempt the row is bound to no provider, whichever was available when it arrived. A row of
+    // a gap is in doubt even then.
     let turn = providers
         .iter()
-        .position(|provider| attempt > 1 && *provider.name == *row.provider);
+        .position(|provider| (attempt > 1 || in_doubt) && *provider.name == *row.provider);
     let binding = |row: &DueRow| Binding {
         turn,
         resend: in_doubt.then_some(row.claim.resend),

@@ -166,6 +166,7 @@ fn candidates<'a>(
             period,
             expected: 1,
             is_in_doubt,
+            is_in_gap: others.compared.get(&id).is_some_and(|row| row.is_in_gap()),
         });
     };
     for row in rows {

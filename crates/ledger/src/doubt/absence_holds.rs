@@ -105,7 +105,7 @@ impl Ledger {
                     from arg, greatest(arg.start, (select coalesce(min(search_from), now()) from own)) as since
                 ), later as materialized (
                     select id, channel, lower(recipient) as recipient, accepted_at, greatest(accepted_at, send_at) as due,
-                        phase in ('sending', 'sent') or doubt_since is not null
+                        phase in ('sending', 'sent') or doubt_since is not null and sends > 0
                             or phase = 'queued' and coalesce(send_at <= now(), true) and (select true from history
                                 where notification_id = entry.id and event = 'cancel' limit 1) is null as replaces
                     from entry

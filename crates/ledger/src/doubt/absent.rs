@@ -108,7 +108,7 @@ impl Ledger {
                     and bool_and(r.outcome = 'not_sent' or r.outcome = 'unknown' and r.provider = n.provider)
                     from notification_requests(n.id) r) is true as "has_one_provider!",
                 (select case when count(distinct scope) = 1 and count(scope) = count(*) then min(scope) end from (
-                    select scope from request_scope where notification_id = n.id
+                    select scope from request_scope where notification_id = n.id and generation <> gap_generation()
                     union all
                     -- Until a takeover records the scope of the last request, the row's owner is its sender.
                     select (select scope from process_scope p
@@ -135,6 +135,7 @@ impl Ledger {
                 sends: count(row.sends),
                 possible_duplicates: count(row.possible_duplicates),
                 was_restored: row.was_restored,
+                is_gap_short: false,
                 was_unclassified: row.was_unclassified,
                 was_resent: row.was_resent,
                 is_outdated: row.is_outdated,
@@ -175,13 +176,13 @@ impl Ledger {
         }))
     }
 
-    /// Applies a resend, and in the same transaction marks the requests that the log lacked at `listed_at`. Returns
-    /// `false` if the row has changed.
+    /// Applies a resend, and in the same transaction marks the requests that the log lacked at `listed_at`, unless a gap
+    /// only assumes them. Returns `false` if the row has changed.
     pub async fn resend_absent(
         &self,
         resend: &Move,
         last_request_at: DateTime<Utc>,
-        listed_at: DateTime<Utc>,
+        listed_at: Option<DateTime<Utc>>,
     ) -> Result<bool, LedgerError> {
         let moves = serde_json::json!([resend.row()]).to_string();
         self.run(async |connection| {

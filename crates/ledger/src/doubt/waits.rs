@@ -8,7 +8,6 @@ use crate::{Ledger, LedgerError};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DoubtWait {
     pub id: Uuid,
-    pub is_in_gap: bool,
     /// Its provider has accepted a later request.
     pub has_later_acceptance: bool,
     /// The deadline of the policy's next resend.
@@ -22,7 +21,6 @@ impl Ledger {
         let query = sqlx::query_as!(
             DoubtWait,
             r#"select n.id as "id!",
-                (select doubt_generation = gap_generation() from entry where id = n.id) is true as "is_in_gap!",
                 (select requested_at > n.last_request_at from last_acceptance a where a.provider = n.provider) is true
                     as "has_later_acceptance!",
                 nullif(w.deadline, 'infinity') as "resend_at?",

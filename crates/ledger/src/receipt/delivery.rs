@@ -221,7 +221,8 @@ fn updates<'r>(
 /// the rows that exist.
 ///
 /// A resend may have moved a row. The first receipt from an earlier provider then makes that the row's provider, if
-/// the row is in doubt. Its `undelivered` counts only if no other copy is sent or on its way.
+/// the row is in doubt. Its `undelivered` counts only if no other copy is sent or on its way. A gap may have lost such a move,
+/// so the first receipt for a row of a gap also names its provider.
 ///
 /// Unless the updates were `matched` to requests, it skips the rows that may have several.
 pub(crate) async fn write_deliveries(
@@ -275,7 +276,8 @@ pub(crate) async fn write_deliveries(
             insert into provider_message (provider_id, notification_id, at)
             select u.provider_id, u.id, now() from arg, u join notification n on n.id = u.id
             where u.provider_id is not null
-                and n.provider_id is null and n.provider = u.provider and (arg.are_matched or n.possible_duplicates = 0)
+                and n.provider_id is null and (n.provider = u.provider or n.doubt_generation = gap_generation())
+                and (arg.are_matched or n.possible_duplicates = 0)
         ),
         -- Write each delivery state that is new, with its time, text, provider and the provider's id.
         updated as (
@@ -299,7 +301,8 @@ pub(crate) async fn write_deliveries(
                                 <= array_position(arg.precedence, n.delivery)) is not true
                             and not (is_earlier and u.delivery = 'undelivered'
                                 and n.phase not in ('parked', 'unconfirmed')) as is_new) b,
-                        lateral (select case when is_earlier and is_new and n.delivery is null
+                        lateral (select case when (is_earlier or n.doubt_generation = gap_generation())
+                            and is_new and n.delivery is null
                             and n.doubt_since is not null then u.provider else n.provider end as sender) c)
             from arg, u join notification o on o.id = u.id
             -- Only an email can be deferred.

@@ -11,7 +11,7 @@ use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;
 
 impl Ledger {
-    /// Skips the rows that may have several requests.
+    /// Skips the rows that may have several requests, like those of a gap.
     pub(super) async fn record_successes(
         &self,
         updates: &[DeliveryUpdate<'_>],
@@ -41,7 +41,7 @@ impl Ledger {
                         and (select true from provider_request where notification_id = u.id limit 1) is null
                         and (select true from sent_again where notification_id = u.id) is null offset 0) o
                 -- Unlike the conditions above, this one sees a resend that commits meanwhile.
-                where n.id = o.id and n.possible_duplicates = 0
+                where n.id = o.id and n.possible_duplicates = 0 and n.doubt_generation is distinct from gap_generation()
                 returning n.id, n.channel, n.recipient, n.attempt, n.provider, n.provider_id, u.provider as reporter,
                     case when o.provider_id is null and o.provider = u.provider then u.provider_id end as new_id,
                     case when is_batch_claim(n.phase, n.due_at) then o.phase else n.phase end as phase,

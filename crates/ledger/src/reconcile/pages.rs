@@ -79,6 +79,8 @@ pub struct ComparedRow {
     pub delivery: Option<Delivery>,
     /// An attempt's outcome is unknown.
     pub is_in_doubt: bool,
+    /// The providers that may have sent it in a gap: its own, and its channel's. Otherwise empty.
+    pub gap_providers: Vec<String>,
     /// A worker holds the claim.
     pub is_held: bool,
     /// The response to its last request proved it sent.
@@ -104,7 +106,9 @@ impl ComparedRow {
     #[must_use]
     pub fn request_period(&self) -> Period {
         let first = self.first_request_at.filter(|_| self.generation == 1);
-        let first = first.unwrap_or(self.accepted_at);
+        // A message that was published again after a gap may have been sent before it was accepted.
+        let starts = self.requests.iter().filter_map(|it| it.requested_at);
+        let first = starts.fold(first.unwrap_or(self.accepted_at), Ord::min);
         // The row does not have the time of a delivery resend.
         let ends = self.requests.iter().filter_map(|it| it.ended_at);
         (
@@ -319,6 +323,7 @@ impl Ledger {
                     n.send_at as "send_at?",
                     (select last_request_at from gap_row where notification_id = n.id and scheduled) as "after_gap?",
                     n.doubt_since is not null as "is_in_doubt!",
+                    (n.doubt_generation = gap_generation()) is true as "is_in_gap!",
                     coalesce(n.phase = 'sending' and n.last_request_at > now()
                         and is_request_lease(n.due_at, n.last_request_at), false) as "is_held!",
                     coalesce(n.settled_by = 'answer', false) as "is_answered!",
@@ -347,6 +352,13 @@ impl Ledger {
                     .or_else(|| self.consent().default_sender(&row.channel, &row.provider))
                     .map(sender_key)
                     .unwrap_or_default(),
+                gap_providers: self
+                    .consent()
+                    .providers_of(&row.channel)
+                    .chain([&*row.provider])
+                    .filter(|_| row.is_in_gap)
+                    .map(str::to_owned)
+                    .collect(),
                 id: row.id,
                 channel: row.channel,
                 key: row.key,

@@ -23,10 +23,22 @@ impl ComparedRow {
             .collect()
     }
 
-    /// Whether this is its provider, or has one of its current requests.
+    /// Whether this provider may have its latest request: it is the row's, or a gap counts as a request at it.
+    #[must_use]
+    pub fn may_be_at(&self, provider: &str) -> bool {
+        self.provider == provider || self.gap_providers.iter().any(|it| it == provider)
+    }
+
+    /// Whether this provider may have one of its current requests.
     #[must_use]
     pub fn has_used(&self, provider: &str) -> bool {
-        self.provider == provider || !self.requests_at(provider).is_empty()
+        self.may_be_at(provider) || !self.requests_at(provider).is_empty()
+    }
+
+    /// Whether it may have been sent in a gap of the ledger.
+    #[must_use]
+    pub fn is_in_gap(&self) -> bool {
+        !self.gap_providers.is_empty()
     }
 
     /// Whether an operator has since resent this request's message as undelivered.

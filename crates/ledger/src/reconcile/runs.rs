@@ -131,6 +131,16 @@ impl Ledger {
         Ok(self.execute(query).await? > 0)
     }
 
+    /// Gives the claim up, and keeps the run for any process to resume.
+    pub async fn suspend_run(&self, claim: RunClaim) -> Result<bool, LedgerError> {
+        let query = sqlx::query!(
+            "update reconcile_run set lease_ends = now(), owner = gen_random_uuid() where id = $1 and owner = $2",
+            claim.id,
+            claim.owner,
+        );
+        Ok(self.execute(query).await? > 0)
+    }
+
     /// Ends a run, and stores its result if one is given. Returns whether the claim was still valid.
     pub async fn finish_run(
         &self,

@@ -10,6 +10,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::pages::END_POSITION;
 use super::runs::RunClaim;
 use crate::{Ledger, LedgerError};
 use nuncio_domain::evidence::receipt::Delivery;
@@ -17,6 +18,9 @@ use nuncio_domain::stored_text::LINE_IDENTITY;
 
 /// Entries scanned per statement.
 const SCAN_PAGE: i64 = 10_000;
+
+/// The statements among which [`Ledger::stage_new_owners`] divides a run, so that millions of records cause no timeout.
+const OWNER_PAGES: i64 = 16;
 
 /// The notifications to compare with a provider's log.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +30,8 @@ pub struct RowSelection<'a> {
     pub channels: &'a [String],
     /// The period of their requests.
     pub period: &'a Range<DateTime<Utc>>,
+    /// The end of the scan. After the period, it finds only what was published again after a gap.
+    pub accepted_by: DateTime<Utc>,
 }
 
 /// The result of scanning a page of entries.
@@ -87,14 +93,15 @@ impl Ledger {
             ScannedPage,
             r#"
             with bound as (
-                select (select accepted_at from entry where accepted_at > $7 and accepted_at <= $6
+                select (select accepted_at from entry where accepted_at > $7 and accepted_at <= $9
                     order by accepted_at offset $8 limit 1) as at
             ), page as (
                 select id, recipient, channel, provider, provider_id, accepted_at,
                     -- One that is due may be sent while the log is listed.
                     last_request_at >= $5 or due_at <= $6 as is_requested
                 from notification
-                where accepted_at > $7 and accepted_at <= coalesce((select at from bound), $6)
+                where accepted_at > $7 and accepted_at <= coalesce((select at from bound), $9)
+                    and (accepted_at <= $6 or first_request_at <= $6)
                     and (last_request_at >= $5 or due_at is not null or waits_since is not null)
             ), staged as (
                 insert into reconcile_row (run, notification_id, position, provider_id)
@@ -118,8 +125,33 @@ impl Ledger {
             selection.period.end,
             after,
             SCAN_PAGE,
+            selection.accepted_by,
         );
         self.fetch_one(query).await
+    }
+
+    /// Gives the staged records whose send key named no notification to those that have arrived since, and stages them.
+    pub async fn stage_new_owners(&self, claim: RunClaim) -> Result<(), LedgerError> {
+        let width = END_POSITION / OWNER_PAGES;
+        for page in 0..OWNER_PAGES {
+            let query = sqlx::query!(
+                "with named as (
+                    update reconcile_record r set owner = e.id, recipient = null, content = null,
+                        position = reconcile_position(e.recipient, e.id::text)
+                    from entry e
+                    where r.run = $1 and r.position >= $2 and r.position < $3 and r.owner is null
+                        and e.id = send_key(r.reference, 1) and e.recipient <> no_recipient()
+                    returning r.owner, r.position
+                 )
+                 insert into reconcile_row (run, notification_id, position)
+                 select $1, owner, position from named on conflict do nothing",
+                claim.id,
+                page * width,
+                (page + 1) * width,
+            );
+            self.execute(query).await?;
+        }
+        Ok(())
     }
 
     /// Stages the notifications with a delivery resend in the period. Their own request may be a day older.

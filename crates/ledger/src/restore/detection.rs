@@ -29,6 +29,8 @@ pub(crate) struct VerifiedLedger {
     pub gaps: Vec<Gap>,
     /// Until when a redelivery or a `reschedule` may follow a message that was lost in a gap.
     pub redelivery_until: Option<Instant>,
+    /// Until when the rows of a gap that are parked or scheduled are compared with the providers' logs.
+    pub recent_until: Option<Instant>,
     /// The gaps and the suppression key's fingerprints as one string, to detect changes. A restore of data alone
     /// brings the fingerprints later than the heartbeat.
     pub digest: Option<String>,
@@ -177,6 +179,14 @@ impl Ledger {
         gaps.any(|gap| claim.may_be_lost_in(gap, is_recent))
     }
 
+    /// Whether the ledger has a gap that may have lost writes. Unless `of_any_age`, one that was noticed within a day.
+    /// Usually needs no statement.
+    pub async fn has_gap(&self, of_any_age: bool) -> Result<bool, LedgerError> {
+        let known = self.verified().await?;
+        let is_recent = known.recent_until.is_some_and(|it| Instant::now() < it);
+        Ok(!known.gaps.is_empty() && (of_any_age || is_recent))
+    }
+
     /// The verified view of the ledger, if there is one.
     pub(crate) fn cached_verification(&self) -> Option<Arc<VerifiedLedger>> {
         self.pinned
@@ -244,6 +254,7 @@ impl Ledger {
             },
             gaps: previous.gaps.clone(),
             redelivery_until: previous.redelivery_until,
+            recent_until: previous.recent_until,
             digest: beat.digest,
             is_guarded: false.into(),
         }))

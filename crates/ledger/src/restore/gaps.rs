@@ -10,7 +10,8 @@ use super::detection::VerifiedLedger;
 use super::report::RecordedGap;
 use crate::claim::batch::end_overdue;
 use crate::transition::due::DuePage;
-use crate::{Ledger, LedgerError, to_deadline, with_timeout};
+use crate::{Ledger, LedgerError, seconds, to_deadline, with_timeout};
+use nuncio_domain::evidence::absent_resend::MAX_DOUBT_AGE;
 use nuncio_domain::evidence::gap::{FENCE, Gap, Heartbeat};
 use nuncio_domain::phase::{Phase, transition};
 
@@ -150,6 +151,9 @@ impl Ledger {
                     owner = case when was_due or n.attempt > 0 then gen_random_uuid() end,
                     request_hash = coalesce(n.request_hash, unknown_request_hash()),
                     empty_reads = 0,
+                    -- A resend that was decided before its time may have been made in this gap.
+                    possible_duplicates = n.possible_duplicates
+                        - case when n.sends = 0 then counted_resends(n.id, n.possible_duplicates) else 0 end,
                     first_request_at = least(n.first_request_at, $3),
                     last_request_at = greatest(n.last_request_at, $4),
                     doubt_since = coalesce(n.doubt_since, now()),
@@ -187,7 +191,8 @@ impl Ledger {
         self.fetch_all(query).await
     }
 
-    /// Hands claimed rows that a gap left queued to the resolver, because no resend has been decided for them.
+    /// Hands claimed rows that a gap left queued to the resolver, unless [their resend](Ledger::resend_when_due) has been
+    /// decided. For those, the doubt and the send key begin to age now.
     pub(crate) async fn divert_gap_rows(&self, mut page: DuePage) -> Result<DuePage, LedgerError> {
         // A resend follows an earlier send, which these rows do not have.
         let claims = page.claimed.iter().map(|row| &row.claim);
@@ -199,15 +204,27 @@ impl Ledger {
             return Ok(page);
         }
         let query = sqlx::query_scalar!(
-            "with diverted as (
-                update entry e set due_at = now(), last_request_at = coalesce(
-                    (select last_request_at from gap_row where notification_id = e.id), now())
+            r#"with claimed as (
+                select id, attempt, (select counted_resends(id, possible_duplicates) > 0 from entry where id = u.id) as is_decided
                 from unnest($1::uuid[], $2::bigint[]) as u(id, attempt)
+             ), changed as (
+                update entry e set
+                    due_at = case when is_decided then due_at else now() end,
+                    last_request_at = case when is_decided then last_request_at else coalesce(
+                        (select last_request_at from gap_row where notification_id = e.id), now()) end,
+                    first_request_at = case when is_decided and (select true from gap_row where notification_id = e.id)
+                        then now() else first_request_at end,
+                    doubt_since = case when is_decided then now() else doubt_since end
+                from claimed u
                 where e.id = u.id and e.attempt = u.attempt and e.phase = 'sending'
                     and e.doubt_generation = gap_generation()
+                returning e.id, is_decided
+             ), no_longer_releasable as (
+                delete from gap_row where notification_id = any(array(select id from changed where is_decided))
              )
              -- Also those that were settled in between.
-             select id from entry where id = any($1) and (doubt_generation <> gap_generation()) is not true",
+             select id as "id!" from entry where id = any($1) and (doubt_generation <> gap_generation()) is not true
+                and id not in (select id from changed where is_decided)"#,
             &ids,
             &attempts,
         );
@@ -227,8 +244,11 @@ impl Ledger {
                             order by noticed_at, until) from gap),
                         (select array_agg(hash order by hash) from suppression_fit)) as digest,
                     not exists (select from gap where not done) as "is_done!",
-                    (select extract(epoch from max(until) + interval '1 hour' - now()) from gap)::float8 as again_for
-                   from heartbeat"#
+                    (select extract(epoch from max(until) + interval '1 hour' - now()) from gap)::float8 as again_for,
+                    (select extract(epoch from max(noticed_at) + make_interval(secs => $1) - now()) from gap)::float8
+                        as recent_for
+                   from heartbeat"#,
+                seconds(MAX_DOUBT_AGE),
             )
             .fetch_one(&mut *connection)
             .await?;
@@ -243,6 +263,7 @@ impl Ledger {
                 },
                 gaps,
                 redelivery_until: to_deadline(started, state.again_for),
+                recent_until: to_deadline(started, state.recent_for),
                 digest: state.digest,
                 is_guarded: false.into(),
             };

@@ -1,6 +1,7 @@
 //! Restore detection, and the handling of rows that may have been sent in a gap.
 
 pub(crate) mod detection;
+pub mod doubts;
 pub mod gaps;
 pub(crate) mod heartbeat;
 pub(crate) mod missing_rows;

@@ -100,8 +100,8 @@ impl Ledger {
              select e.id, e.channel, e.attempt, e.phase as "phase: Phase",
                 (e.phase in ('queued', 'sending', 'parked') and e.doubt_since is not null
                     and e.last_request_at = r.last_request_at and e.delivery is null and e.recipient <> no_recipient()
-                    -- A resend that is already decided takes its course.
-                    and e.possible_duplicates = 0
+                    -- A resend that is already decided takes its course, unless it still waits for its first claim.
+                    and (e.possible_duplicates = 0 or e.sends = 0)
                     -- Once its stream has moved on, it would be superseded. It stays on the stuck list.
                     and not (e.phase = 'parked' and exists (
                         select from stream s
@@ -146,7 +146,8 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"with cleared as (
                 update entry e set doubt_since = null, doubt_cause = null, doubt_generation = null,
-                    first_request_at = null, last_request_at = null
+                    first_request_at = null, last_request_at = null,
+                    possible_duplicates = e.possible_duplicates - counted_resends(e.id, e.possible_duplicates)
                 from unnest($1::uuid[], $2::int[]) as u(id, attempt)
                 where e.id = u.id and e.attempt = u.attempt and e.phase = 'queued' and e.doubt_since is not null
                 returning e.id, e.attempt

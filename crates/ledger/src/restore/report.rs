@@ -86,25 +86,42 @@ impl Ledger {
         Ok(counts.collect())
     }
 
-    /// Counts, by channel, the queued rows that a gap will hand to the resolver when they are due. There can be millions,
-    /// so it reads only each channel's next [`MAX_COUNTED`], and as many of those that gaps have marked.
-    pub async fn count_held_by_gaps(&self, channels: &[String]) -> Result<ByChannel, LedgerError> {
+    /// Counts, by channel, the rows of a gap that are neither settled nor resent. On the channels `with_deadline`, those
+    /// that are scheduled for after a short gap go out by themselves, and are left out.
+    ///
+    /// There can be millions, so it reads only [`MAX_COUNTED`] of each kind.
+    pub async fn count_held_by_gaps(
+        &self,
+        channels: &[String],
+        with_deadline: &[String],
+    ) -> Result<ByChannel, LedgerError> {
         let query = sqlx::query!(
             r#"select e.channel as "channel!", count(*) as "rows!"
              from (
                 (select notification_id as id from gap_row order by 1 limit $2)
                 union
                 select id from unnest($1::text[]) name cross join lateral (
-                    select id, doubt_generation from entry where channel = name and due_at > now() order by due_at limit $2) next
+                    (select id, doubt_generation from entry where channel = name and due_at > now() order by due_at limit $2)
+                    union all
+                    (select id, doubt_generation from entry where channel = name and due_at is not null and attempt > 0
+                        order by due_at limit $2)) next
+                where doubt_generation = gap_generation()
+                union
+                select id from (select id, doubt_generation from entry where parked_at is not null
+                    order by parked_at desc limit $2) parked
                 where doubt_generation = gap_generation()) sample
              cross join lateral (
-                select channel, phase, doubt_generation, possible_duplicates from entry where id = sample.id offset 0) e
-             where e.channel = any($1) and e.phase = 'queued' and e.doubt_generation = gap_generation()
+                select channel, phase, settled_at, doubt_generation, possible_duplicates, last_request_at, stream
+                from entry where id = sample.id offset 0) e
+             where e.channel = any($1) and e.settled_at is null and e.doubt_generation = gap_generation()
                 and e.possible_duplicates = 0
-                and exists (select from gap_row) and exists (select from gap where released is distinct from 'all')
+                and not (e.channel = any($3) and e.phase <> 'parked' and e.stream is null
+                    and is_scheduled_after_short_gaps(sample.id, e.last_request_at))
+                and exists (select from gap where released is distinct from 'all')
              group by 1"#,
             channels,
             MAX_COUNTED,
+            with_deadline,
         );
         let rows = self.fetch_all(query).await?.into_iter();
         Ok(rows.map(|row| (row.channel, to_usize(row.rows))).collect())

@@ -12,7 +12,7 @@ use super::{Move, MoveRow};
 use crate::claim::content::read_segments;
 use crate::operator::bulk_action::BulkAction;
 use crate::request::LockedRequests;
-use crate::{Ledger, LedgerError};
+use crate::{Ledger, LedgerError, count};
 use nuncio_domain::phase::Phase;
 
 /// Receives each SMS that this process records as sent, whatever the evidence.
@@ -24,6 +24,7 @@ pub trait SegmentCounter: Debug + Send + Sync {
 /// A row that [`Ledger::change`] has moved.
 struct MovedRow {
     id: Uuid,
+    attempt: i32,
     channel: String,
     /// The content, if it is an SMS that is now `sent`.
     sent_sms: Option<Vec<u8>>,
@@ -72,6 +73,7 @@ impl Ledger {
                 others.retain(|m| m.to() == Phase::Sent && !applied.contains(&m.id));
             }
         }
+        let attempts = HashSet::<_>::from_iter(moved.iter().map(|it| (it.id, count(it.attempt))));
         if let Some(counter) = &self.segment_counter {
             let plain = written.iter().filter_map(|m| m.segments.clone());
             let others = moved.into_iter().filter_map(|row| {
@@ -82,7 +84,10 @@ impl Ledger {
                 counter.count_segments(&channel, segments);
             }
         }
-        let done = moves.iter().filter(|m| applied.contains(&m.id));
+        // A batch may also have the move of an attempt that a restore has fenced out.
+        let done = moves
+            .iter()
+            .filter(|m| is_written(m) || attempts.contains(&(m.id, m.attempt)));
         done.filter_map(|m| m.record.as_deref())
             .for_each(|record| self.finished_batches.record_outcome(record));
         Ok(applied)

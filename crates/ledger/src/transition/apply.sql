@@ -195,5 +195,5 @@ new_lines as (
 )
 
 -- Add the new lines to the bulk action, if there is one, and return the rows that moved.
-select id as "id!", channel as "channel!", sent_sms
+select id as "id!", attempt as "attempt!", channel as "channel!", sent_sms
 from arg, moved, record_bulk_lines(arg.bulk_action, 'history', array(select id from new_lines))

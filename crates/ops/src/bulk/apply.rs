@@ -213,12 +213,18 @@ impl Applier<'_> {
         // The plan may be a day old.
         let mut check = ResendCheck::run(self.ledger, self.names, &resends, None).await?;
         let (mut moves, mut again, mut tried) = (Vec::new(), Vec::new(), Vec::new());
+        let mut scheduled = Vec::new();
         for (item, row) in &present {
             if lost.contains(&row.id) {
                 results.push((item.position, ItemResult::Moved, None));
                 continue;
             }
             let blocked = check.declined.remove(&row.id);
+            if item.action == Action::Resend && row.phase == Phase::Queued && blocked.is_none() {
+                scheduled.push(row.id);
+                tried.push((item, row));
+                continue;
+            }
             match (self.change(item, row)).and_then(|change| blocked.map_or(Ok(change), Err)) {
                 Err(why) => {
                     results.push((
@@ -244,6 +250,7 @@ impl Applier<'_> {
             tried.push((item, row));
         }
         let mut changed = self.write(&moves, &again).await?;
+        changed.extend(self.resend_when_due(&scheduled).await?);
         let mut others: Vec<Uuid> = tried.iter().map(|(item, _)| item.id).collect();
         others.retain(|id| !changed.contains(id));
         if !others.is_empty() {
@@ -266,6 +273,19 @@ impl Applier<'_> {
             }
         }
         Ok(results)
+    }
+
+    /// Decides the resend of rows that a gap has left queued.
+    async fn resend_when_due(&self, ids: &[Uuid]) -> Result<HashSet<Uuid>, OpsError> {
+        let action = BulkAction::from(self.decision);
+        let detail = format!(
+            "no provider's log has it from the gap, so it is sent when it is due: a possible duplicate. Reason: {}",
+            self.reason
+        );
+        Ok(self
+            .ledger
+            .resend_when_due(ids, &detail, self.decision.at, Some(&action))
+            .await?)
     }
 
     /// The listing could not mark a request that the resolver was still working on. The decision has ended that work.

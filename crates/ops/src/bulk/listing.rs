@@ -52,11 +52,12 @@ const DISTRUSTED: &str = "the provider has `trust_absence = \"never\"`. If its l
 #[derive(Clone)]
 pub struct ProviderLogs {
     providers: Arc<[Provider]>,
-    channels: Arc<[Arc<Channel>]>,
+    pub(super) channels: Arc<[Arc<Channel>]>,
     client: Client,
     limiters: Limiters,
-    /// Records what a listing lacks. `None` in a dry run.
-    reconciler: Option<Reconciler>,
+    pub(super) reconciler: Reconciler,
+    /// Nothing that a listing shows is recorded.
+    pub(super) is_dry_run: bool,
 }
 
 /// A provider whose log can decide about notifications in doubt.
@@ -72,7 +73,7 @@ impl ProviderLogs {
     pub fn new(config: &Config, ledger: &Ledger, client: Client) -> Self {
         let metrics = Arc::new(Metrics::new());
         let limiters = Limiters::new(config, ledger, &metrics);
-        let (ledger, channels) = (ledger.clone(), &config.channels);
+        let (ledger, channels) = (ledger.with_channels(config), &config.channels);
         let reconciler =
             Reconciler::new(ledger, client.clone(), limiters.clone(), metrics, channels);
         Self {
@@ -80,13 +81,24 @@ impl ProviderLogs {
             channels: channels.clone().into(),
             client,
             limiters,
-            reconciler: Some(reconciler),
+            reconciler,
+            is_dry_run: false,
         }
     }
 
     pub fn with_dry_run(mut self, dry_run: bool) -> Self {
-        self.reconciler.take_if(|_| dry_run);
+        self.is_dry_run |= dry_run;
         self
+    }
+
+    /// `None` if the provider's log cannot be listed.
+    pub(super) fn pager<'a>(&'a self, provider: &'a Provider) -> Option<LogPager<'a>> {
+        provider.adapter.listing()?;
+        Some(LogPager {
+            client: &self.client,
+            provider,
+            limiter: self.limiters.log(&provider.name)?,
+        })
     }
 
     /// The logs that can decide about some of these rows.
@@ -125,19 +137,14 @@ impl ProviderLogs {
         let now = plan.now;
         let provider = self.providers.iter().find(|it| *it.name == *name);
         let properties = provider.and_then(|it| Some(it.adapter.listing()?.properties()));
-        let (Some(provider), Some(properties), Some(limiter)) =
-            (provider, properties, self.limiters.log(name))
+        let Some((pager, properties)) = provider.and_then(|it| self.pager(it)).zip(properties)
         else {
             let name = format::name(name);
             return Err(OpsError::Usage(format!(
                 "the log of {name} cannot be listed: use its export"
             )));
         };
-        let pager = LogPager {
-            client: &self.client,
-            provider,
-            limiter,
-        };
+        let provider = pager.provider;
         let start = (requests.0 - LISTING_MARGIN).max(listable_from(provider, now));
         let mut margin = LISTING_MARGIN;
         let (log, listed_until, end) = loop {
@@ -151,13 +158,13 @@ impl ProviderLogs {
             }
             margin = margin * MARGIN_GROWTH;
         };
-        if let Some(reconciler) = &self.reconciler {
+        if !self.is_dry_run {
             let listing = FetchedListing {
                 log: log.clone(),
                 period: start..listed_until + MAX_CLOCK_SKEW,
                 started_at: now,
             };
-            let absent = reconciler.record_absent(provider, listing).await;
+            let absent = self.reconciler.record_absent(provider, listing).await;
             let absent = absent.map_err(|error| OpsError::Unreachable(error.to_string()))?;
             plan.absent_at
                 .extend(absent.into_iter().map(|id| (id, now)));
@@ -176,7 +183,6 @@ impl ProviderLogs {
         };
         let listed = ListedProvider {
             pager,
-            channels: &self.channels,
             period: start..listed_until,
         };
         Ok((listed, ProofFile::of_listing(log.records, listing, now)))
@@ -186,7 +192,6 @@ impl ProviderLogs {
 /// A provider whose log was listed, for the questions that the listing leaves open.
 pub(super) struct ListedProvider<'a> {
     pub pager: LogPager<'a>,
-    channels: &'a [Arc<Channel>],
     /// The listing has the requests of this period, unless they are queued.
     period: Range<DateTime<Utc>>,
 }
@@ -231,17 +236,20 @@ impl ListedProvider<'_> {
             .filter(|row| queues.may_hold(&row.sender, row.request_period().1));
         Ok(held.map(|row| row.id).collect())
     }
+}
 
-    /// The rows that a final lookup keeps from being resent. A lookup by send key would find only what `file` has.
+impl ProviderLogs {
+    /// The rows that a final lookup keeps from being resent. It ignores the records whose ids are `listed`. A lookup by send
+    /// key would find only what a listing has.
     pub(super) async fn look_up(
         &self,
         ledger: &Ledger,
+        pager: LogPager<'_>,
         rows: &[&Row],
-        file: &ProofFile,
+        listed: &HashSet<&str>,
     ) -> Result<Vec<(Uuid, AbsenceHold)>, OpsError> {
         let mut holds = Vec::new();
-        if !self
-            .pager
+        if !pager
             .provider
             .adapter
             .capability()
@@ -250,16 +258,10 @@ impl ListedProvider<'_> {
         {
             return Ok(holds);
         }
-        let listed: HashSet<&str> = file
-            .lines
-            .iter()
-            .flat_map(|line| &line.ids)
-            .map(|id| &**id)
-            .collect();
         for batch in rows.chunks(FINAL_LOOKUPS) {
             let lookups: Vec<_> = batch
                 .iter()
-                .map(|row| self.look_up_row(ledger, row, &listed))
+                .map(|row| self.look_up_row(ledger, pager, row, listed))
                 .collect();
             for (row, hold) in batch.iter().zip(join_all(lookups).await) {
                 holds.extend(hold?.map(|hold| (row.id, hold)));
@@ -271,6 +273,7 @@ impl ListedProvider<'_> {
     async fn look_up_row(
         &self,
         ledger: &Ledger,
+        pager: LogPager<'_>,
         row: &Row,
         listed: &HashSet<&str>,
     ) -> Result<Option<AbsenceHold>, OpsError> {
@@ -285,11 +288,19 @@ impl ListedProvider<'_> {
             from: request_period(row).0,
             until: row.now,
         };
-        Ok(self
-            .pager
+        Ok(pager
             .final_lookup(ledger, &notification, &query, listed)
             .await?)
     }
+}
+
+/// "the log has a record that could be the message (SM81f3)".
+pub(super) fn describe_hold(hold: &AbsenceHold) -> String {
+    let record = hold
+        .record
+        .as_deref()
+        .map(|id| format!(" ({})", format::name(id)));
+    format!("{}{}", hold.reason.describe(), record.unwrap_or_default())
 }
 
 /// Whether the log shows a notification after this time. Another application's message is no control.

@@ -6,6 +6,7 @@
 mod apply;
 mod evidence;
 mod failures;
+mod gap;
 mod incident;
 mod listing;
 mod plan;

@@ -7,16 +7,20 @@ use chrono::TimeDelta;
 
 use super::evidence::{earlier_providers, gather, moved, settled};
 use super::failures::{configured_senders, matched_senders};
+use super::gap::undecided;
+use super::listing::describe_hold;
 use super::proof_plan::{FileEvidence, FilePlan, ProofReport, RestAction};
-use super::{BulkPlan, BulkRequest, ProviderLogs};
+use super::{BulkPlan, BulkRequest, PlannedChange, ProviderLogs};
 use crate::OpsError;
-use crate::decision::Declined;
+use crate::decision::{Decision, Declined};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::matching::Senders;
+use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::mailbox::sender_key;
 use nuncio_import::proof::{NOT_A_RELAY, ProofFile, ProofOptions, request_period};
 use nuncio_import::region::Regions;
 use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::{Filter, Moment};
 use nuncio_ledger::query::row::Row;
 use nuncio_output::format;
@@ -119,6 +123,9 @@ pub(super) async fn plan_by_file(
     mut rows: Vec<Row>,
     plan: &mut BulkPlan,
 ) -> Result<(), OpsError> {
+    if matches!(export.source, ProofSource::Listing(_)) && export.rest == RestAction::Resend {
+        rows.extend(undecided(ledger, &request.filter).await?);
+    }
     let provider = select_provider(ledger, names, &request.filter, &rows).await?;
     let in_doubt = rows.len();
     rows.extend(moved(ledger, &request.filter).await?);
@@ -140,11 +147,15 @@ pub(super) async fn plan_by_file(
             let first = resent
                 .map(|row| row.accepted_at.max(row.send_at.unwrap_or_default()))
                 .fold(first, Ord::min);
+            // A message that was published again may have been sent before the ledger accepted it.
+            let ids = Vec::from_iter(rows.iter().map(|row| row.id));
+            let gaps = ledger.gap_doubts(&ids).await?.into_iter();
+            let first = gaps.map(|it| it.period.0).fold(first, Ord::min);
             plan.now = ledger.now().await?;
             let (listed, file) = logs
                 .read(ledger, &provider, (first, last), hints.is_complete, plan)
                 .await?;
-            (Some(listed), file)
+            (Some((logs, listed)), file)
         }
     };
     if file.relay.is_some() && settings.is_some_and(|it| it.kind != "smtp") {
@@ -164,7 +175,7 @@ pub(super) async fn plan_by_file(
     file.resolve_recipients(&others.sent);
     file.add_open_lines(&others);
     let may_be_queued = match &listed {
-        Some(listed) => Box::pin(listed.inspect_queues(ledger, &mut others)).await?,
+        Some((_, listed)) => Box::pin(listed.inspect_queues(ledger, &mut others)).await?,
         None => HashSet::new(),
     };
 
@@ -190,10 +201,12 @@ pub(super) async fn plan_by_file(
         .await?;
     if export.rest != RestAction::Leave {
         let ids = planned.absent_ids();
-        let in_gap = ledger.in_gap(&ids).await?;
-        let hidden = match &listed {
-            Some(listed) => hidden_emails(ledger, listed.pager.provider, &ids).await?,
-            None => HashSet::new(),
+        let (in_gap, hidden) = match &listed {
+            Some((_, listed)) => (
+                HashSet::new(),
+                hidden_emails(ledger, listed.pager.provider, &ids).await?,
+            ),
+            None => (ledger.in_gap(&ids).await?, HashSet::new()),
         };
         planned.decide_rest(&in_gap, &hidden);
     }
@@ -203,24 +216,35 @@ pub(super) async fn plan_by_file(
         planned.report.can_trust = waits.iter().all(|it| !it.has_later_acceptance);
     }
     let mut holds = HashMap::new();
-    if let Some(listed) = &listed {
-        holds.extend(Box::pin(listed.look_up(ledger, &planned.absent_resends(), &file)).await?);
+    if let Some((logs, listed)) = &listed {
+        let mut absent = planned.absent_resends();
+        let ids = file.lines.iter().flat_map(|line| &line.ids);
+        let ids = HashSet::from_iter(ids.map(|id| &**id));
+        for (id, hold) in Box::pin(logs.look_up(ledger, listed.pager, &absent, &ids)).await? {
+            let hold = describe_hold(&hold);
+            holds.insert(
+                id,
+                format!("The listing lacks them, but {hold}. Try again later."),
+            );
+        }
+        absent.retain(|row| !holds.contains_key(&row.id));
+        let in_gap = logs.gap_obstacles(ledger, &provider, &absent, hints.is_complete);
+        holds.extend(Box::pin(in_gap).await?);
     }
     for (row, decision) in planned.decisions {
         let decision = holds
-            .get(&row.id)
-            .map_or(decision.map_err(str::to_owned), |hold| {
-                let record = hold
-                    .record
-                    .as_deref()
-                    .map(|id| format!(" ({})", format::name(id)));
-                Err(format!(
-                    "The listing lacks them, but {}{}. Try again later.",
-                    hold.reason.describe(),
-                    record.unwrap_or_default()
-                ))
-            });
+            .remove(&row.id)
+            .map_or(decision.map_err(str::to_owned), Err);
         match decision {
+            // It stays queued, and leaves when it is due.
+            Ok(Decision::Resend) if row.phase == Phase::Queued => {
+                plan.changes.push(PlannedChange {
+                    row,
+                    action: Action::Resend,
+                    proof: None,
+                    provider_id: None,
+                })
+            }
             Ok(decision) => plan.add(names, request, row, decision),
             Err(why) => *plan.refused.entry(Declined::new(why, &[])).or_default() += 1,
         }

@@ -31,7 +31,8 @@ const UNVERIFIED_ZONE: &str = "its times have no zone, and no confirmed notifica
     machine's: give --proof-zone, such as UTC or Europe/Berlin";
 
 const IN_GAP: &str = "They may have been sent during a gap in the ledger, through any provider and under any send key. \
-    Apply each provider's export with --rest leave, then use --resend without a file.";
+    Use --proof-listing, which reads every provider's log. Or apply each provider's export with `nuncio reconcile --full`, \
+    then use --resend without a file.";
 
 const HIDDEN: &str = "A header of theirs keeps them out of the provider's listing. Use its export.";
 
@@ -205,7 +206,7 @@ impl FilePlan {
     }
 
     /// Applies the operator's action to the rest, unless the file is insufficient. Absence proves nothing about a row
-    /// that may have been sent `in_gap`, or is `hidden` from the listing.
+    /// that may have been sent `in_gap`, if no other log is read, or that is `hidden` from the listing.
     pub(super) fn decide_rest(&mut self, in_gap: &HashSet<Uuid>, hidden: &HashSet<Uuid>) {
         let (Some(decision), None) = (self.report.rest.decision(), &self.report.rest_refused)
         else {

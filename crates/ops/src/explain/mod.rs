@@ -56,7 +56,7 @@ pub async fn rows(
     lookup::find(ledger, key, &channels).await
 }
 
-/// One command for each listable log that may have a parked row. A resend may have moved it from another provider.
+/// One command for each listable log that may have a parked row. A resend or a gap may have moved it from another provider.
 fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
     let was_resent = row.possible_duplicates > 0;
     let first = row.first_request_at.filter(|_| !was_resent).or(row.send_at);
@@ -68,7 +68,8 @@ fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
         .filter(|_| row.phase == Phase::Parked)
         .filter(|name| {
             **name == row.provider
-                || (was_resent && names.providers_of(&row.channel).contains(name))
+                || ((was_resent || row.cause() == Some(Doubt::LedgerRestored))
+                    && names.providers_of(&row.channel).contains(name))
         })
         .map(|name| format!("nuncio reconcile --full --since {since} --provider {name}"))
         .collect()
@@ -153,7 +154,8 @@ impl Explanation {
         row: Row,
         content: Option<Content>,
     ) -> Result<Self, LedgerError> {
-        let requests = RequestList::read(ledger, &row).await?;
+        let gaps = ledger.gaps().await?.into_iter().map(|it| it.gap);
+        let requests = RequestList::read(ledger, &row).await?.with_gaps(&row, gaps);
         let awaits_spare = requests.has_pending();
         // Outages affect only notifications that are still to be processed.
         let outages = if row.due_at.is_some() || awaits_spare {

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
+use nuncio_domain::evidence::gap::Gap;
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::request::{ProviderRequest, RequestOutcome, ResendReason};
@@ -15,8 +16,11 @@ use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
 
-/// A notification's requests, oldest first.
-pub struct RequestList(Vec<ProviderRequest>);
+/// A notification's requests, oldest first, and the gaps in which it may have been sent.
+pub struct RequestList {
+    list: Vec<ProviderRequest>,
+    gaps: Vec<Gap>,
+}
 
 #[derive(Serialize)]
 pub(crate) struct RequestJson<'a> {
@@ -32,6 +36,9 @@ pub(crate) struct RequestJson<'a> {
     resend_reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     absent_at: Option<DateTime<Utc>>,
+    /// It stands for whatever a gap may hide.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    assumed: bool,
 }
 
 impl RequestList {
@@ -47,19 +54,58 @@ impl RequestList {
                 request.error_code.clone_from(&row.error_code);
             }
         }
-        Self(requests)
+        Self {
+            list: requests,
+            gaps: Vec::new(),
+        }
+    }
+
+    /// Marks the requests that one of the ledger's `gaps` only assumes.
+    pub(super) fn with_gaps(mut self, row: &Row, gaps: impl Iterator<Item = Gap>) -> Self {
+        let is_queued_in_gap = row.sends == 0 && row.first_request_at.is_some();
+        let is_affected = |gap: &Gap| {
+            self.list.iter().any(|it| it.spans(gap.since))
+                || is_queued_in_gap && row.first_request_at <= Some(gap.since)
+        };
+        self.gaps = gaps.filter(is_affected).collect();
+        self
+    }
+
+    fn is_assumed(&self, request: &ProviderRequest) -> bool {
+        self.gaps.iter().any(|gap| request.spans(gap.since))
+    }
+
+    /// Whether this is the start of a gap, which the row has in place of the time of its first request.
+    pub(super) fn is_gap_start(&self, at: DateTime<Utc>) -> bool {
+        self.gaps.iter().any(|gap| gap.since == at)
+    }
+
+    /// What the gaps leave unknown.
+    pub(super) fn describe_gap(&self, now: DateTime<Utc>) -> Option<RichText> {
+        let since = self.gaps.iter().map(|it| it.since).min()?;
+        let until = self.gaps.iter().map(|it| it.until).max()?;
+        Some(text![
+            RichText::time(since, now),
+            " to ",
+            RichText::time(until, now),
+            ". The ledger has lost any request of that period, so the number of requests, their times and their send keys are assumed"
+        ])
     }
 
     /// Whether its delivery resend is still to be made.
     pub(crate) fn has_pending(&self) -> bool {
-        self.0
+        self.list
             .iter()
             .any(|it| it.outcome == RequestOutcome::Pending)
     }
 
     /// A sentence about the delivery resend that is still to be made.
     pub(super) fn describe_pending(&self) -> Option<String> {
-        let cause = self.0.iter().find_map(describe_wait).unwrap_or("a worker");
+        let cause = self
+            .list
+            .iter()
+            .find_map(describe_wait)
+            .unwrap_or("a worker");
         self.has_pending()
             .then(|| format!("Its resend is waiting for {cause}."))
     }
@@ -67,7 +113,7 @@ impl RequestList {
     /// How many were made. A delivery resend is not among the row's `sends`.
     pub(super) fn describe_count(&self, row: &Row) -> String {
         let was_resent = self
-            .0
+            .list
             .iter()
             .any(|it| it.resend_reason.is_some() && it.outcome >= RequestOutcome::Unknown);
         let resend = if was_resent {
@@ -80,16 +126,16 @@ impl RequestList {
 
     /// Whether it says more than the row does.
     pub(crate) fn is_notable(&self) -> bool {
-        self.0.len() > 1
+        self.list.len() > 1
             || self
-                .0
+                .list
                 .iter()
                 .any(|it| it.delivery.is_some_and(Delivery::is_failure))
     }
 
     /// Why the row counts possible duplicates, to follow "sent again".
     pub(crate) fn resend_reason(&self) -> &'static str {
-        self.0
+        self.list
             .iter()
             .filter(|it| it.outcome >= RequestOutcome::Unknown)
             .filter_map(|it| it.resend_reason)
@@ -99,7 +145,7 @@ impl RequestList {
 
     /// The cause of the failure that the row shows.
     pub(crate) fn failure_cause(&self, row: &Row) -> Option<FailureCause> {
-        self.0
+        self.list
             .iter()
             .filter(|it| it.delivery == row.delivery && it.error_code == row.error_code)
             .find_map(|it| it.cause)
@@ -107,7 +153,30 @@ impl RequestList {
 
     /// One line for each request, and a last one if some have no record.
     pub fn lines(&self, row: &Row) -> Vec<RichText> {
-        let mut lines: Vec<RichText> = self.0.iter().map(|it| describe(it, row)).collect();
+        // No record has the copy that another provider sent in a gap.
+        let has_gap_copy = row.phase == Phase::Sent
+            && self
+                .list
+                .iter()
+                .all(|it| it.outcome != RequestOutcome::Accepted);
+        let line = |request: &ProviderRequest| {
+            if !self.is_assumed(request) {
+                return describe(request, row);
+            }
+            let mut request = request.clone();
+            if has_gap_copy {
+                (request.provider, request.outcome) =
+                    (Some(row.provider.clone()), RequestOutcome::Accepted);
+                request.provider_id.clone_from(&row.provider_id);
+            } else if request.outcome == RequestOutcome::Unknown {
+                return "Assumed: a request in the gap, to any of the channel's providers.".into();
+            }
+            text![
+                describe(&request, row),
+                " (in the gap: its time is assumed)"
+            ]
+        };
+        let mut lines: Vec<RichText> = self.list.iter().map(line).collect();
         if self.lacks_records(row) {
             lines.push("Other requests may have no record: see the history.".into());
         }
@@ -120,7 +189,7 @@ impl RequestList {
         let expected = row
             .sends
             .min(resends + u32::from(row.phase != Phase::Queued));
-        resends > 0 && self.0.len() < expected as usize
+        resends > 0 && self.list.len() < expected as usize
     }
 
     /// "not in twilio's log at 15:51:03", if that holds for every request that may have brought a message in doubt.
@@ -131,7 +200,7 @@ impl RequestList {
             return None;
         }
         let mut logs = BTreeMap::new();
-        for request in &self.0 {
+        for request in &self.list {
             if request.outcome >= RequestOutcome::Unknown
                 && !request.delivery.is_some_and(Delivery::is_failure)
             {
@@ -144,7 +213,7 @@ impl RequestList {
     }
 
     pub(crate) fn json(&self) -> Vec<RequestJson<'_>> {
-        self.0
+        self.list
             .iter()
             .map(|request| RequestJson {
                 provider: request.provider.as_deref(),
@@ -158,6 +227,7 @@ impl RequestList {
                 failure_cause: request.cause.map(FailureCause::as_str),
                 resend_reason: request.resend_reason.map(ResendReason::as_str),
                 absent_at: request.absence(),
+                assumed: self.is_assumed(request),
             })
             .collect()
     }

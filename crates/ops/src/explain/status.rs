@@ -84,7 +84,7 @@ fn is_blocked_by_setting(row: &Row) -> bool {
 
 fn queued(row: &Row) -> Vec<RichText> {
     let mut lines: Vec<RichText> = match row.in_doubt_since() {
-        Some(_) if row.sends == 0 => vec!["When it is due, the resolver decides whether it is sent.".into()],
+        Some(_) if row.sends == 0 && row.possible_duplicates == 0 => vec!["The providers' logs decide whether it is sent.".into()],
         Some(_) => vec!["It is queued to be sent again. It may arrive twice, and is counted as a possible duplicate.".into()],
         None => Vec::new(),
     };

@@ -56,6 +56,7 @@ pub fn details(
     }
     fields.push(("phase", row.phase.as_str().into()));
     fields.push(("requests", requests.describe_count(row).into()));
+    fields.extend(requests.describe_gap(row.now).map(|gap| ("gap", gap)));
     if let times @ 1.. = row.duplicates_maybe_sent() {
         let is_replacement = history.iter().any(|it| it.event == REPLACE_EVENT);
         let mut causes = Vec::new();
@@ -87,7 +88,7 @@ pub struct TimelineEntry {
 }
 
 /// Merges the stored history with the row's own timestamps. A notification sent on its first attempt has only those.
-pub fn timeline(row: &Row, lines: &[HistoryEntry]) -> Vec<TimelineEntry> {
+pub fn timeline(row: &Row, requests: &RequestList, lines: &[HistoryEntry]) -> Vec<TimelineEntry> {
     let ledger = |at, attempt: u32, description: String| TimelineEntry {
         at,
         attempt,
@@ -98,6 +99,11 @@ pub fn timeline(row: &Row, lines: &[HistoryEntry]) -> Vec<TimelineEntry> {
     // Without a last request there was no first: the row was closed when it came due.
     if let (Some(at), Some(_)) = (row.first_request_at, row.last_request_at) {
         entries.push(match row.generation {
+            _ if requests.is_gap_start(at) => ledger(
+                at,
+                0,
+                "a gap in the ledger begins, in which it may have been sent".to_owned(),
+            ),
             1 => ledger(at, 1, "claimed for sending".to_owned()),
             n => ledger(
                 at,

@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::outlooks::RowOutlook;
+use super::outlooks::{GapLogs, RowOutlook};
 use super::{NextStep, StepKind};
 use nuncio_domain::evidence::outlook::Outlook;
 use nuncio_domain::health::FindingCode;
@@ -12,6 +12,8 @@ use nuncio_ledger::query::row::Row;
 use nuncio_output::rich_text::{RichText, text};
 
 const DECIDE_MANY: &str = "runbook.md#task-messages-are-stuck-in-sending";
+
+const AFTER_GAP: &str = "runbook.md#task-the-ledger-was-restored";
 
 /// The step for a row and the others at its provider: those of the `incident`, or else of its channel.
 pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
@@ -29,6 +31,14 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
     };
     let list = Some(format!("nuncio list {flags} --phase sending,parked"));
     let (kind, command, runbook) = match outlook {
+        Outlook::UnprovenLog { .. } if found.gap.is_some() => (
+            StepKind::Log,
+            resolve("--proof-listing --proof-complete"),
+            AFTER_GAP,
+        ),
+        Outlook::SettledLog | Outlook::UnsettledLog(_) if found.gap.is_some() => {
+            (StepKind::Log, resolve("--proof-listing"), AFTER_GAP)
+        }
         Outlook::SettledLog | Outlook::UnprovenLog { .. } | Outlook::UnsettledLog(_) => {
             (StepKind::Log, resolve("--proof-listing"), DECIDE_MANY)
         }
@@ -36,7 +46,7 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
         Outlook::Restored => (
             StepKind::Review,
             Some("nuncio restored --dry-run".to_owned()),
-            "runbook.md#task-the-ledger-was-restored",
+            AFTER_GAP,
         ),
         Outlook::UnknownChannel => (
             StepKind::Review,
@@ -75,7 +85,11 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
             "runbook.md#task-why-is-it-still-in-doubt",
         ),
     };
-    let mut text = describe(outlook, &provider, row);
+    let mut text = match &found.gap {
+        Some(gap) if kind == StepKind::Log => describe_gap(outlook, gap, row),
+        Some(gap) => describe(outlook, &join(&gap.providers), row),
+        None => describe(outlook, &provider, row),
+    };
     if kind == StepKind::Log || matches!(outlook, Outlook::Replaced | Outlook::AutomaticLog { .. })
     {
         text = text.then(explain_hold(found));
@@ -120,6 +134,33 @@ fn explain_hold(found: &RowOutlook) -> String {
         .collect()
 }
 
+fn join(providers: &[String]) -> String {
+    Vec::from_iter(providers.iter().map(|it| plain_name(it))).join(" and ")
+}
+
+fn describe_gap(outlook: Outlook, gap: &GapLogs, row: &Row) -> RichText {
+    let mut text = text![format!(
+        "Repeat the cancellations and opt-outs that the gap in the ledger has lost. Then decide from the logs of {}: what \
+         one has is marked as sent, and what all lack is resent.",
+        join(&gap.providers)
+    )];
+    if let Outlook::UnsettledLog(at) = outlook {
+        text = text![
+            text,
+            " They have settled at ",
+            RichText::ago(at, row.now),
+            "."
+        ];
+    } else if !gap.idle.is_empty() {
+        text = text.then(format!(
+            " No message has gone through {} since the gap, so nothing shows that the log is current. `--proof-complete` \
+             confirms that it is: if it is behind, each resend is a duplicate.",
+            join(&gap.idle)
+        ));
+    }
+    text
+}
+
 fn describe(outlook: Outlook, provider: &str, row: &Row) -> RichText {
     let when = |at: DateTime<Utc>| {
         if at > row.now {
@@ -139,7 +180,7 @@ fn describe(outlook: Outlook, provider: &str, row: &Row) -> RichText {
             plain_name(&row.channel)
         )],
         Outlook::Restored => text![
-            "Follow the runbook's task on restores. The ledger has a gap, so the log of one provider cannot prove that a message was not sent."
+            "Follow the runbook's task on restores. The ledger has a gap, and the providers' listings cannot prove that a message was not sent in it."
         ],
         Outlook::Unclassified => text![format!(
             "Add a rule for the response of {provider}, which nuncio cannot classify."

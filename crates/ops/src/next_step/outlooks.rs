@@ -18,7 +18,10 @@ use nuncio_ledger::doubt::absent::AbsenceCandidate;
 use nuncio_ledger::doubt::waits::DoubtWait;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::row::Row;
+use nuncio_ledger::restore::doubts::GapDoubt;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_provider::ProviderSettings;
+use nuncio_resolver::gap::{gap_resend, may_be_outdated};
 
 pub(super) struct RowOutlook {
     pub outlook: Outlook,
@@ -26,6 +29,15 @@ pub(super) struct RowOutlook {
     /// Why `resend_absent` does not apply to it, although its provider has the setting.
     pub obstacle: Option<AbsenceObstacle>,
     pub hold: Option<AbsenceHold>,
+    /// For a row of a gap.
+    pub gap: Option<GapLogs>,
+}
+
+/// The providers whose logs decide about a row of a gap.
+pub(super) struct GapLogs {
+    pub providers: Vec<String>,
+    /// Those that have accepted no message since.
+    pub idle: Vec<String>,
 }
 
 /// Omits the rows that are neither parked nor with the resolver.
@@ -52,6 +64,8 @@ pub(super) async fn read(
     let holds = ledger.absence_holds(&ids).await?;
     let waits = ledger.doubt_waits(&ids).await?;
     let waits: HashMap<Uuid, DoubtWait> = waits.into_iter().map(|it| (it.id, it)).collect();
+    let gaps = ledger.gap_doubts(&ids).await?;
+    let gaps: HashMap<Uuid, GapDoubt> = gaps.into_iter().map(|it| (it.row.id, it)).collect();
     let outages = Outages::read(ledger).await?;
     let processes = ledger.processes().await?;
     let has_resolver = processes
@@ -59,46 +73,68 @@ pub(super) async fn read(
         .any(|it| it.is_running() && it.roles.split(',').any(|role| role == "resolver"));
     let outlooks = rows.into_iter().map(|row| {
         let wait = waits.get(&row.id).copied().unwrap_or_default();
-        let (channel, provider) = (
-            names.channels.get(&row.channel),
-            names.providers.get(&row.provider),
-        );
+        let (channel, gap) = (names.channels.get(&row.channel), gaps.get(&row.id));
+        let own = std::slice::from_ref(&row.provider);
+        let providers = gap.map_or(own, |_| names.providers_of(&row.channel));
+        let settings = providers.iter().filter_map(|it| names.providers.get(it));
         let capability = names
             .capability_of(&row.provider)
             .unwrap_or(Capability::NONE);
         let (first, last) = request_period(&row);
-        let is_retained = capability
-            .look_up
-            .times()
-            .is_none_or(|(_, retention)| row.now < first + retention);
         let stored = holds.get(&row.id);
-        let automatic = candidates
-            .get(&row.id)
-            .and_then(|it| automatic_after(names, it, &row.provider));
+        let automatic = match gap.zip(channel) {
+            Some((gap, channel)) => gap_resend(gap, channel, settings.clone()),
+            None => candidates
+                .get(&row.id)
+                .and_then(|it| absence_case(names, it, &row.provider)),
+        };
+        let automatic = automatic.map(|case| case.decides_in().map(|_| case.settle_time()));
+        let can_prove = |provider: &ProviderSettings| {
+            let times = provider.capability.and_then(|it| it.look_up.times());
+            provider.is_listable
+                && provider.trust_absence != AbsenceTrust::Never
+                && times.is_none_or(|(_, retention)| row.now < first + retention)
+        };
+        let is_provable = settings.clone().all(can_prove)
+            && providers.contains(&row.provider)
+            && !gap
+                .zip(channel)
+                .is_some_and(|(gap, it)| may_be_outdated(gap, it));
+        let logs = gap.map(|gap| GapLogs {
+            providers: providers.to_vec(),
+            idle: providers
+                .iter()
+                .filter(|it| !gap.accepting.contains(it))
+                .cloned()
+                .collect(),
+        });
+        let has_own_evidence = match gap {
+            Some(gap) => gap.noticed_at.is_some() && gap.checked_at.is_none(),
+            None => capability.dedupe.window().is_some() || capability.look_up.proves_absence(),
+        };
         let state = DoubtState {
             now: row.now,
             cause: row.cause(),
             check_at: (row.phase == Phase::Sending).then_some(row.due_at.unwrap_or(row.now)),
-            is_in_gap: wait.is_in_gap,
+            is_in_gap: gap.is_some(),
             is_outdated: row.expired() || row.behind || row.content_erased,
             is_channel_unknown: channel.is_none(),
-            is_resolvable: capability.dedupe.window().is_some()
-                || capability.look_up.proves_absence()
-                || channel.is_some_and(|it| it.allows_duplicates()),
+            is_resolvable: has_own_evidence || channel.is_some_and(|it| it.allows_duplicates()),
             is_paused: outages.pause(PauseTarget::Channel, &row.channel).is_some()
                 || outages
                     .pause(PauseTarget::Provider, &row.provider)
                     .is_some(),
             has_resolver,
-            log_settles_at: provider
-                .filter(|it| {
-                    it.is_listable && it.trust_absence != AbsenceTrust::Never && is_retained
-                })
-                .map(|it| last + it.listing_settle),
+            log_settles_at: settings
+                .map(|it| last + it.listing_settle)
+                .max()
+                .filter(|_| is_provable),
             automatic_at: automatic.and_then(Result::ok).map(|settle| last + settle),
             hold: stored.map(|it| it.hold.reason),
             waits_until: stored.and_then(|it| it.waits_until),
-            has_later_acceptance: wait.has_later_acceptance,
+            has_later_acceptance: logs
+                .as_ref()
+                .map_or(wait.has_later_acceptance, |it| it.idle.is_empty()),
             resend_at: wait.resend_at,
             is_resend_held: wait.is_resend_held,
         };
@@ -107,20 +143,21 @@ pub(super) async fn read(
             row,
             obstacle: automatic.and_then(Result::err),
             hold: stored.map(|it| it.hold.clone()),
+            gap: logs,
         }
     });
     Ok(outlooks.collect())
 }
 
-/// How long after its last request `resend_absent` decides. This assumes that the provider's account has not changed.
-fn automatic_after(
+/// The conditions of `resend_absent`, if it applies. This assumes that the provider's account has not changed.
+fn absence_case(
     names: &ConfiguredNames,
     candidate: &AbsenceCandidate,
     name: &str,
-) -> Option<Result<Duration, AbsenceObstacle>> {
+) -> Option<AbsenceCase> {
     let channel = names.channels.get(&candidate.channel)?;
     let provider = names.providers.get(name).filter(|it| it.resends_absent())?;
-    let case = AbsenceCase {
+    Some(AbsenceCase {
         history: candidate.history_within(channel.limits.send_window.as_ref()),
         policy: channel.policy,
         max_sends: channel.max_sends,
@@ -130,6 +167,5 @@ fn automatic_after(
         listing_settle: provider.listing_settle,
         is_in_scope: candidate.scope.is_some()
             && channel.provider_names.iter().any(|it| it == name),
-    };
-    Some(case.decides_in().map(|_| case.settle_time()))
+    })
 }

@@ -164,7 +164,9 @@ impl HealthData {
                 }
                 None => false,
             },
-            held_by_gaps: ledger.count_held_by_gaps(&channels).await?,
+            held_by_gaps: ledger
+                .count_held_by_gaps(&channels, &with_deadline(names))
+                .await?,
             monitored_channels: ledger.monitored_channels().await?,
             now: Some(recent.now),
             routes: ledger.route_profiles().await?,
@@ -351,4 +353,13 @@ impl StatusSnapshot {
             Some(_) | None => 0,
         }
     }
+}
+
+/// The channels that resend a message in doubt by a deadline.
+fn with_deadline(names: &ConfiguredNames) -> Vec<String> {
+    let channels = names.channels.values();
+    channels
+        .filter(|it| it.allows_duplicates() && it.resends.within.is_some())
+        .map(|it| it.name.to_string())
+        .collect()
 }

@@ -166,13 +166,19 @@ fn held_by_gap(channel: &str, count: usize) -> HealthFinding {
         ""
     };
     let text = [
-        format!("{}{more} held by a gap in the ledger on {channel}", number(count)),
-        "The database was restored, moved or failed over while they waited, so they may have been sent. When they are due, \
-         at-most-once parks them, and at-least-once sends them as possible duplicates. First repeat the cancellations and \
-         opt-outs that were made during the gap. Then, if no producer uses `reschedule` in the gap or the hour after it, \
-         release the scheduled messages with `nuncio restored --nothing-rescheduled`. If no write was lost at all, use \
-         `nuncio restored --nothing-lost`."
-            .to_owned(),
+        format!(
+            "{}{more} held by a gap in the ledger on {channel}",
+            number(count)
+        ),
+        format!(
+            "The database was restored, moved or failed over, so they may have been sent. Workers mark as sent what a \
+             provider's log has. At-least-once sends the rest as possible duplicates, and at-most-once usually parks it. \
+             First repeat the cancellations and opt-outs that were made during the gap. Then, if no producer uses \
+             `reschedule` in the gap or the hour after it, release the scheduled messages with \
+             `nuncio restored --nothing-rescheduled`. To resend what every log lacks, use \
+             `nuncio resolve --channel {channel} --proof-listing --rest resend`, with `--proof-complete` if a provider has \
+             sent nothing since the gap. If no write was lost at all, use `nuncio restored --nothing-lost`."
+        ),
         "nuncio restored --dry-run".to_owned(),
     ];
     HealthFinding::new(FindingCode::LedgerGap, text).on_channel(channel, count as u64)

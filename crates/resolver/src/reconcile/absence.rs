@@ -34,6 +34,13 @@ pub(crate) struct Absences {
     pub(crate) listed_at: DateTime<Utc>,
     /// The run may cover millions of messages and resends nothing, so it keeps neither `queues` nor `unexplained`.
     pub(super) is_for_report: bool,
+    /// The listing ended with an error.
+    pub(crate) has_failed: bool,
+    /// The rows of a gap that the run was made for. It finds no other row of a gap absent, because one log proves nothing
+    /// about them.
+    pub(super) gap_rows: HashSet<Uuid>,
+    /// Those of them that the log has.
+    pub(crate) found: HashSet<Uuid>,
     /// The notifications that the log lacks, each with the period of its requests and its sender.
     absent: HashMap<Uuid, (Period, String)>,
     /// Those that a record may belong to.
@@ -129,6 +136,10 @@ impl Absences {
         self.add_refusals(scope, assignment);
         let mut unexplained = HashMap::new();
         for (record, _) in &assignment.unassigned {
+            // Its send key names a notification that the gap has lost.
+            if record.reference.is_some() && !self.gap_rows.is_empty() {
+                continue;
+            }
             self.add_unexplained(scope, record);
             if !scope.has_other_sender(record) {
                 unexplained.extend(record.recipient.as_deref().map(|to| (to, *record)));
@@ -220,7 +231,12 @@ impl Absences {
     }
 
     fn add_absent(&mut self, scope: &Scope, row: &ComparedRow) {
-        if !row.is_held && scope.excuse_for_row(row).is_none() {
+        let is_wanted = if self.gap_rows.is_empty() {
+            !row.is_in_gap() && !scope.has_assumed_request(row)
+        } else {
+            self.gap_rows.contains(&row.id)
+        };
+        if is_wanted && !row.is_held && scope.excuse_for_row(row).is_none() {
             self.absent
                 .insert(row.id, (row.request_period(), row.sender.clone()));
         }
@@ -228,6 +244,9 @@ impl Absences {
 
     pub(super) fn add_judgement(&mut self, scope: &Scope, judged: &Judgement<'_>) {
         let row = judged.row;
+        if judged.proof.is_some() && self.gap_rows.contains(&row.id) {
+            self.found.insert(row.id);
+        }
         if judged.uncounted_copies > 0 || judged.presence == Presence::Contradicted {
             // These records only resemble this notification: none of its requests accounts for them.
             for link in judged.links.iter().filter(|it| it.basis != Basis::Named) {
@@ -289,7 +308,7 @@ impl Absences {
 
 fn has_doubt_at(row: &ComparedRow, provider: &str) -> bool {
     let requests = row.requests_at(provider);
-    row.is_in_doubt && row.provider == provider
+    row.is_in_doubt && row.may_be_at(provider)
         || requests
             .iter()
             .any(|it| it.outcome == RequestOutcome::Unknown)
@@ -302,11 +321,8 @@ impl Reconciler {
         provider: &Provider,
         period: Range<DateTime<Utc>>,
     ) -> Result<Option<Absences>, ReconcileError> {
-        // Every control counts, even one that was scheduled long ago. Only a continuous run knows a bound for those.
-        let previous = self.ledger.previous_reconciliation(&provider.name).await?;
-        let previous = previous.filter(|it| it.since <= period.start);
         let request = ReconcileRequest {
-            scan_from: super::continuous::scan_start(previous, period.start),
+            scan_from: self.scan_start_for_controls(provider, period.start).await?,
             ..ReconcileRequest::new("absence", period, Purpose::Settle)
         };
         let result =
@@ -348,28 +364,25 @@ impl Run<'_> {
             Box::pin(absences.queues.fetch(pager)).await;
         }
         absences.add_unlisted_controls();
+        for ids in Vec::from_iter(absences.absent.keys().copied()).chunks(WRITE_BATCH) {
+            for id in super::hidden_emails(ledger, self.provider, ids).await? {
+                absences.absent.remove(&id);
+            }
+        }
+        if self.gap.is_some() {
+            return Ok(());
+        }
         for ids in absences.unclear.chunks(WRITE_BATCH) {
             let mut withdraw = |requests: &mut Requests| requests.withdraw_absence(provider);
             ledger.edit_requests(ids, &mut withdraw).await?;
         }
-        let (ended_by, at) = (
-            scope.settled_before.min(scope.covered.1),
-            absences.listed_at,
-        );
-        for ids in absences
-            .checked(self.provider.trust_absence)
-            .chunks(WRITE_BATCH)
-        {
-            let mut excused = super::hidden_emails(ledger, self.provider, ids).await?;
-            // A gap may hide requests that have no record.
-            excused.extend(ledger.in_gap(ids).await?);
-            for id in &excused {
-                absences.absent.remove(id);
-            }
-            let ids = Vec::from_iter(ids.iter().copied().filter(|id| !excused.contains(id)));
-            let mut record =
-                |requests: &mut Requests| requests.record_absence(provider, ended_by, at);
-            ledger.edit_requests(&ids, &mut record).await?;
+        let ended_by = scope.settled_before.min(scope.covered.1);
+        let checked = absences.checked(self.provider.trust_absence);
+        for ids in checked.chunks(WRITE_BATCH) {
+            let mut record = |requests: &mut Requests| {
+                requests.record_absence(provider, ended_by, absences.listed_at);
+            };
+            ledger.edit_requests(ids, &mut record).await?;
         }
         Ok(())
     }

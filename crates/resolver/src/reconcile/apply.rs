@@ -14,13 +14,15 @@ use super::tally::Tally;
 use super::{Purpose, Run, refusals};
 use nuncio_domain::evidence::reconciliation::LimitationReason;
 use nuncio_domain::evidence::scope_header::ScopeHeader;
+use nuncio_domain::message::identity::generation_of;
 use nuncio_domain::message::notification::Content;
 use nuncio_domain::phase::Phase;
+use nuncio_domain::recipient::mailbox::sender_key;
 use nuncio_domain::send::settle::Source;
 use nuncio_engine::receipts::record::ReceiptRecorder;
 use nuncio_import::postfix::MESSAGE_ID_FIELD;
 use nuncio_ledger::receipt::IncomingReceipt;
-use nuncio_ledger::reconcile::pages::{ComparedRow, StagedPage};
+use nuncio_ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
 use nuncio_ledger::transition::{DoubtAfter, Move};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::Provider;
@@ -80,7 +82,7 @@ impl Run<'_> {
             }
             absences.add_judgement(scope, judged);
         }
-        if self.purpose == Purpose::Settle {
+        if matches!(self.purpose, Purpose::Settle | Purpose::Gap { .. }) {
             // The listing replaces this provider's lookups. Others that share its account have their own rules.
             judgements.retain(|it| it.row.has_used(&scope.provider));
         }
@@ -230,6 +232,11 @@ impl Run<'_> {
                 "by recipient and time, with one message for each similar notification",
             ),
         };
+        let other_key = proof
+            .record
+            .reference
+            .filter(|key| generation_of(*key) != row.generation);
+        let how = other_key.map_or(how.to_owned(), |key| format!("under its send key {key}"));
         let detail = format!(
             "listed the log of {provider} and found it {how}{}: it was sent",
             id.map(|id| format!(" ({id})")).unwrap_or_default()
@@ -237,9 +244,25 @@ impl Run<'_> {
         let id = id.filter(|_| judged.is_sender).map(str::to_owned);
         let mut sent = Move::new(row.id, row.attempt, row.phase, Phase::Sent).ok()?;
         if judged.is_sender {
-            sent = sent.with(provider.clone());
+            let by_sender = self.provider_by_sender(row, proof.record);
+            sent = sent.with(by_sender.map_or_else(|| provider.clone(), Into::into));
         }
         let sent = sent.proof(source, id).under_key(proof.record.reference);
         Some(sent.note("resolver", "look-up", detail))
+    }
+
+    /// Providers that share an account list the same records. In a gap, only a record's sender can tell which of them sent it.
+    fn provider_by_sender<'r>(
+        &self,
+        row: &'r ComparedRow,
+        record: &StagedRecord,
+    ) -> Option<&'r str> {
+        let (consent, sender) = (self.reconciler.ledger.consent(), record.sender.as_deref()?);
+        let has_sender = |name: &str| {
+            let own = consent.default_sender(&row.channel, name);
+            own.is_some_and(|own| sender_key(own) == sender_key(sender))
+        };
+        let mut providers = row.gap_providers.iter().map(String::as_str);
+        providers.find(|name| has_sender(name) && !has_sender(&self.provider.name))
     }
 }

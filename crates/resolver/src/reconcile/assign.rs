@@ -39,7 +39,7 @@ pub(super) struct Link<'p> {
 }
 
 impl Link<'_> {
-    /// Whether this record of `provider` belongs to a request from before a resend moved the row to another.
+    /// Whether this record of `provider` belongs to a request from before a resend moved the row to another, or from a gap.
     pub(super) fn precedes_move(&self, row: &ComparedRow, provider: &str) -> bool {
         let has_earlier_key = self.basis == Basis::Named
             && row.possible_duplicates > 0
@@ -319,6 +319,7 @@ impl<'p> Assignment<'p> {
                 period: slot.period,
                 expected: slot.capacity,
                 is_in_doubt: row.phase != Phase::Sent,
+                is_in_gap: row.is_in_gap(),
             }
         });
         by_recipient(&records, &Vec::from_iter(candidates), rules.clone())
@@ -343,10 +344,11 @@ impl<'p> Assignment<'p> {
         let pairing = Pairing::of(capacity, records.len() - failed, failed);
         let basis = match (&slots[..], pairing) {
             ([_], _) if records.len() <= capacity => Some(Basis::Inferred),
-            // As after a lookup, a surplus does not settle doubt.
+            // As after a lookup, a surplus does not settle doubt. But a gap hides how many requests were made.
             ([only], _) => {
-                let is_sent = self.rows[only.row].row.phase == Phase::Sent;
-                (is_sent && are_copies).then_some(Basis::Inferred)
+                let row = self.rows[only.row].row;
+                ((row.phase == Phase::Sent || row.is_in_gap()) && are_copies)
+                    .then_some(Basis::Inferred)
             }
             (_, Pairing::Interchangeable) => Some(Basis::Interchangeable),
             (_, Pairing::Unique | Pairing::Surplus | Pairing::Unclear) => None,

@@ -28,6 +28,9 @@ pub(super) struct Checkpoint {
     pub(super) started_at: DateTime<Utc>,
     /// Where the scan of the ledger continues. `None` once it is complete.
     pub(super) scan: Option<DateTime<Utc>>,
+    /// When the last complete scan began, if the run is kept for a gap.
+    #[serde(default)]
+    pub(super) scanned_at: Option<DateTime<Utc>>,
     /// See [`nuncio_ledger::reconcile::staging::ScannedPage::earliest`].
     pub(super) earliest: Option<DateTime<Utc>>,
     pub(super) cursor: Option<String>,
@@ -82,9 +85,11 @@ impl Checkpoint {
         // A continuous run applies the newest delivery states too, although it cannot compare those messages yet.
         let end = match request.purpose {
             Purpose::Continuous(_) => now + MAX_CLOCK_SKEW,
-            Purpose::Manual | Purpose::DryRun | Purpose::Settle | Purpose::Inspect => {
-                (period.end + LISTING_MARGIN).min(now + MAX_CLOCK_SKEW)
-            }
+            Purpose::Manual
+            | Purpose::DryRun
+            | Purpose::Settle
+            | Purpose::Inspect
+            | Purpose::Gap { .. } => (period.end + LISTING_MARGIN).min(now + MAX_CLOCK_SKEW),
         };
         let retained = retained_from(provider, now).filter(|_| export.is_none());
         let start = request.list_from - LISTING_MARGIN - early;
@@ -142,7 +147,6 @@ impl Checkpoint {
             failure: self.failure.clone(),
             pruned_before: None,
             gaps: Vec::new(),
-            channels_with_spare: Default::default(),
             uncovered: partial_export.map(|export| export.explain(&self.period)),
             own_senders: Default::default(),
             matched_senders: Default::default(),

@@ -3,11 +3,13 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use sha2::{Digest, Sha256};
+use tokio::time::timeout;
 
 use super::checkpoint::Checkpoint;
 use super::scope::LISTING_MARGIN;
-use super::{LogPager, Purpose, ReconcileError, ReconcileProgress, RecordSource, Run};
+use super::{LogPager, Purpose, ReconcileError, ReconcileProgress, Reconciler, RecordSource, Run};
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::evidence::matching::MAX_CLOCK_SKEW;
 use nuncio_domain::message::identity::notification_of;
@@ -15,6 +17,7 @@ use nuncio_domain::sanitize::sanitize;
 use nuncio_domain::send::error_code;
 use nuncio_domain::stored_text::LINE_IDENTITY;
 use nuncio_ledger::reconcile::staging::{NewRecord, RowSelection};
+use nuncio_provider::Provider;
 use nuncio_provider::listing::{LogPage, PageQuery};
 
 /// The longest id, address or sender, in bytes.
@@ -34,23 +37,34 @@ impl Run<'_> {
         source: RecordSource,
         progress: &impl Fn(ReconcileProgress),
     ) -> Result<(), ReconcileError> {
-        self.scan(state, progress).await?;
+        let started = self.reconciler.ledger.now().await?;
+        self.scan(state, started, progress).await?;
         match source {
             RecordSource::Listing => self.list(state, progress).await?,
             RecordSource::Fetched(listing) => self.stage(state, listing.log).await?,
             RecordSource::Export(file) => self.import(state, file, progress).await?,
         }
         // The log may have messages that were accepted while it was listed.
-        state.scan = Some(state.started_at - MAX_CLOCK_SKEW);
-        self.scan(state, progress).await
+        state.scan = Some(state.scanned_at.unwrap_or(state.started_at) - MAX_CLOCK_SKEW);
+        self.scan(state, started, progress).await?;
+        if self.gap.is_some() {
+            self.reconciler.ledger.stage_new_owners(self.claim).await?;
+            state.scanned_at = Some(started);
+            self.save(state).await?;
+        }
+        Ok(())
     }
 
     async fn scan(
         &self,
         state: &mut Checkpoint,
+        now: DateTime<Utc>,
         progress: &impl Fn(ReconcileProgress),
     ) -> Result<(), ReconcileError> {
-        let (channels, period) = (self.related_channels(), state.listed.clone());
+        let (channels, period) = (
+            related_channels(self.reconciler, self.provider),
+            state.listed.clone(),
+        );
         // A request from long before the period may explain a line that has waited in a queue.
         let margin = LISTING_MARGIN + state.export.map(|it| it.queue_wait).unwrap_or_default();
         let selection = RowSelection {
@@ -58,6 +72,10 @@ impl Run<'_> {
             channels: &channels,
             // A log's retention must not hide that notifications were not compared.
             period: &(period.start.min(state.period.start) - margin..period.end),
+            accepted_by: self
+                .gap
+                .as_ref()
+                .map_or(period.end, |_| period.end.max(now)),
         };
         while let Some(after) = state.scan {
             progress(ReconcileProgress::Scanning);
@@ -71,15 +89,6 @@ impl Run<'_> {
             self.save(state).await?;
         }
         Ok(())
-    }
-
-    /// The channels of the provider's kinds. Their messages reach its log by failover, or through a shared account.
-    fn related_channels(&self) -> Vec<String> {
-        let all = || self.reconciler.channels.iter();
-        let own = all().filter(|it| it.providers.iter().any(|it| it.name == self.provider.name));
-        let kinds: Vec<_> = own.map(|channel| channel.kind).collect();
-        let related = all().filter(|channel| kinds.is_empty() || kinds.contains(&channel.kind));
-        related.map(|channel| channel.name.to_string()).collect()
     }
 
     async fn list(
@@ -96,6 +105,7 @@ impl Run<'_> {
             provider: self.provider,
             limiter,
         };
+        let page_time = self.gap.as_ref().map_or(Duration::MAX, |it| it.page_time);
         let (mut cursors, mut deferred) = (HashSet::new(), Vec::new());
         while !state.is_listed && !state.listed.is_empty() {
             progress(ReconcileProgress::Listed(state.records));
@@ -104,7 +114,9 @@ impl Run<'_> {
                 cursor: state.cursor.as_deref(),
             };
             let page = match cursors.insert(query.cursor.map(Sha256::digest)) {
-                true => pager.page(&query).await,
+                true => timeout(page_time, pager.page(&query))
+                    .await
+                    .unwrap_or_else(|_| Err("the provider returned no page in time".to_owned())),
                 false => Err("the provider returned the same cursor twice".to_owned()),
             };
             match page {
@@ -180,6 +192,15 @@ impl Run<'_> {
             false => Err(ReconcileError::TakenOver),
         }
     }
+}
+
+/// The channels of the provider's kinds. Their messages reach its log by failover, or through a shared account.
+pub(super) fn related_channels(reconciler: &Reconciler, provider: &Provider) -> Vec<String> {
+    let all = || reconciler.channels.iter();
+    let own = all().filter(|it| it.providers.iter().any(|it| it.name == provider.name));
+    let kinds: Vec<_> = own.map(|channel| channel.kind).collect();
+    let related = all().filter(|channel| kinds.is_empty() || kinds.contains(&channel.kind));
+    related.map(|channel| channel.name.to_string()).collect()
 }
 
 /// Without an id or reference, each `line` of an export is a message, and equal records of a listing are repeats.

@@ -101,11 +101,6 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         }
         (None, ReceiptEffect::Settles) => Presence::InDoubt,
         (None, ReceiptEffect::Corrects | ReceiptEffect::Contradicts) => Presence::NotExpected,
-        (None, ReceiptEffect::None)
-            if absent() == Presence::Missing && scope.is_provider_uncertain(row) =>
-        {
-            Presence::NotCompared(LimitationReason::LedgerGap)
-        }
         (None, ReceiptEffect::None) => absent(),
     };
     let extra_copies = match presence == Presence::OtherProvider {
@@ -123,6 +118,7 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
     // As with receipts, a copy that did not arrive must not stop the one at the spare.
     let is_replaced = |link: &Link<'_>| {
         precedes_move(link)
+            && row.possible_duplicates > 0
             && link.record.delivery == Some(Delivery::Undelivered)
             && matches!(row.phase, Phase::Queued | Phase::Sending)
     };
@@ -154,8 +150,7 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
         row,
         presence,
         proof,
-        is_sender: is_own
-            || proof.is_some_and(|it| precedes_move(&it) || scope.is_provider_uncertain(row)),
+        is_sender: is_own || proof.is_some_and(|it| precedes_move(&it)),
         refusal,
         is_closed: proof.is_none()
             && !is_ambiguous

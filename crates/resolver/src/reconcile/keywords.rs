@@ -5,8 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
+use super::Run;
 use super::checkpoint::Checkpoint;
-use super::{Purpose, Run};
 use nuncio_domain::evidence::reconciliation::{Limitation, LimitationReason};
 use nuncio_domain::gate::consent::{InboundText, normalize_sender};
 use nuncio_domain::recipient::mailbox::sender_key;
@@ -103,7 +103,7 @@ impl Run<'_> {
         text: &InboundText,
     ) -> Result<(), LedgerError> {
         state.keywords += 1;
-        if self.purpose == Purpose::DryRun {
+        if self.purpose.is_dry_run() {
             return Ok(());
         }
         let recorder = ReceiptRecorder {

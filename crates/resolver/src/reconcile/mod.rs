@@ -11,7 +11,7 @@
 //!
 //! The last four steps work on one page of recipients at a time. They are idempotent, so a resumed run repeats them.
 //! `lookup` applies the same matching to the result of one lookup by recipient. `final_lookup` precedes a resend of what a
-//! listing lacks.
+//! listing lacks. `gap` lists a log for the rows of a gap.
 
 mod absence;
 mod apply;
@@ -21,6 +21,7 @@ mod collect;
 mod continuous;
 mod export;
 mod final_lookup;
+mod gap;
 mod judge;
 mod keywords;
 mod lookup;
@@ -50,6 +51,8 @@ use self::checkpoint::Checkpoint;
 pub use self::checkpoint::listable_from;
 pub use self::export::ExportPages;
 pub use self::final_lookup::FINAL_LOOKUPS;
+pub use self::gap::GapEvidence;
+pub(crate) use self::gap::GapListing;
 pub use self::judge::as_receipt;
 pub use self::pager::LogPager;
 pub use self::scope::LISTING_MARGIN;
@@ -94,6 +97,8 @@ pub struct ReconcileRequest {
     scan_from: DateTime<Utc>,
     /// A longer listing is truncated.
     max_pages: u32,
+    /// Set exactly for [`Purpose::Gap`].
+    gap: Option<GapListing>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,15 +110,23 @@ enum Purpose {
     Settle,
     /// For an operator's decision from a listing. It only records absences.
     Inspect,
+    /// For the rows of a gap. It records no absences.
+    Gap {
+        is_dry_run: bool,
+    },
 }
 
 impl Purpose {
     const fn applies_records(self) -> bool {
-        !matches!(self, Self::DryRun | Self::Inspect)
+        !self.is_dry_run() && !matches!(self, Self::Inspect)
+    }
+
+    const fn is_dry_run(self) -> bool {
+        matches!(self, Self::DryRun | Self::Gap { is_dry_run: true })
     }
 
     const fn has_report(self) -> bool {
-        !matches!(self, Self::Settle | Self::Inspect)
+        !matches!(self, Self::Settle | Self::Inspect | Self::Gap { .. })
     }
 }
 
@@ -164,6 +177,7 @@ struct Run<'r> {
     reconciler: &'r Reconciler,
     provider: &'r Provider,
     purpose: Purpose,
+    gap: Option<GapListing>,
     claim: RunClaim,
 }
 
@@ -187,6 +201,7 @@ impl ReconcileRequest {
             purpose,
             scan_from: DateTime::UNIX_EPOCH,
             max_pages: u32::MAX,
+            gap: None,
         }
     }
 
@@ -270,29 +285,39 @@ impl Reconciler {
             }));
         }
         let fresh = Checkpoint::new(provider, &request, &source, now);
-        let claimed = self
-            .ledger
-            .claim_run(NewRun {
-                provider: &provider.name,
-                name: &request.name,
-                preempts: matches!(purpose, Purpose::Manual | Purpose::DryRun),
-                resumes: is_listing && purpose.has_report(),
-                every: match purpose {
-                    Purpose::Continuous(every) => Some(every),
-                    Purpose::Manual | Purpose::DryRun | Purpose::Settle | Purpose::Inspect => None,
-                },
-                checkpoint: &fresh.to_json(),
-            })
-            .await?;
-        let Some((claim, stored)) = claimed else {
-            return Ok(None);
+        let new_run = NewRun {
+            provider: &provider.name,
+            name: &request.name,
+            preempts: matches!(purpose, Purpose::Manual | Purpose::DryRun),
+            resumes: is_listing && purpose.has_report() || request.gap.is_some(),
+            every: match purpose {
+                Purpose::Continuous(every) => Some(every),
+                Purpose::Manual
+                | Purpose::DryRun
+                | Purpose::Settle
+                | Purpose::Inspect
+                | Purpose::Gap { .. } => None,
+            },
+            checkpoint: &fresh.to_json(),
         };
-        let stored = stored.and_then(|json| serde_json::from_str::<Checkpoint>(&json).ok());
+        let (claim, stored) = loop {
+            let Some((claim, stored)) = self.ledger.claim_run(new_run).await? else {
+                return Ok(None);
+            };
+            let stored = stored.and_then(|json| serde_json::from_str::<Checkpoint>(&json).ok());
+            match request.gap.as_ref().zip(stored.as_ref()) {
+                Some((gap, kept)) if !gap.can_reuse(kept) => {
+                    self.ledger.finish_run(claim, None).await?;
+                }
+                Some(_) | None => break (claim, stored),
+            }
+        };
         report.resumed = stored.is_some();
         let run = Run {
             reconciler: self,
             provider,
             purpose,
+            gap: request.gap,
             claim,
         };
         let result = tokio::select! {
@@ -323,6 +348,18 @@ impl Reconciler {
         let source = RecordSource::Listing;
         let result = self.run(provider, request, source, &|_| {}).await?;
         Ok(result.map(|(report, _)| report))
+    }
+
+    /// Where a scan of the ledger must begin to find every control since `start`, even one that was scheduled long ago.
+    /// Only a continuous run knows a bound for those.
+    async fn scan_start_for_controls(
+        &self,
+        provider: &Provider,
+        start: DateTime<Utc>,
+    ) -> Result<DateTime<Utc>, LedgerError> {
+        let previous = self.ledger.previous_reconciliation(&provider.name).await?;
+        let previous = previous.filter(|it| it.since <= start);
+        Ok(continuous::scan_start(previous, start))
     }
 
     /// Where a scan of the ledger must begin to find the open notifications that were requested since `start`.
@@ -360,12 +397,7 @@ impl Run<'_> {
         });
         let skipped = state.keyword_limitation(&other_senders);
         report.not_compared.extend(skipped);
-        let channels_with_spare = self.reconciler.channels.iter().filter(|channel| {
-            let mut providers = channel.providers.iter();
-            providers.len() > 1 && providers.any(|it| it.name == self.provider.name)
-        });
         let scope = Scope {
-            channels_with_spare: channels_with_spare.map(|it| it.name.to_string()).collect(),
             own_senders: own_senders.collect(),
             matched_senders,
             other_senders,
@@ -385,6 +417,11 @@ impl Run<'_> {
         let (mut tally, mut position) = (Tally::new(&scope), 0);
         let (mut fetches_left, mut absences) = (queued::MAX_FETCHES, Absences::default());
         absences.is_for_report = self.purpose.has_report();
+        absences.gap_rows = self.gap.iter().flat_map(|it| it.rows.clone()).collect();
+        absences.has_failed = scope.failure.is_some();
+        if let Some(error) = scope.failure.as_ref().filter(|_| self.gap.is_some()) {
+            tracing::warn!(provider = %self.provider.name, error, "cannot list the log for a gap in the ledger");
+        }
         while position < END_POSITION {
             progress(ReconcileProgress::Compared(position * 100 / END_POSITION));
             let mut page = ledger.staged_page(self.claim, position).await?;
@@ -422,7 +459,12 @@ impl Run<'_> {
             scan_from: state.earliest,
         };
         let result = is_stored.then_some(result);
-        match ledger.finish_run(self.claim, result).await? {
+        let is_valid = if self.gap.as_ref().is_some_and(|it| it.keep_from.is_some()) {
+            ledger.suspend_run(self.claim).await?
+        } else {
+            ledger.finish_run(self.claim, result).await?
+        };
+        match is_valid {
             true => Ok(RunOutput {
                 report,
                 findings,

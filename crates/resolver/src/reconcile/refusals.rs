@@ -88,7 +88,7 @@ fn doubt_period(row: &ComparedRow, provider: &str) -> Option<Period> {
     let current = row
         .first_request_at
         .zip(row.last_request_at)
-        .filter(|_| row.is_in_doubt && row.provider == provider);
+        .filter(|_| row.is_in_doubt && row.may_be_at(provider));
     let period = row
         .requests_at(provider)
         .into_iter()
@@ -121,7 +121,8 @@ fn may_belong(
 pub(super) fn closes(scope: &Scope, row: &ComparedRow, record: &StagedRecord) -> bool {
     let is_open = row.phase == Phase::Parked
         // After a failover, the resolver first asks the spare.
-        || row.phase == Phase::Sending && !row.is_held && row.provider == scope.provider
+        || row.phase == Phase::Sending && !row.is_held
+            && (row.provider == scope.provider || row.is_in_gap() && row.possible_duplicates == 0)
         // An operator may have queued it in spite of a failure.
         || row.phase == Phase::Queued && record.meaning() == RecordMeaning::Blocked;
     is_open && row.is_in_doubt && scope.is_whole()

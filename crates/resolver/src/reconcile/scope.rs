@@ -36,8 +36,6 @@ pub(super) struct Scope {
     pub(super) pruned_before: Option<DateTime<Utc>>,
     /// Periods whose rows a restore may have lost.
     pub(super) gaps: Vec<Period>,
-    /// The channels that have this provider and at least one other.
-    pub(super) channels_with_spare: HashSet<String>,
     /// An export's "failed" may mean that the provider refused the request.
     pub(super) from_file: bool,
     /// The records are those of a lookup, and not of a listing.
@@ -107,14 +105,10 @@ impl Scope {
         }
     }
 
-    /// Whether a restore may have lost a request to another provider of its channel.
-    pub(super) fn is_provider_uncertain(&self, row: &ComparedRow) -> bool {
-        let (first, last) = row.request_period();
-        let overlaps = |(start, end): &Period| first <= *end && *start <= last;
-        row.provider_id.is_none()
-            && !row.is_answered
-            && self.gaps.iter().any(overlaps)
-            && self.channels_with_spare.contains(&row.channel)
+    /// Whether the records of its requests include one that a gap only assumes.
+    pub(super) fn has_assumed_request(&self, row: &ComparedRow) -> bool {
+        let mut starts = self.gaps.iter().map(|gap| gap.0);
+        starts.any(|start| row.requests.iter().any(|it| it.spans(start)))
     }
 
     /// Why the ledger may lack a message of this time. `None` if it should be there.

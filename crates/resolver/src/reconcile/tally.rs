@@ -373,7 +373,7 @@ pub(super) const fn explain(reason: LimitationReason) -> &'static str {
             "The ledger has been pruned beyond the start of the period. Use a later start."
         }
         LimitationReason::LedgerGap => {
-            "Messages fall into a gap in the ledger. Their rows, or the record of which provider sent them, may be lost."
+            "Messages fall into a gap in the ledger. Their rows may be lost."
         }
         LimitationReason::SettleTime => {
             "Messages are in flight, or too recent to be in the log. Run it again later, or use an earlier end."

@@ -61,6 +61,7 @@ fn row(key: &str, phase: Phase) -> ComparedRow {
         due: DueTimes::default(),
         delivery: None,
         is_in_doubt: matches!(phase, Phase::Parked | Phase::Unconfirmed),
+        gap_providers: Vec::new(),
         is_held: false,
         is_answered: phase == Phase::Sent,
         accepted_at: minute(30),
@@ -253,64 +254,55 @@ fn a_shared_account_is_distinguished_from_a_duplicate_after_failover() {
     assert_eq!(found, "extra_copies 1, uncounted_copies 1");
 }
 
-/// A scope whose provider has a spare on the channel, and a gap around the request of [`row`].
-fn scope_after_restore() -> Scope {
-    Scope {
-        gaps: vec![(minute(20), minute(40))],
-        channels_with_spare: ["sms".into()].into(),
-        ..scope()
+/// Parked at the provider `q`, after a gap in which `p` may have sent it too.
+fn row_of_gap() -> ComparedRow {
+    ComparedRow {
+        provider: "q".into(),
+        gap_providers: vec!["q".into(), "p".into()],
+        ..row("a", Phase::Parked)
     }
-}
-
-/// Scopes in which the row's provider is certain.
-fn scopes_without_a_lost_move() -> [Scope; 3] {
-    let with_gap = |start, end| Scope {
-        gaps: vec![(minute(start), minute(end))],
-        ..scope_after_restore()
-    };
-    let without_spare = Scope {
-        channels_with_spare: ["email".into()].into(),
-        ..scope_after_restore()
-    };
-    [with_gap(20, 29), with_gap(31, 40), without_spare]
 }
 
 #[test]
 fn after_a_restore_the_provider_whose_log_has_any_send_key_is_the_sender() {
-    let mut parked = row("a", Phase::Parked);
-    parked.provider = "q".into();
     for generation in [1, 2] {
-        let (rows, records) = ([parked.clone()], [referenced("x", "a", generation)]);
-        let found = summary(&scope_after_restore(), &rows, &records);
+        let records = [referenced("x", "a", generation)];
+        let found = summary(&scope(), &[row_of_gap()], &records);
         assert_eq!(found, "deliveries 1, matched 1, settled 1");
-        for scope in scopes_without_a_lost_move() {
-            let found = summary(&scope, &rows, &records);
-            assert_eq!(found, "deliveries 1, other_attempts 1, settled 1");
-        }
+        let without_gap = ComparedRow {
+            gap_providers: Vec::new(),
+            ..row_of_gap()
+        };
+        let found = summary(&scope(), &[without_gap], &records);
+        assert_eq!(found, "deliveries 1, other_attempts 1, settled 1");
     }
 }
 
 #[test]
-fn after_a_restore_a_message_that_a_spare_may_have_sent_is_not_missing() {
-    let found = |scope: &Scope, provider_id: Option<&str>, is_answered| {
-        let sent = ComparedRow {
-            provider_id: provider_id.map(Into::into),
-            is_answered,
-            ..row("a", Phase::Sent)
-        };
-        summary(scope, &[sent], &[])
+fn in_a_gap_only_the_exact_text_after_the_row_was_due_is_a_match() {
+    let with_text = |text: Option<&str>| StagedRecord {
+        content: text.map(Into::into),
+        ..record("x")
     };
-    assert_eq!(found(&scope_after_restore(), None, false), "LedgerGap 1");
-    assert_eq!(found(&scope_after_restore(), Some("a"), false), "missing 1");
-    assert_eq!(found(&scope_after_restore(), None, true), "missing 1");
-    let recent = Scope {
-        settled_before: minute(25),
-        ..scope_after_restore()
+    let scheduled = ComparedRow {
+        due: DueTimes {
+            send_at: Some(minute(90)),
+            after_gap: None,
+        },
+        ..row_of_gap()
     };
-    assert_eq!(found(&recent, None, false), "SettleTime 1");
-    for scope in scopes_without_a_lost_move() {
-        assert_eq!(found(&scope, None, false), "missing 1");
+    for (row, records, expected) in [
+        (row_of_gap(), vec![record("x")], 1),
+        (row_of_gap(), vec![record("x"), record("y")], 1),
+        (row_of_gap(), vec![with_text(None)], 0),
+        (row_of_gap(), vec![with_text(Some("Shop: Your code"))], 0),
+        (scheduled, vec![record("x")], 0),
+    ] {
+        let settled = report(&scope(), &[row], &records).counts.settled;
+        assert_eq!(settled, expected, "{records:?}");
     }
+    let without_gap = report(&scope(), &[row("a", Phase::Parked)], &[with_text(None)]);
+    assert_eq!(without_gap.counts.settled, 1);
 }
 
 #[test]

@@ -13,7 +13,7 @@ const DATA_ONLY: [&str; 3] = ["--data-only", "--single-transaction", "--exit-on-
 fn config(world: &World) -> Config {
     world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing))
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing).without_listing())
 }
 
 /// A backup in which the recipient of `stop` has opted out, and `known` was sent.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{dated, make_due, schedule};
 use crate::harness::{
-    Backup, Channel, Config, HttpClient, Sandbox, Supports, World, recipient, wait_until,
+    Backup, Channel, Config, HttpClient, Sandbox, Supports, World, execute, recipient, wait_until,
 };
 
 /// Messages sent, under any send key.
@@ -116,7 +116,13 @@ async fn a_notification_sent_with_another_sender_is_not_sent_again() {
     let worker = world.start(&after).await;
     assert_eq!(world.wait_until_terminal(1).await[0].generation, 2);
     worker.stop().await;
-    expect_parked(&world, &after, &backup).await;
+    let [mut unlisted, listed] = [after.clone(), after];
+    unlisted.channels[0].has_listing = false;
+    expect_parked(&world, &unlisted, &backup).await;
+    let _worker = world.start(&listed).await;
+    execute(&world, "update entry set last_request_at = now()").await;
+    let row = world.wait_for_row("listed", "sms", "one", |it| it.phase == Sent);
+    assert_eq!(row.await.possible_duplicates, 0);
     assert_eq!(copies(&world.sandbox).await, 1);
 }
 
@@ -125,7 +131,7 @@ async fn a_message_rescheduled_and_sent_in_the_gap_is_not_sent_again() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing).without_listing());
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     let without_row = world.database.dump().await;
@@ -156,7 +162,7 @@ async fn a_reschedule_after_the_gap_does_not_send_a_lost_notification_again() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing).without_listing());
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
     let backup = world.database.dump().await;
@@ -184,7 +190,7 @@ async fn an_older_reschedule_does_not_move_a_row_that_a_newer_one_created_after_
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing).without_listing());
     world.start(&config).await.stop().await;
     let backup = world.database.dump().await;
     world.database.restore(&backup).await;
@@ -245,7 +251,7 @@ async fn a_cancellation_after_a_restore_ends_as_unconfirmed() {
     let world = World::new().await;
     let mut config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing));
+        .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing).without_listing());
     config.end = "[intake]\nlisten = \"127.0.0.1:0\"\n".into();
     let worker = world.start(&config).await;
     schedule(&world, &config, "sms", ["scheduled"]).await;

@@ -3,6 +3,7 @@
 mod aurora;
 mod command;
 mod early_worker;
+mod logs;
 mod lost_changes;
 mod release;
 mod short_gap;
@@ -22,10 +23,10 @@ const CHANNELS: [&str; 4] = ["amo", "amo-log", "alo-log", "alo-replay"];
 fn config(world: &World) -> Config {
     world
         .config()
-        .channel(Channel::new("amo", AtMostOnce, Supports::Nothing))
+        .channel(Channel::new("amo", AtMostOnce, Supports::Nothing).without_listing())
         .channel(Channel::new("amo-log", AtMostOnce, Supports::Lookup))
         .channel(Channel::new("alo-log", AtLeastOnce, Supports::Lookup))
-        .channel(Channel::new("alo-replay", AtLeastOnce, Supports::Replay))
+        .channel(Channel::new("alo-replay", AtLeastOnce, Supports::Replay).without_listing())
 }
 
 /// A message with `occurred_at`, which stays the same when it is published again.

@@ -145,8 +145,9 @@ async fn a_row_is_released_only_when_every_gap_that_affected_it_is() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_strict_stream_is_sent_in_full() {
     let world = World::new().await;
-    let channel =
-        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("ordering = \"strict\"");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing)
+        .without_listing()
+        .setting("ordering = \"strict\"");
     let config = world
         .config()
         .channel(channel.setting("gap_timeout = \"1h\""));
@@ -175,8 +176,9 @@ async fn a_released_strict_stream_is_sent_in_full() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_its_strict_stream_has_passed_stays_parked() {
     let world = World::new().await;
-    let channel =
-        Channel::new("sms", AtMostOnce, Supports::Nothing).setting("ordering = \"strict\"");
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing)
+        .without_listing()
+        .setting("ordering = \"strict\"");
     let config = world
         .config()
         .channel(channel.setting("gap_timeout = \"1s\""));

@@ -13,9 +13,10 @@ fn config(world: &World) -> Config {
         Channel::new("reminders", AtLeastOnce, Supports::Lookup).setting("resend.within = \"1s\"");
     reminders.settle = "30m".into();
     let blind = Channel::new("blind", AtLeastOnce, Supports::Nothing)
+        .without_listing()
         .timeouts("20s", "30m")
         .setting("resend.within = \"1s\"");
-    let campaign = Channel::new("campaign", AtMostOnce, Supports::Nothing);
+    let campaign = Channel::new("campaign", AtMostOnce, Supports::Nothing).without_listing();
     world
         .config()
         .channel(reminders)

@@ -25,7 +25,7 @@ impl Pair {
         let route_to = Box::new(primary.host(&mut world).await);
         let mut config = world
             .config()
-            .channel(Channel::new("amo", AtMostOnce, Supports::Nothing));
+            .channel(Channel::new("amo", AtMostOnce, Supports::Nothing).without_listing());
         if synchronous {
             config.whole = Some(
                 config

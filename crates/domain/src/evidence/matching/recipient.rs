@@ -19,6 +19,9 @@ pub struct MatchCandidate<'a> {
     pub expected: usize,
     /// A match would settle it.
     pub is_in_doubt: bool,
+    /// It may have been sent in a gap, which has also lost the notifications that would explain other records. So only its
+    /// exact text is a match.
+    pub is_in_gap: bool,
 }
 
 /// Candidates that cannot be told apart, and the records that fit them. Both are indexes into the arguments.
@@ -175,11 +178,19 @@ fn is_proof(
         .filter(|it| it.is_in_doubt)
         .all(|candidate| {
             let window = rules.window(candidate.period, rules.queue_wait);
-            let matches =
-                |record| rules.compare(record, candidate.text, period) == Ownership::Matches;
+            let matches = |record: &UnnamedRecord<'_>| {
+                rules.compare(record, candidate.text, period) == Ownership::Matches
+                    && (!candidate.is_in_gap || has_exact_text(record, candidate.text))
+            };
             records.iter().any(|it| it.is_in(window))
-                && (!compared.insert(candidate.text) || records.iter().all(matches))
+                && (!compared.insert((candidate.text, candidate.is_in_gap))
+                    || records.iter().all(matches))
         })
+}
+
+fn has_exact_text(record: &UnnamedRecord<'_>, text: Option<&str>) -> bool {
+    let [ours, logged] = [text, record.text].map(|it| it.and_then(ComparableText::new));
+    TextMatch::of(ours.as_ref(), logged.as_ref()) == TextMatch::Exact
 }
 
 /// The candidates of the records' recipients, each list sorted by time.
