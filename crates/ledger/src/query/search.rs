@@ -14,6 +14,7 @@ use crate::schema::indexes::{BY_END, BY_KEY, BY_METADATA, BY_RECEIPT, BY_RECIPIE
 use crate::{Ledger, LedgerError};
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;
+use nuncio_domain::send::outcome::Doubt;
 use nuncio_domain::stored_text;
 
 /// With more index matches than this, scanning the newest rows is faster than fetching each match.
@@ -65,7 +66,7 @@ impl Filter {
         parts.collect()
     }
 
-    /// Whether every match in this phase has been attempted. A queued row that is in doubt has been.
+    /// Whether every match in this phase has been attempted.
     fn is_tried(&self, phase: Phase) -> bool {
         [Phase::Sending, Phase::Parked].contains(&phase)
             || (phase == Phase::Queued && self.has_only_attempted())
@@ -83,8 +84,10 @@ impl Filter {
         applicable.map(|(name, _)| name).collect()
     }
 
+    /// Only a gap puts a row in doubt before its first attempt.
     pub(super) fn has_only_attempted(&self) -> bool {
-        self.cause.is_some() || self.subset == Some(Subset::Retrying)
+        self.cause.is_some_and(|it| it != Doubt::LedgerRestored)
+            || self.subset == Some(Subset::Retrying)
     }
 }
 
