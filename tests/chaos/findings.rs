@@ -54,6 +54,11 @@ pub async fn assert_none_remain(world: &World, config: &Config, schedule: &Sched
         let phases = [Phase::Failed, Phase::Expired, Phase::Unconfirmed];
         own.filter(|row| phases.contains(&row.phase)).count() as u64
     };
+    let held_by_gap = |channel: &Value| {
+        let parked = (rows.iter()).filter(|it| *channel == it.channel && it.phase == Phase::Parked);
+        let held = parked.filter(|it| it.doubt_cause.as_deref() == Some("ledger_restored"));
+        held.count() as u64
+    };
     let what = format!("the only findings are {parked} parked rows, and lost ones");
     assert_eventually(world, config, &what, |findings| {
         let (mut reported, mut others) = (0, BTreeSet::new());
@@ -61,6 +66,7 @@ pub async fn assert_none_remain(world: &World, config: &Config, schedule: &Sched
             match one["code"].as_str().expect("a code") {
                 "parked" => reported += one["count"].as_u64().expect("a count"),
                 "unsent" if one["count"].as_u64() <= Some(lost(&one["channel"])) => {}
+                "ledger_gap" if one["count"] == held_by_gap(&one["channel"]) => {}
                 "topology_recreated" if was_deleted(&one["channel"]) => {}
                 code => others.extend([code]),
             }

@@ -219,22 +219,14 @@ async fn an_operator_resends_only_what_the_log_of_each_unchanged_provider_lacks(
     })
     .await;
     let complete = shop.config.clone();
-    for (edit, expected) in [
-        (
-            (|it| it.fallbacks.clear()) as fn(&mut Channel),
-            "lost a provider",
-        ),
-        (|it| it.stream = Some("other"), "changed an account"),
-    ] {
-        edit(&mut shop.config.channels[0]);
+    let other_account = Sandbox::serve(Settings::default()).await;
+    for spares in [vec![], vec![("spare".to_owned(), other_account.address)]] {
+        shop.config.channels[0].fallbacks = spares;
         let preview = shop.resend_absent("--proof-complete --dry-run").await;
-        assert!(
-            preview.contains(expected) || preview.contains("not sufficient"),
-            "{preview}"
-        );
-        assert!(!preview.contains("2 to resend"), "{preview}");
-        shop.config = complete.clone();
+        let expected = "Skipping 2: Since the gap in the ledger, the channel has lost a provider or changed an account";
+        assert!(preview.contains(expected), "{preview}");
     }
+    shop.config = complete;
 
     let output = shop
         .resend_absent("--proof-complete --yes --expect 2")
