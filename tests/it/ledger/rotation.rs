@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use nuncio::domain::phase::Phase;
 
 use super::privileges::sms;
-use super::run_command;
+use super::{findings, run_command};
 use crate::harness::{Config, HttpClient, PgBouncer, Server, Worker, World, execute, wait_until};
 
 const ROLES: &str = "
@@ -198,6 +198,43 @@ async fn the_user_can_change_before_and_after_a_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_user_that_postgres_refuses_behind_pgbouncer_is_a_warning_while_sending_goes_on() {
+    let (mut world, server) = tokio::join!(World::with_short_intervals(), Server::primary());
+    let _route = server.host(&mut world).await;
+    // `outbox install` sends that parameter.
+    let settings = "max_prepared_statements = 50\nignore_startup_parameters = extra_float_digits\n";
+    let pgbouncer = PgBouncer::serve_users(&world, &["app", "next"], settings).await;
+    let direct = sms(&world);
+    let rotation = Rotation::new(world, Some(&pgbouncer)).await;
+    let mut worker = rotation.start_as("app:MARK1").await;
+    let wait_for_warning = async |expected: bool| {
+        wait_until(&format!("the warning is {expected}"), async || {
+            let findings = findings(&rotation.world, &direct).await;
+            (findings.contains(&"warning login_failing - 0".to_owned()) == expected).then_some(())
+        })
+        .await;
+    };
+
+    execute(&rotation.world, "alter role next nologin").await;
+    rotation.write("next:MARK2", "");
+    worker.wait_for_log("the new login is refused").await;
+    wait_for_warning(true).await;
+    rotation.send("refused").await;
+
+    execute(&rotation.world, "alter role next login").await;
+    wait_for_warning(false).await;
+    worker
+        .wait_for_log("alter role next set jit = 'off';")
+        .await;
+    rotation.send("accepted").await;
+    let log = worker.stop().await.stderr;
+    assert!(
+        !log.contains("waiting for a database connection") && !log.contains("MARK"),
+        "{log}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn check_prints_the_statements_that_repair_a_session_behind_pgbouncer() {
     let (mut world, server) = tokio::join!(World::new(), Server::primary());
     let _route = server.host(&mut world).await;
@@ -220,4 +257,73 @@ async fn check_prints_the_statements_that_repair_a_session_behind_pgbouncer() {
     for report in [direct, through_new_pgbouncer().await] {
         assert!(!report.contains("alter role"), "{report}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_recipe_for_short_lived_users_ends_the_ownership_warning_and_outlasts_a_lease() {
+    const WARNING: &str = "the ledger's tables, but not the database";
+    let (mut world, server) = tokio::join!(World::with_short_intervals(), Server::primary());
+    let _route = server.host(&mut world).await;
+    let rotation = Rotation::new(world, None).await;
+    let world = &rotation.world;
+    let manual = crate::harness::manual::page("docs/reference/configuration.md");
+    let (_, section) = manual
+        .split_once("### Short-lived users")
+        .expect("the section");
+    let blocks = Vec::from_iter(
+        section
+            .split("```")
+            .skip(1)
+            .step_by(2)
+            .filter_map(|it| it.strip_prefix("sql")),
+    );
+    let (recipe, repair) = (blocks[0], blocks[1]);
+    let database = world.database.url.path().trim_start_matches('/');
+    let setup = format!(
+        "drop schema public cascade; create role nuncio; alter database {database} owner to nuncio;
+         alter database {database} set search_path = public;
+         create schema public authorization nuncio; create role lease1 login in role nuncio"
+    );
+    execute(world, &setup).await;
+
+    rotation.write("lease1:MARK", "");
+    rotation.run("outbox install --apply shop").await;
+    assert!(
+        rotation
+            .run("check")
+            .await
+            .contains(&format!("lease1 would own {WARNING}"))
+    );
+    rotation.run("migrate").await;
+    assert!(
+        rotation
+            .run("check")
+            .await
+            .contains(&format!("lease1 owns {WARNING}"))
+    );
+    wait_until("lease1 has no session", async || {
+        let sessions = "select from pg_stat_activity where usename = 'lease1'";
+        let found = sqlx::query(sessions).fetch_optional(&world.database.pool);
+        found.await.ok()?.is_none().then_some(())
+    })
+    .await;
+    execute(world, repair).await;
+    assert!(!rotation.run("check").await.contains(WARNING));
+
+    execute(
+        world,
+        "drop schema public cascade; create schema public authorization nuncio",
+    )
+    .await;
+    for user in ["lease2", "lease3"] {
+        execute(world, &recipe.replace("{{name}}", user)).await;
+    }
+    rotation.write("lease2:MARK", "");
+    assert!(!rotation.run("check").await.contains(WARNING));
+    let worker = rotation.start_as("lease2:MARK").await;
+    rotation.write("lease3:MARK", "");
+    rotation.wait_for_only_user("lease3").await;
+    execute(world, "drop role lease2").await;
+    rotation.send("next-lease").await;
+    worker.stop().await;
 }
