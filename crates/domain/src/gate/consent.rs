@@ -1,4 +1,8 @@
 //! Consent: which messages an opt-out applies to.
+//!
+//! Reports apply in the order in which they happened, and an opt-out wins over an opt-in with the same time. Without a
+//! time of its own, an inbound text is dated by its first arrival, which is remembered for 30 days. A failed delivery
+//! is dated by when the message got that delivery state, and any other opt-out by each arrival.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,7 +1,43 @@
 //! The send gate: which guard applies on which path to a provider, and what becomes of a blocked notification.
 //!
 //! The sender and the resolver both act on [`GUARDS`], and `nuncio_engine::worker::gate` collects the facts.
-//! `docs/internals/gate.md` lists the steps to add a guard.
+//!
+//! # Guards that depend on other messages
+//!
+//! | rule | decided by | state |
+//! |---|---|---|
+//! | `latest_only` | the SQL function `is_overtaken` | `recipient_message` |
+//! | `resend.latest_only`, only without `latest_only` | `Ledger::has_newer_sent` | none |
+//! | `resend_absent` under at-most-once | `Ledger::hold_replaced` | how far it has searched, in `request_scope` |
+//! | `same_text_within` | `same_text.rs` | `recent_text`; due times in `recipient_message` |
+//!
+//! Two messages must never stop each other. So a repeat is suppressed only once its original's result is known, and a
+//! suppressed repeat overtakes nothing. Nor may they wait for each other, so nobody waits for an original that was
+//! replaced. `tests/model/repeats.rs` checks both.
+//!
+//! # Adding a guard
+//!
+//! The sender and the resolver both go through `crates/engine/src/worker/admission.rs`, and need no change. Every guard
+//! needs five files:
+//!
+//! | file | change |
+//! |---|---|
+//! | `crates/domain/src/gate/mod.rs` | a row in `GUARDS` with its cause, paths and final phase, and a field in `Facts` |
+//! | `crates/engine/src/worker/gate.rs` | collect that fact, with a `Step` if it needs a statement |
+//! | `crates/domain/src/send/outcome.rs` | the cause, as a variant of `NotSent` with its stored code and history text |
+//! | `crates/domain/src/send/breaker.rs`, `crates/domain/src/health/balance.rs` | classify the variant; the compiler asks for it |
+//!
+//! The compiler does not point to the rest:
+//!
+//! | if the guard | also change |
+//! |---|---|
+//! | has a setting | `crates/config/src/limits.rs`, `examples/nuncio.toml`, the configuration reference, and the settings that older workers ignore in `src/check/database.rs` |
+//! | keeps state in the ledger | a migration, `gate.rs` and `gate_batch.rs` in `crates/ledger/src/claim/`, and pruning in `src/app/retention.rs` |
+//! | ends a notification | `crates/ops/src/resend.rs`; the reasons in the manual's page on statistics |
+//! | ends it in another phase than `suppressed` | `Case::block` and a `Verdict` in `crates/domain/src/evidence/` |
+//! | ends it as `suppressed` | `crates/ops/src/explain/status.rs` and `crates/ops/src/status/losses.rs`, which otherwise blame another cause |
+//! | holds back the whole channel | `NotSent::blocks_all_claims` and `crates/engine/src/worker/lane.rs`; see `crates/engine/src/worker/budget.rs` |
+//! | applies to `preview` or `check --send-to` | `src/preview/mod.rs`, `src/check/account/message.rs` |
 
 pub mod consent;
 mod keyword;

@@ -5,6 +5,9 @@
 //! processes share. Both are pure: `nuncio_engine::worker::limiter` supplies the clock and the storage.
 //!
 //! The [`Uplink`] paces large requests, by how long they take.
+//!
+//! When a backlog first meets a limit, each worker can have up to `concurrency` requests throttled per channel. A
+//! throttled message that cannot fail over is retried after an eighth of its usual `retry` delay.
 
 pub mod rate;
 mod rate_control;

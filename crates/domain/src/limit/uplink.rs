@@ -2,6 +2,9 @@
 //!
 //! An upload starts when it, and every upload in flight, would still end in time: see [`UploadWindow`]. Times are
 //! offsets from any fixed instant.
+//!
+//! A process assumes a link of 40 kB/s when it starts, and again after five idle minutes, and then measures the speed.
+//! After an upload times out, its provider is paced separately until it accepts an upload.
 
 use std::time::Duration;
 

@@ -12,6 +12,15 @@
 //! | closed | any but pending | none |
 //!
 //! Only the holder of a claim can make it pending again, so a crash never causes a further request.
+//!
+//! The timer of `resend.undelivered_after` may fire up to 5 s late. An account works again once the provider has
+//! delivered a probe, or any message that was sent after the last receipt that blamed the account.
+//!
+//! A log's record queues the resend if it has the provider's id of the request and a cause that allows a resend. If its
+//! code blames the account, as the logs of Twilio, Infobip, Bird and SendGrid can, the resend goes to a spare or waits
+//! for the account. The provider stays available, because the record may be hours old. On a channel without a spare,
+//! any other failure of the route waits for its receipt, which may yet blame the account. A logged failure is reported
+//! at once if no resend can follow.
 
 use std::time::Duration;
 

@@ -3,6 +3,26 @@
 //! The response is only a hint: a relay reports its daily limit like spam, and Twilio an unsupported destination like
 //! an invalid sender. What the provider does with other messages decides. Refusals that are known to be about the
 //! recipient have no [`Hint`] and never get here, so a list of bad numbers cannot trip the breaker.
+//!
+//! A *run* is the same refusal for five recipients in a row, and suggests that the account is at fault. A message gets
+//! a *strike* when it is refused again although the provider has accepted another message in between, which suggests
+//! that the message is at fault. A message fails once it is blamed and every provider has refused it.
+//!
+//! | the response blames | the breaker trips | the message is blamed |
+//! |---|---|---|
+//! | the route, or the message's own sender | never | at once |
+//! | nothing recognizable | after a run | at once without a run; else after 2 strikes, or after 15 min of refusals |
+//! | the channel's sender, under any display name | after a run, if nothing was accepted for 15 min | after 1 strike; if 5 recipients got the error, only after 15 min |
+//! | the account | at once, unless the message has a strike | after 2 strikes, unless 5 recipients got the error within 15 min |
+//!
+//! A rolling quota lets some messages through and refuses others. So when the provider accepts a message that it had
+//! refused, strikes are ignored for 15 min.
+//!
+//! After a run, a probe from another channel or with other content is preferred. If the provider accepts that probe,
+//! the same refusal cannot trip the breaker for 15 min, so a rejected campaign does not block the provider.
+//!
+//! A refusal makes a message in doubt fail only if the request was a replay, and the provider refused the recipient or
+//! the content.
 
 use std::time::Duration;
 

@@ -2,6 +2,22 @@
 //!
 //! Leaving costs almost nothing, so two requests in doubt are enough. Returning risks messages, so it takes steps: a
 //! wait, tests that send nothing, and single trial messages. The simulation in the tests justifies the thresholds.
+//!
+//! A worker's crash is no failure. Because background errors are ignored, a busy channel leaves after about six
+//! failures. An avoided provider still gets lookups and replays. If all of a channel's providers are avoided, the
+//! provider with the fewest failures is used.
+//!
+//! # The steps of the return
+//!
+//! - Every 10 to 60 s, a worker runs the credentials test. Three tests in a row must pass, which they do with any
+//!   response other than 5xx or 429. An `http` provider has no such test.
+//! - After at least 30 s, trials begin on the channels that recover fastest from another failure, which have a
+//!   `resend.within` of at most 10 min. Other at-least-once channels join after 2.5 min, and at-most-once channels
+//!   after 5 min.
+//! - All traffic returns when five trials in a row have succeeded, or when trials have lasted 10 min without a failure.
+//!
+//! The return starts over if a trial fails, or if the provider is avoided again within 10 min of its return. Each time,
+//! the wait before trials is four times as long, up to 10 min.
 
 use std::time::Duration;
 

@@ -2,6 +2,32 @@
 //!
 //! One account refusal or a series of failures makes the provider unavailable for all messages and workers, so that
 //! they need not each fail first. `nuncio_engine::worker::breakers` holds the state.
+//!
+//! | the breaker trips when | the provider is unavailable for |
+//! |---|---|
+//! | it refuses the account | 1 s, doubling up to 60 s |
+//! | 20 requests of one worker fail in a row | the same, or until a slow relay replies |
+//! | a run of recipients gets the same unclear refusal | 1 s, doubling up to 4 s |
+//! | receipts blame the account | 5 min; after an accepted probe, until its delivery or 2 min without a refusal |
+//! | it throttles with `Retry-After` | as long as it asks, up to `retry.longest_asked` |
+//! | it has throttled every request for 5 s | half as long as the throttling has lasted, up to 30 s |
+//!
+//! A recipient that an SMTP relay defers does not count as a failure. After the pause, one worker probes with the
+//! waiting message that has the fewest attempts, and a failed probe doubles the pause. If errors or timeouts tripped
+//! the breaker and a spare is healthy, traffic returns in the steps of `avoidance` instead of after one probe.
+//!
+//! An operator's pause does not change these times. `nuncio resume` makes the next probe due at once, but still obeys a
+//! `Retry-After`.
+//!
+//! # Early probes
+//!
+//! If none of its providers is available, a channel with `latest_only` probes with its newest waiting message 5 s after
+//! the previous probe. Two minutes into the outage, that interval starts to double, up to a minute, which makes 85
+//! probes in the first hour. The channel keeps reading its queue meanwhile, so that it has the newest code.
+//!
+//! An accepted early probe makes the provider available for all channels. If receipts had blamed the account, a receipt
+//! must also report the probe as delivered. There are no early probes during an operator's pause or throttling, and a
+//! delivery resend is never used for one.
 
 use std::fmt;
 use std::time::Duration;

@@ -3,6 +3,16 @@
 //! A notification is routed [on arrival](Candidates::for_new), [when it is claimed](Candidates::for_claim) from the
 //! ledger, and [after an attempt](Candidates::after_attempt) that sent nothing. Workers and the model checker make the
 //! same calls.
+//!
+//! # Resends in doubt
+//!
+//! If the original provider fails and no spare is healthy, a resend may use an avoided spare that is ready for trials,
+//! or whose only fault is late delivery to this destination. A resend that certainly sent nothing is retried up to
+//! `max_sends`, and counts as one possible duplicate together with its retries.
+//!
+//! If a spare refuses a resend because of its account's limits, the message stays in doubt and keeps its count of
+//! possible duplicates. If that spare has also refused the message itself, for example as fraud, a return to the first
+//! provider would bypass the refusal. The message then stays at the spare, and is parked when its resends are used up.
 
 use super::avoidance::TRIAL_PENALTY;
 use super::breaker::Availability;

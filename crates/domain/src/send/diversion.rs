@@ -1,6 +1,14 @@
 //! Diversion: on a channel with `latest_only`, a person who asks again is served by another provider.
 //!
 //! It applies only to a message's first request, so it makes no duplicate.
+//!
+//! Suppose that someone asks for a third code 5 s after the second, whose request is in flight or whose receipt is not
+//! yet overdue. The third code is then diverted if the *first* did not arrive. A missing receipt counts only if nuncio
+//! could receive receipts all the time, and regardless of how quickly the route usually reports.
+//!
+//! A missing receipt is weak evidence against a route: SMS pumping requests codes for unusual countries, and must not
+//! move them to the spare. So a code that merely had no receipt counts towards avoiding its route only if the provider
+//! usually confirms deliveries there, or if the route has no history and the channel's `regions` lists the country.
 
 use std::cmp::Reverse;
 

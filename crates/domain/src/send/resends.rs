@@ -2,6 +2,46 @@
 //!
 //! A [`ResendSchedule`] is a list of times, counted from the start of doubt. [`ResendSchedule::next`] reads it, and is the
 //! only place that decides when a resend is due. The ledger only stores its result.
+//!
+//! # What moves a resend
+//!
+//! The examples are of an order, whose list is 1, 3, 15 and 90 min.
+//!
+//! **A recovery.** The provider, or a spare that could take the message, has accepted another message. With
+//! `resend.within`, that brings the next resend forward to 1 min after the previous resend. The last of a list comes
+//! after 30 min instead, or at its listed time if that is sooner. A provider that fails every second request seems to
+//! recover all the time, so the order is then resent after 1, 2, 3 and 33 min. Without a list, the second resend comes
+//! 1 min after the first, and the third 6 min after the second. Two resends are at least `resend.within` apart.
+//!
+//! **The API is down.** While messages wait for a resend, the credentials test is repeated. If it gets a 5xx or no
+//! response, each of the last two resends of a list is held for up to an hour. Without a list, each resend after the
+//! first is held. Suppose that sends work again after 5 min, the test keeps failing, and nothing else is sent: the
+//! order goes out after 75 min instead of 15, and a login code after 9 min instead of 5. A hold ends with a healthy
+//! spare, a recovery, or the last minute before the expiry.
+//!
+//! **The API returns.** Three tests in a row have passed, usually within 30 s. With `resend.within`, the next resend is
+//! then due at once, unless it is the last.
+//!
+//! **The message expires soon.** The first resend comes no later than halfway to the expiry, even without
+//! `resend.within`, and later resends usually within half of the time that then remains. An order that expires after 20
+//! min is resent after 1, 3, 11.5 and 15.75 min.
+//!
+//! **An earlier resend was late.** The remaining resends keep their intervals. If a pause delays the order's second
+//! resend until minute 50, the third comes in minute 62. After the resend of `resend_absent`, the interval counts from
+//! that resend.
+//!
+//! **The provider still remembers the idempotency key.** The request is replayed instead. Meanwhile the schedule
+//! applies only if the provider is failing and a healthy spare can take the message.
+//!
+//! **A worker crashed.** `resend.within` counts from that worker's claim, but the resend waits until 10 s after the end
+//! of its lease. After a timeout at an SMTP relay, the resend waits for a late reply.
+//!
+//! A resend can come a little later than scheduled. A lookup precedes it, for at most 10 s or the configured
+//! `request_timeout`, and a recovery is noticed only once per `resolver.every`. Pauses, send limits and
+//! `resolver.max_resends` can also delay it.
+//!
+//! `resend.within` is ignored after a restore and after an unclassified response. If the database lost under a minute
+//! of writes, it can still apply to scheduled messages.
 
 use std::ops::Deref;
 use std::time::Duration;

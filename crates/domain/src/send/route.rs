@@ -12,6 +12,10 @@ use super::schedule::RelapseWait;
 /// How long a route is avoided after receipts for a [run](super::attribution::RUN_LENGTH) of recipients have blamed it.
 /// Each return to it may lose messages, until their receipts arrive. A sender's registration takes days, and
 /// `nuncio providers try` ends the wait.
+///
+/// An avoided route gets no probes. If it fails in the same way before it has delivered anything, the wait grows from 5
+/// min to 20 min, then 80 min, and so on. If it was avoided because a spare did better, channels that cannot resend an
+/// undelivered message return 5 min after the others.
 pub const ROUTE_WAIT: RelapseWait = RelapseWait {
     first: Duration::from_secs(5 * 60),
     max: Duration::from_secs(6 * 3600),

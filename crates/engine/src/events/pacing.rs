@@ -1,4 +1,7 @@
 //! Decides how many requests the webhook gets at once, and when it gets only probes.
+//!
+//! No response, 429, 502, 503 and 504 count as unavailable. The probes are then one new event and one retry every 2 s.
+//! One accepted event ends any slowdown.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,8 @@
 //! Decodes and claims a batch of messages, and dispatches the claims to the send tasks.
+//!
+//! A batch is acknowledged once all its slices are stored. If it is interrupted before that, the whole batch arrives
+//! again, and the events of the stored slices are dropped as duplicates. On a channel with `latest_only` or `ordering =
+//! "latest"`, a later slice may hold a newer message, so a batch of several slices is only queued.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Runs beside a relay: inspects its table, reports to the ledger, and learns there whether this process is the reader.
+//!
+//! One process at a time reads an outbox. Another takes over within 1 s if the reader shuts down or gets an error,
+//! within 2 s if it crashes, and within 6 s if it hangs in a statement.
 
 use std::convert::Infallible;
 use std::sync::Arc;

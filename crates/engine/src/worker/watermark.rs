@@ -3,6 +3,10 @@
 //! While nuncio does not read the queue (a pause, a provider outage, no running worker), a `reschedule`, a newer code or
 //! the missing message of a stream may be waiting in it. Decisions that such a message would change wait for the
 //! watermark, which the queue's consumer advances. A backlog in an outbox has the same effect on scheduled rows.
+//!
+//! If a due notification has had no request yet, and has a `send_at` or has expired, all due notifications of its
+//! channel wait. On a channel with `latest_only`, codes that are more than 3 s old wait up to 5 s, except for a probe.
+//! Nothing waits in normal operation, or for a queue or outbox that is unreachable.
 
 use std::time::Instant;
 

@@ -1,4 +1,15 @@
 //! Row selection for consent exports, which list opt-ins beside opt-outs.
+//!
+//! The whole file is read first, and kept in memory if it comes from a pipe. Without `--where` or `--all-rows`:
+//!
+//! | the file has | the rows used |
+//! |---|---|
+//! | a consent column, by its values or its heading | `add` takes the opt-outs, and `remove` the opt-ins. One set opt-out flag of several is enough |
+//! | no consent column, but one of only yes and no, with a yes. Digits need both 1 and 0 | none: it may list all customers |
+//! | a date in every row, under a heading such as `unsubscribed_at`, or for `remove` also `opt_in` | all |
+//! | headings about consent, but only columns that are blank, partly dated, of unknown words or of opt-in dates | none, and the error names the column |
+//! | the headings of HubSpot's export of unsubscribes and bounces | all, for `add` |
+//! | none of these | all |
 
 use std::collections::BTreeSet;
 

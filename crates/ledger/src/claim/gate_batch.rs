@@ -1,6 +1,18 @@
 //! The [send gate](nuncio_domain::gate)'s statement, which reads the facts of many requests and applies their limits.
 //!
 //! Queries that arrive during a statement or shortly after it share the next one, so a single message waits for nothing.
+//!
+//! # `per_recipient` with `latest_only`
+//!
+//! During an outage, people ask for one code after another, and could use up their limit without receiving any. So with
+//! a limit of 15 an hour:
+//!
+//! - A message does not count at all if the receipts for all of its requests blame the account.
+//! - Messages in doubt count only towards a doubled limit, here 30. So do undelivered messages, if every failure had
+//!   the cause *route* or *unclear*.
+//! - After 30 codes of which the provider has confirmed none, a 31st is allowed. If that ends in doubt too, one last
+//!   code is allowed. It is held until the provider has accepted a message for somebody else, which shows that the
+//!   outage is over.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

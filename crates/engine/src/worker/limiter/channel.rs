@@ -2,6 +2,14 @@
 //!
 //! It is a [`Limiter`] that requests pass before the provider's. Its rate counts *units*: emails, or SMS segments. The
 //! size of a message is unknown until it is claimed, so a request takes one turn, and its other units delay later turns.
+//!
+//! A worker takes a turn up to 60 ms ahead, and then claims the oldest due message. Turns that are already taken stay
+//! valid, so above about 15 segments a second, long texts leave in groups that span about 100 ms. A replay or a
+//! delivery resend already holds a lease, and takes its turn up to 250 ms ahead, before the backlog.
+//!
+//! The tables `provider_pace` and `provider_limit` hold this limiter under the name `CHANNEL/channel`. A channel
+//! without a configured or learned rate runs no statement for it. Each worker adopts a learned rate after its own first
+//! throttled request.
 
 use std::sync::Arc;
 
