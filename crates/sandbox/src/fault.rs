@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use nuncio_domain::duration;
 
-/// What happens to one request to `/send`. Names are those of [`Fault::from_str`]; docs/reference/sandbox.md
+/// What happens to one request to `/send`. Names are those of [`Fault::from_str`]; docs/guides/sandbox.md
 /// says for each what is physically sent and what the caller sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]

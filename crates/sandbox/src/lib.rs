@@ -1,7 +1,7 @@
 //! `nuncio sandbox`: a local provider that fails on demand, for the demo, the tests and staging.
 //!
 //! It behaves like real providers (accepts, refuses, throttles, remembers idempotency keys, keeps a lagging log) and
-//! injects their faults. It also counts what it physically sent, which no real provider reveals. docs/reference/sandbox.md
+//! injects their faults. It also counts what it physically sent, which no real provider reveals. docs/guides/sandbox.md
 //! is the reference of its HTTP API.
 //!
 //! It may depend on `nuncio-provider` and the crates below it. Only the program depends on it. Start with `send`.

@@ -7,8 +7,7 @@ use nuncio_toml::ParseContext;
 
 const EXAMPLE: &str = include_str!("../../../../examples/nuncio.toml");
 const REFERENCE: &str = "docs/reference/configuration.md";
-const PROVIDER_PAGES: [&str; 3] = [
-    "docs/reference/http-provider.md",
+const PROVIDER_PAGES: [&str; 2] = [
     "docs/reference/providers.md",
     "docs/guides/http-provider.md",
 ];
@@ -106,7 +105,7 @@ fn the_reference_has_every_key_outside_providers() {
         let (table, name) = key.rsplit_once('.').unwrap_or(("", key));
         let in_table_row = |row: &&str| row.contains(&format!("`{name}`"));
         let in_rules_page =
-            || nuncio_test_files::read("docs/reference/rules.md").contains(&format!("`{name}`"));
+            || nuncio_test_files::read("docs/guides/rules.md").contains(&format!("`{name}`"));
         rows.contains_key(key)
             || table.ends_with(']') && in_rules_page()
             || rows.keys().any(|row| row.starts_with(&format!("{key}.")))
