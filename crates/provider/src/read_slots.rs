@@ -10,6 +10,7 @@ use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 use tokio::time::sleep_until;
 
 /// One slot in this many is reserved, so that slow lookups cannot use up the time of a row at its deadline.
+/// With 16 slots and lookups of a second, a backlog is checked at 12 a second, and a code's last lookup starts at once.
 const RESERVED_SHARE: usize = 4;
 
 /// The slots for lookups, fetches and listing pages. By default there is no limit.

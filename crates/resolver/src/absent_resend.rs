@@ -4,6 +4,8 @@
 //! [history](AbsenceCase), a complete listing (`Absences::prove`), and then a lookup. No row is held meanwhile. The write is
 //! fenced, and the worker that sends the resend applies the gate again. Whatever prevents a resend is stored as the
 //! notification's [hold](AbsenceHold).
+//!
+//! The log is listed only once the provider has accepted a later message. Until then, nothing is logged.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -2,6 +2,11 @@
 //!
 //! Only rows that can be served within seconds are taken over. The rest stay untouched in the ledger, where other
 //! processes and operators can reach them.
+//!
+//! Each provider has separate queues for replays, lookups, policy decisions and rows past their deadline, so a slow log
+//! delays neither resends nor other providers. A queue holds at most `resolver.batch` rows. If every lookup at a
+//! provider has failed for `resolve_within`, the rows that have been in doubt that long go to the policy without a
+//! lookup.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Records what each resend waits for, and ends the wait when a provider recovers or a pause ends: see [`Case::next_resend`].
+//!
+//! Each deadline is stored in `recovery_wait`, so that SQL can rank the backlog without knowing the rules. A wait looks
+//! like a lease on the row, so a pass ends only the waits that this table lists: those for which `last_acceptance` has
+//! a later request, or `credentials_test` a later return.
 
 use super::Resolver;
 use nuncio_domain::evidence::resolve::{Case, Verdict, resolve};

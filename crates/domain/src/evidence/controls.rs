@@ -4,6 +4,15 @@
 //! A log that is late shows the older records first, and one that forgets early loses the older ones first. So a
 //! control that follows a request must be found *before* that request is looked up, and one that precedes it *after*.
 //! The same order exposes a log that goes blind, or recovers, in between.
+//!
+//! A control was accepted in the provider's response, in the same scope and within the log's retention, and is neither
+//! undelivered nor forgotten. There are up to three in each group:
+//!
+//! | group | looked up | exposes a log that |
+//! |---|---|---|
+//! | accepted after the request | before the notification | is late, or finds nothing |
+//! | the first accepted since the oldest request in doubt | before the notification | lacks the records of an incident |
+//! | accepted before the request | after the notification | forgets early, or finds nothing |
 
 use std::fmt;
 use std::ops::Range;

@@ -2,6 +2,59 @@
 //!
 //! [`resolve`] is first called without evidence and returns what to query. The caller does that, with no transaction
 //! open, and calls again with the result.
+//!
+//! For example, a worker dies while calling Postmark. Ten seconds after its lease ends, the resolver searches
+//! Postmark's log. A record means `sent` (*accepted*). Without one it waits (*too early*), and resends once the log has
+//! settled and shows a later email (*proved absent*).
+//!
+//! # Decision table
+//!
+//! Comments refer to these rules by name, and tests by number. Each decision adds a history entry.
+//!
+//! | # | rule | when | decision |
+//! |---|---|---|---|
+//! | 1 | accepted | the log, a replay or a receipt shows acceptance | sent, with every id |
+//! | 2 | safe replay | the provider still remembers the send key, the bytes can be reproduced, and it is not *stopped* | replay |
+//! | 3 | in progress | the replay finds the first request still open | wait as long as the provider asks |
+//! | 4 | key mismatch | the send key was used with a different body | park |
+//! | 5 | refused | the replay returns the original refusal of the recipient or message | failed, or suppressed for an opt-out |
+//! | 6 | inconclusive | the replay gets 401, 429, 5xx, a timeout or a refusal that may be the account's or route's, or a guard delays it | back off, and replay until the window ends |
+//! | 7 | proved absent | a settled log by reference has no record within its retention, and passes its controls | resend |
+//! | 8 | too early | the record or a control is missing before its settle time | wait |
+//! | 9 | inferred | a log by recipient has records, at most one for each request, that only this notification explains | sent, marked as inferred |
+//! | 10 | probably absent | that log has none, twice, after its settle time | *policy* |
+//! | 11 | ambiguous | that log has more records than the notification has requests | park |
+//! | 12 | lookup failed | the log fails, or lacks a control | back off; *policy* after `resolve_within` |
+//! | 13 | policy | no evidence is obtainable | at-most-once parks. At-least-once resends on its schedule and counts it, and parks at `max_possible_duplicates` or `max_sends` |
+//! | 14 | stopped | expiry or another guard ends it | look up but never send. If absent, the guard's phase; if unsettled, unconfirmed |
+//! | 15 | receipt pending | receipts carry the send key | wait for one before *policy*, *stopped* or at-most-once's *proved absent* |
+//! | 16 | unclassified | no rule matches the response | replay or look up, otherwise park |
+//! | 17 | paused | a pause prevents a replay, a counted resend or a later control | look up, then wait |
+//! | 18 | resend limit | `resolver.max_resends` is exhausted | *policy* resends in the next period |
+//! | 19 | unproved absence | there is no later control, or `trust_absence` is `"never"` | *policy*; at-most-once first keeps looking until `resolve_within` after its last request |
+//! | 20 | deadline | at-least-once reaches its deadline, which caps every wait for evidence | look up once more. Unless that settles it, resend and count |
+//! | 21 | held | the provider's API is down, and the first resend has been made | postpone *policy* and *deadline* by up to an hour |
+//! | 22 | logged refusal | the log has no accepted record, and a failed one that forbids a resend | unconfirmed, with that reason |
+//! | 23 | gap | the logs of the channel's providers have yet to be listed for a gap | postpone *policy* and *stopped*, but not *deadline* |
+//!
+//! # Special cases
+//!
+//! - After a restore, affected rows are never replayed, and no lookup proves them absent. `resolver::gap` compares them
+//!   with the listings of all providers.
+//! - `resend_absent` is not in the table, because it also covers parked rows and its listing may take minutes. See
+//!   [`super::absent_resend`].
+//! - The send key changes if the provider keeps replaying a stored failure, the bytes have changed, or a resend moves
+//!   to a spare. That needs proof of absence, or a counted copy. Evidence about the new key does not end doubt about
+//!   the old one.
+//! - The dedupe window starts at the first claim that may have reached the provider under that send key.
+//! - An account refusal of a replay is *inconclusive*, because a provider may check the account before the send key.
+//! - A refused replay counts as a stored failure at providers that reject a known send key or id, because they may
+//!   validate the recipient first.
+//! - A resend that certainly sent nothing is retried by the workers, and is not counted again. It returns to the
+//!   resolver only at `max_sends`, if the gate stops it, or after a refusal that cannot fail over.
+//! - A relay's late reply needs no rule. The worker records the timeout with a first check in two minutes, or at the
+//!   deadline. Until then its fence holds, so `worker::late_response` can settle the claim a second time.
+//! - An acceptance that a worker learns after a takeover is treated like a receipt.
 
 use std::time::Duration;
 
@@ -71,7 +124,7 @@ pub enum Verdict {
     Unconfirmed,
 }
 
-/// Decides about one row in doubt. Comments name the rules of the decision table in `docs/internals/resolver.md`.
+/// Decides about one row in doubt. Comments name the rules of the module's decision table.
 #[must_use]
 pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
     let mut verdict = by_evidence(case, schedule, chance);

@@ -2,6 +2,11 @@
 //! and so needs the stricter [`Absences::prove`].
 //!
 //! Pages follow recipients, so the controls (notifications that the provider confirmed) are known only after the last.
+//!
+//! Both need a readable listing with every control of the period, one of which follows the request. For a resend,
+//! controls that are in the provider's queue or younger than the settle time may be missing. If young ones are, the
+//! later control must be older than the settle time. An unexplained record prevents the resend if it is from 1 min
+//! before the first request to 10 min after the last, and has the message's [`Likeness`].
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;

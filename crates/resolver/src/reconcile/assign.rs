@@ -1,4 +1,7 @@
 //! Assigns the records of a page to its notifications. Pure.
+//!
+//! Once a notification's content is erased, a record without a known key or id matches it only if the notification is
+//! already `sent`, it has a request of that time whose id was never learned, and nothing else could explain the record.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,7 @@
 //! Stages the period's notifications and the log's records.
+//!
+//! Records with the same provider id are one message. At Infobip, records with the same id and different times are
+//! separate copies.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! What a notification's messages prove, by the rules for receipts. Pure.
+//!
+//! Suppose that a provider and a spare each confirmed a request with an id. The first provider's request is missing
+//! only if its log has no record of the notification at all.
 
 use uuid::Uuid;
 

@@ -279,7 +279,8 @@ impl<'s> Tally<'s> {
     pub(super) fn finish(mut self, report: &mut Reconciliation) -> Vec<Finding> {
         let scope = self.scope;
         if self.unidentified > 0 {
-            // Each of those lines may be that of a notification that seems to be missing.
+            // Each of those lines may be that of a notification that seems to be missing. With three such lines,
+            // notifications are reported as missing only if four or more are unmatched.
             if self.counts.missing <= self.unidentified {
                 self.counts.missing = 0;
                 self.findings.remove(&FindingKind::Missing);

@@ -1,4 +1,18 @@
 //! Compares one record with one notification to its recipient, by time, sender and text.
+//!
+//! | the record's text | from our sender | from an unknown sender | from a sender in `other_senders` |
+//! |---|---|---|---|
+//! | has the same letters and digits | matches | matches, since `from` may have changed | unrelated |
+//! | is redacted or missing | matches | unclear | unrelated |
+//! | is truncated, or has a prefix or footer | unclear | unclear | unrelated |
+//! | is different | unclear, since the provider may have rewritten it | unrelated if the log also shows one of our senders, and otherwise unclear | unrelated |
+//!
+//! A sender is ours if it is configured, is the `from` of one of our texts, or appears on a record with a known id. For
+//! a redacted record, that id must come from the provider's response.
+//!
+//! An unclear record does not end doubt. A lookup continues as if it had found nothing, and a listing or an export
+//! treats the notification as neither present nor absent. Unless an operator chose the evidence, a listing's redacted
+//! record from an unknown sender stays unclear, even if the listing has no other sender.
 
 use std::collections::HashSet;
 
