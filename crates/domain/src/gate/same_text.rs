@@ -1,6 +1,13 @@
 //! `same_text_within`: what becomes of a *repeat*, whose text an *original* has reserved for the same recipient.
 //!
 //! A repeat is suppressed only by an original that needs no further request, so the two never stop each other.
+//!
+//! A repeat normally waits while its original may still be retried or resent. An [outdated](Original::is_outdated)
+//! original gets no further request, so the repeat does not wait for one. If that original is in doubt, a channel that
+//! allows duplicates replaces it. Under at-most-once, or with `max_possible_duplicates = 0`, the repeat still waits for
+//! its result. A channel that allows duplicates also replaces an outdated original whose receipt is late, if
+//! `resend.undelivered_after` has not resent it. If a worker crashed during the original's request, the repeat first
+//! waits for that worker's lease to end.
 
 use std::time::Duration;
 
