@@ -25,11 +25,16 @@ const GROUPS: [(CommandGroup, &str); 4] = [
     (CommandGroup::TryOut, "Try out"),
 ];
 
+const FIRST_STEPS: &str = "\
+New to nuncio? Start with `nuncio dev`, which needs no configuration and no provider account.
+Then `nuncio init` writes a configuration for your providers, and `nuncio run` sends through them.";
+
 /// Lists a program's commands by group. Ungrouped commands come last.
 #[must_use]
 pub fn in_groups(program: Command) -> Command {
     let header = *program.get_styles().get_header();
-    let mut page = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    let mut page =
+        format!("{{about-with-newline}}\n{FIRST_STEPS}\n\n{{usage-heading}} {{usage}}\n");
     for (group, heading) in GROUPS {
         let commands = program.get_subcommands();
         let commands = commands.filter(|command| command.get_display_order() == group as usize);
