@@ -32,7 +32,7 @@ const CHANNELS: [ChannelTemplate; 3] = [
             # Messages in a queue need timestamps, which show the newest: docs/guides/login-codes.md",
         settings: "ignores_suppression = true      # an opt-out must not lock anyone out\n\
             hide_content = true             # nobody can read a code in the console\n",
-        sms: "budget = \"5000/d\"               # segments; then messages wait or expire\n",
+        sms: "",
         email: "",
         number: "10",
         own_sender: "login@example.com",
@@ -42,7 +42,7 @@ const CHANNELS: [ChannelTemplate; 3] = [
         comment: "Orders, invoices and warnings. A rare duplicate is better than a loss.",
         settings: r#"# per_recipient = "500/h"       # stops a producer's loop, but drops the excess for good
 "#,
-        sms: "budget = \"5000/d\"\n",
+        sms: "",
         email: "",
         number: "06",
         own_sender: "shop@example.com",
@@ -52,14 +52,16 @@ const CHANNELS: [ChannelTemplate; 3] = [
         comment: "Campaigns. A rare loss is better than a duplicate.\n\
             # One provider: a spare would send to people who opted out only at the first (docs/guides/suppression.md).",
         settings: "",
-        sms: r#"budget = "5000/d"
-send_window = { hours = "09:00-20:00", time_zone = "TIME_ZONE" }    # check the rules for your recipients
+        sms: r#"send_window = { hours = "09:00-20:00", time_zone = "TIME_ZONE" }    # check the rules for your recipients
 "#,
         email: "# Bulk email needs one-click unsubscribe, which [receipts] turns on: docs/guides/suppression.md\n",
         number: "20",
         own_sender: "news@example.com",
     },
 ];
+
+const SMS_BUDGET: &str =
+    "budget = \"5000/d\"               # SMS segments a day; further messages wait or expire\n";
 
 const CAMPAIGN_RATE: &str = "# The segments that your number can send. Typical rates: docs/guides/campaign.md#typical-rates\nrate = \"1/s\"";
 
@@ -139,7 +141,10 @@ impl InitChannel {
             String::new()
         };
         let specific = match kind {
-            Kind::Sms => sms.replace("TIME_ZONE", &args.time_zone) + &regions(args),
+            Kind::Sms => {
+                let sms = sms.replace("TIME_ZONE", &args.time_zone);
+                format!("{SMS_BUDGET}{sms}{}", regions(args))
+            }
             Kind::Email
                 if *purpose == TRANSACTIONAL
                     || self.providers.iter().all(|it| it.facts().sends_mime) =>
@@ -166,7 +171,7 @@ impl InitChannel {
             Kind::Email => return "from = \"shop@example.com\"".to_owned(),
         };
         format!(
-            "# Not shared with another channel: after an opt-out, the provider blocks the sender.\nfrom = {from}"
+            "# Give each channel its own sender: after an opt-out, the provider blocks the sender.\nfrom = {from}"
         )
     }
 

@@ -27,16 +27,17 @@ const HEADER: &str = "\
 # nuncio's configuration. Postgres is taken from NUNCIO_DATABASE_URL, and RabbitMQ, if used, from NUNCIO_AMQP_URL.
 # A secret is \"env:NAME\" or \"file:/run/secrets/name\". docs/reference/configuration.md describes every key.
 # A channel's `purpose` sets its policy, resends and limits. `nuncio check --verbose` shows them.
+# A setting that appears several times is explained the first time.
 
 decode_ce_headers = true        # the HTTP API percent-decodes ce-id, as the CloudEvents binding requires
 amqp_message_id_last = true     # some clients set a random message-id on each publish, so any other key outranks it
 ";
 
 const SUPPRESSION: &str = "\
-# Without this secret, a copy of the database reveals erased codes. Back it up: no worker starts without it.
+# Without this secret, a copy of the database reveals erased codes. Back it up: once it has been used, no worker starts without it.
 [suppression]
 key = \"env:NUNCIO_SUPPRESSION_KEY\"
-key_optional = true             # start without it, until the ledger has been sealed with it
+key_optional = true             # until then, workers may start without it
 strict_import = true            # refuse a file in which it is unclear who opted out
 ";
 
@@ -199,7 +200,25 @@ fn render(args: &InitArgs) -> String {
     {
         parts.push(WITHOUT_DEDUPE.to_owned());
     }
-    parts.join("\n")
+    without_repeated_comments(&parts.join("\n"))
+}
+
+/// Removes the explanation from each line that repeats an earlier one. Settings that are commented out stay, and so
+/// does [`EDIT_MARK`].
+fn without_repeated_comments(text: &str) -> String {
+    let mut seen = BTreeSet::new();
+    let mut result = String::new();
+    for line in text.lines() {
+        let is_repeat = !seen.insert(line) && !line.contains(EDIT_MARK);
+        let is_prose = line.starts_with('#') && !line.contains(" = ");
+        if is_repeat && is_prose {
+            continue;
+        }
+        let without_comment = line.split_once("  #").filter(|_| is_repeat);
+        result.push_str(without_comment.map_or(line, |(setting, _)| setting.trim_end()));
+        result.push('\n');
+    }
+    result
 }
 
 /// What the channels lack, and what the accounts must allow.

@@ -73,6 +73,23 @@ fn only_sms_campaigns_at_real_vendors_get_a_rate() {
 }
 
 #[test]
+fn a_setting_that_appears_several_times_is_explained_once() {
+    let text = starter_file();
+    for (part, expected) in [
+        ("# Login codes or reset links.", 1),
+        ("\nresend_absent = true\n", 3),
+        ("# Resends a message in doubt once", 1),
+        ("\nbudget = \"5000/d\"", 3),
+        ("# SMS segments a day", 1),
+        ("\n# regions = ", 3),
+        ("# the only countries to send to", 1),
+        ("\nfrom = \"shop@example.com\"    # EDIT\n", 3),
+    ] {
+        assert_eq!(text.matches(part).count(), expected, "{part}\n{text}");
+    }
+}
+
+#[test]
 fn the_suggested_dev_command_runs_the_file_that_was_written() {
     let args = parse_args("--provider twilio").expect("valid");
     for (file, command) in [
