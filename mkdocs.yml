@@ -8,6 +8,11 @@ site_dir: target/site
 hooks: [scripts/site_hooks.py]
 watch: [README.md, runbook.md, CHANGELOG.md, CONTRIBUTING.md]
 
+# The pages of the test suites and benchmarks need no entry in the contents.
+not_in_nav: |
+  /benches/
+  /tests/
+
 validation:
   omitted_files: warn
   absolute_links: warn

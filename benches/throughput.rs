@@ -1,7 +1,7 @@
 //! Measures nuncio against a worker without a ledger, an earlier release, Celery and Node, or Postfix.
 //!
 //! Every program runs in its own process, on real RabbitMQ and Postgres. Run it with `scripts/bench`;
-//! `docs/operations/benchmark.md` describes the method.
+//! `benches/README.md` describes the method.
 
 #![allow(
     clippy::print_stdout,

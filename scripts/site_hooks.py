@@ -13,7 +13,15 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parent.parent
 CONTENTS = "docs/README.md"
-PAGES = ["*.md", "docs/**/*.md", "examples/README.md"]
+PAGES = [
+    "*.md",
+    "docs/**/*.md",
+    "examples/README.md",
+    "benches/README.md",
+    "tests/README.md",
+    "tests/chaos/README.md",
+    "tests/model/README.md",
+]
 # Linked files of other types are shown as listings, because a browser would download them.
 SERVED_UNCHANGED = {".css", ".json", ".png", ".svg"}
 # The path of a relative link without an anchor.

@@ -1,4 +1,4 @@
-//! The table of scenarios. docs/operations/benchmark.md describes each with its requirement.
+//! The table of scenarios. benches/README.md describes each.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
 //! Fault injection with real processes, Postgres and RabbitMQ. `scripts/chaos` runs a short, seeded selection, or a
-//! long run on request. docs/internals/chaos.md lists the faults and the results.
+//! long run on request. `tests/chaos/README.md` lists the faults and the checks.
 //!
 //! A [`schedule`] is generated from a seed, and can be printed and parsed. A [`round`] executes it, clears all faults,
 //! lets the resolver finish, and checks the guarantees. The rounds of [`features`] add features and operator actions.

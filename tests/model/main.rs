@@ -4,7 +4,7 @@
 //! [`scenario`] defines the parameters, [`steps`] the transitions, and [`properties`] the invariants. `exhaustive`
 //! verifies the invariants. `mutations` breaks one decision or guard at a time and expects a violation. `assumptions`
 //! shows what fails without each assumption about the environment.
-//! `docs/internals/proof-model.md` has the results. `cargo test --test model -- --nocapture` prints them.
+//! `tests/model/README.md` has the results. `cargo test --test model -- --nocapture` prints them.
 
 #![allow(
     clippy::print_stdout,

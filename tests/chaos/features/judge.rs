@@ -1,6 +1,6 @@
 //! The guarantees, as pure functions of the journal and of what nuncio reports at the end.
 //!
-//! docs/internals/chaos.md lists every exception with the documented behaviour behind it. Add none without both.
+//! tests/chaos/README.md lists every exception with the documented behaviour behind it. Add none without both.
 
 mod codes;
 mod controls;

@@ -7,10 +7,21 @@ use crate::harness::manual::{page, read};
 
 const INVARIANTS: usize = 12;
 
-/// Every Markdown page of the manual, relative to the repository.
+/// The pages that are kept beside the suites that they describe.
+const SUITE_PAGES: [&str; 4] = [
+    "benches/README.md",
+    "tests/README.md",
+    "tests/chaos/README.md",
+    "tests/model/README.md",
+];
+
+/// Every Markdown page of the manual and of the suites, relative to the repository.
 pub fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut pages = Vec::new();
+    let mut pages = Vec::from(SUITE_PAGES.map(PathBuf::from));
+    for path in &pages {
+        assert!(root.join(path).is_file(), "{} is missing", path.display());
+    }
     let mut directories = vec![PathBuf::new()];
     while let Some(directory) = directories.pop() {
         for entry in std::fs::read_dir(root.join(&directory)).expect("a readable directory") {
@@ -96,7 +107,7 @@ fn every_test_cited_in_the_docs_exists() {
 
 #[test]
 fn every_known_failure_and_every_invariant_has_a_test() {
-    let cases = items(page("docs/internals/cases.md"));
+    let cases = items(page("tests/README.md"));
     assert!(cases.len() > 40, "only {} cases", cases.len());
     let proof = page("docs/internals/proof.md");
     let invariants = proof

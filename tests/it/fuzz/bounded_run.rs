@@ -1,4 +1,4 @@
-//! A bounded, deterministic run of the fuzz targets: the corpus, then seeded mutations of it. `docs/internals/proof.md`
+//! A bounded, deterministic run of the fuzz targets: the corpus, then seeded mutations of it. `tests/README.md`
 //! explains how to run them unbounded.
 
 use std::collections::BTreeMap;

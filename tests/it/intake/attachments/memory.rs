@@ -1,4 +1,4 @@
-//! Memory bounds. `NUNCIO_TEST_EMAILS` sets the size of the backlog, for the measurement in benchmark.md.
+//! Memory bounds. `NUNCIO_TEST_EMAILS` sets the size of the backlog, for the measurement in benches/README.md.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
