@@ -1,4 +1,14 @@
-//! The periodic tasks of `nuncio run`. `docs/reference/schedule.md` is generated from this table.
+//! The periodic tasks of `nuncio run`. A process runs only those that its roles and configuration need.
+//!
+//! Some tasks run only in the holder of a lease: of the processes that are configured for the task, the one that started
+//! first. Another takes over within 5 s of its shutdown, or within 20 s of a crash. If processes have different settings
+//! for a task, it runs once for each set of settings. The lease is a row in the database, so it works behind a pooler.
+//! This query lists the running processes, oldest first, with the tasks whose lease they can hold:
+//!
+//! ```text
+//! select host, pid, tasks from process
+//! where stopped_at is null and seen_at > now() - interval '15 seconds' order by started_at;
+//! ```
 
 use std::time::Duration;
 
@@ -9,9 +19,9 @@ pub struct Task {
     /// The usual pause between two passes.
     pub period: Duration,
     pub runner: Runner,
-    /// Such tasks together hold at most half of the pool.
+    /// Such tasks together hold at most half of the pool, which leaves the rest for messages and alerts. A pool of one
+    /// connection is shared by everything.
     pub is_background: bool,
-    pub description: &'static str,
 }
 
 /// Which of the processes that are configured for a task run it.
@@ -35,11 +45,7 @@ macro_rules! schedule {
             period: Duration::from_millis($millis),
             runner: Runner::$runner,
             is_background: schedule!(@background $($background)?),
-            description: concat!($($doc),+),
         };)+
-
-        /// Every task.
-        pub const ALL: &[Task] = &[$($name),+];
     };
 }
 

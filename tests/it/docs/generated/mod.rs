@@ -4,7 +4,6 @@ mod alerts;
 mod commands;
 mod metrics;
 mod purposes;
-mod schedule;
 
 use std::path::Path;
 
