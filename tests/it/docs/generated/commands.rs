@@ -8,8 +8,19 @@ use super::{assert_current, capture, row, table_header};
 /// Every command has these, so the introduction describes them.
 const COMMON: [&str; 4] = ["help", "--config <CONFIG>", "-h, --help", "-V, --version"];
 
+/// The description of a `--yes` that is accepted and ignored. The introduction covers it.
+const NO_EFFECT: &str = "Has no effect: this command never asks for confirmation";
+
+/// Options that many commands have with this description. The page describes them once, and each command names them.
+const SHARED: [(&str, &str); 4] = [
+    ("--json", "Print JSON"),
+    ("--by <NAME>", "Your name. [default: your login name]"),
+    ("--yes", "Do not ask for confirmation"),
+    ("--dry-run", "Show the plan without changing anything"),
+];
+
 /// Fewer options are easier to read in place than behind a link.
-const MIN_SHARED: usize = 4;
+const MIN_REPEATED: usize = 4;
 
 /// The first command that has each option with that description.
 type FirstUses = HashMap<(String, String), String>;
@@ -33,6 +44,11 @@ fn the_reference_of_commands_is_current() {
             commands.extend(section.names().map(|name| render(name, &mut first_uses)));
         }
     }
+    index += "\n## Shared options\n";
+    index += &table_header(&["options", "meaning"]);
+    for (name, description) in SHARED {
+        index += &row(&[&format!("`{name}`"), description]);
+    }
     assert_current("docs/reference/commands.md", &(index + &commands));
 }
 
@@ -45,6 +61,7 @@ fn render(command: &str, first_uses: &mut FirstUses) -> String {
         help.description, help.usage
     );
     let mut subcommands = String::new();
+    let mut shared = Vec::new();
     for mut section in help.sections {
         if section.title == "Commands" {
             subcommands.extend(
@@ -53,9 +70,16 @@ fn render(command: &str, first_uses: &mut FirstUses) -> String {
                     .map(|name| render(&format!("{command} {name}"), first_uses)),
             );
         } else {
-            section.link_shared(command, first_uses);
-            text += &section.table();
+            shared.extend(section.take_shared());
+            section.link_repeated(command, first_uses);
+            if !section.entries.is_empty() {
+                text += &section.table();
+            }
         }
+    }
+    if !shared.is_empty() {
+        let names = shared.join("`, `");
+        text += &format!("\n[Shared options](#shared-options): `{names}`.\n");
     }
     text + &subcommands
 }
@@ -104,9 +128,13 @@ impl Help {
             }
         }
         sections.retain_mut(|section| {
-            section
-                .entries
-                .retain(|(name, _)| !COMMON.contains(&name.as_str()));
+            // The padding before a description differs between commands, and would hide that they share an option.
+            for (_, description) in &mut section.entries {
+                *description = description.trim().to_owned();
+            }
+            section.entries.retain(|(name, description)| {
+                !COMMON.contains(&name.as_str()) && description.as_str() != NO_EFFECT
+            });
             !section.entries.is_empty()
         });
         Self {
@@ -140,8 +168,19 @@ impl Section {
         self.entries.iter().map(|(name, _)| name.as_str())
     }
 
+    /// Removes the options that are in [`SHARED`], and returns their names.
+    fn take_shared(&mut self) -> Vec<String> {
+        let (shared, own): (Vec<_>, Vec<_>) = self.entries.drain(..).partition(|it| {
+            SHARED
+                .iter()
+                .any(|&(name, text)| it.0 == name && it.1 == text)
+        });
+        self.entries = own;
+        shared.into_iter().map(|(name, _)| name).collect()
+    }
+
     /// Replaces the options that an earlier command has described with one row that names them.
-    fn link_shared(&mut self, command: &str, first_uses: &mut FirstUses) {
+    fn link_repeated(&mut self, command: &str, first_uses: &mut FirstUses) {
         let mut shared = BTreeMap::<String, Vec<String>>::new();
         for entry in self.entries.iter().filter(|it| it.0.starts_with("--")) {
             let first = first_uses.entry(entry.clone()).or_insert(command.into());
@@ -150,7 +189,7 @@ impl Section {
                 .or_default()
                 .push(entry.0.clone());
         }
-        shared.retain(|first, names| first != command && names.len() >= MIN_SHARED);
+        shared.retain(|first, names| first != command && names.len() >= MIN_REPEATED);
         for (first, names) in shared {
             self.entries.retain(|(name, _)| !names.contains(name));
             let flags = Vec::from_iter(names.iter().filter_map(|it| it.split(' ').next()));
