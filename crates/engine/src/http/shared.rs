@@ -1,7 +1,7 @@
 //! One address for the probes, the API and receipts, for platforms that forward a single port.
 //!
 //! A request's path selects its listener. Its connection then counts against that listener's limit, so a flood of
-//! receipts cannot lock out the API or the probes.
+//! receipts cannot lock out the API or the probes. Until then, a new connection counts against the probes' limit.
 
 use std::io;
 use std::net::SocketAddr;
