@@ -371,7 +371,7 @@ fn a_failing_channel_shares_one_incident_with_the_findings_that_report_its_reaso
             "channel_failing/mail! @Quarantined",
             &[
                 "channel_failing from 10, with 2: began warning 1, escalated critical 11",
-                "channel_failing from 20, with 1: began critical 21",
+                "channel_failing from 20, with 1:",
             ],
         ),
         (
