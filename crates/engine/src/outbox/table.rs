@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use secrecy::ExposeSecret as _;
-use sqlx::postgres::{PgArguments, PgRow};
+use secrecy::{ExposeSecret as _, SecretString};
+use sqlx::postgres::{PgArguments, PgConnectOptions, PgRow};
 use sqlx::query::Query;
 use sqlx::{AssertSqlSafe, Connection as _, FromRow, PgConnection, Postgres};
 
@@ -57,10 +57,17 @@ pub fn sql(schema: &str, max_bytes: usize) -> String {
 /// Installs the outbox in its database. Idempotent.
 #[nuncio_runtime::boxed]
 pub async fn install(config: &Outbox, max_bytes: usize) -> Result<(), sqlx::Error> {
-    let mut connection = PgConnection::connect(config.url.expose_secret()).await?;
+    let mut connection = PgConnection::connect_with(&options(&config.url)?).await?;
     let statements = sqlx::raw_sql(AssertSqlSafe(sql(&config.schema, max_bytes)));
     statements.execute(&mut connection).await?;
     connection.close().await
+}
+
+fn options(url: &SecretString) -> sqlx::Result<PgConnectOptions> {
+    Ok(connect_options(url.expose_secret())?
+        .application_name("nuncio outbox")
+        // PgBouncer rejects this parameter, and no floats are used.
+        .extra_float_digits(None))
 }
 
 /// Quotes an SQL identifier unless it is plain lower case.
@@ -79,12 +86,7 @@ fn quoted(name: &str) -> String {
 impl OutboxTable {
     /// Fails if the configured URL is invalid.
     pub fn new(config: &Outbox) -> Result<Self, sqlx::Error> {
-        let connector = Connector::new(&config.url, config.url_file.clone(), |url| {
-            Ok(connect_options(url.expose_secret())?
-                .application_name("nuncio outbox")
-                // PgBouncer rejects this parameter, and no floats are used.
-                .extra_float_digits(None))
-        })?;
+        let connector = Connector::new(&config.url, config.url_file.clone(), options)?;
         Ok(Self {
             pool: Pool::new(connector, 2, ConnectionTest::Always, Arc::default()),
             name: format!("{}.outbox", quoted(&config.schema)),

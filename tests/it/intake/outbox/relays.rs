@@ -46,6 +46,9 @@ async fn behind_pgbouncer_one_of_four_relays_reads_the_rows_in_order() {
     let pgbouncer = PgBouncer::serve(&world, "max_prepared_statements = 50\n").await;
     let url = pgbouncer.before(&config, false).database_url().clone();
     let config = pgbouncer.before(&with_url(&world, &config, &url), true);
+    let install = ["outbox", "install", "--apply", "shop"];
+    let installed = world.nuncio(&config, &install).await;
+    assert_eq!(installed.code, Some(0), "{}", installed.stderr);
     let mut relays = [(); 4].map(|()| world.spawn(&config, &["--role", "outbox"]));
     for relay in &mut relays {
         relay.ready().await;
