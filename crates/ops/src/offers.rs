@@ -93,13 +93,14 @@ pub async fn acknowledge(
     Ok(offer)
 }
 
-/// The messages that a channel or an incident may offer. It can include those of other channels.
+/// The messages that a channel or an incident may offer, now or once their repeats are cancelled. It can include those of
+/// other channels.
 #[nuncio_runtime::boxed]
 pub(crate) async fn offered_ids(
     ledger: &Ledger,
     channel: Option<&str>,
 ) -> Result<Vec<Uuid>, LedgerError> {
-    let offered = ledger.offered_messages(channel).await?;
+    let offered = ledger.resendable_failures(channel).await?;
     let mut ids = Vec::from_iter(offered.iter().map(|it| it.id));
     for (incident, acknowledged_at) in ledger.recent_incidents().await? {
         let has_channel = channel.is_none_or(|name| incident.channels.contains_key(name));

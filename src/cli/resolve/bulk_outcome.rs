@@ -188,7 +188,7 @@ impl<'a> BulkOutcome<'a> {
                 .then_some(self.has_gap),
             closed_keys: self.closed_keys,
             warning: plan
-                .route_warning
+                .warning
                 .as_deref()
                 .or(plan.resends_failed().then_some(FAILED_RESEND_WARNING))
                 .or(plan.is_list_unread.then_some(LIST_UNREAD)),

@@ -88,7 +88,7 @@ impl Ledger {
         &self,
         channel: Option<&str>,
     ) -> Result<Vec<OfferedMessage>, LedgerError> {
-        let mut offered = self.read_offers(channel).await?;
+        let mut offered = self.resendable_failures(channel).await?;
         if offered.is_empty() {
             return Ok(offered);
         }
@@ -111,7 +111,11 @@ impl Ledger {
         Ok(offered)
     }
 
-    async fn read_offers(&self, only: Option<&str>) -> Result<Vec<OfferedMessage>, LedgerError> {
+    /// The failures that a channel may offer, including those that an incident has or that have a repeat.
+    pub async fn resendable_failures(
+        &self,
+        only: Option<&str>,
+    ) -> Result<Vec<OfferedMessage>, LedgerError> {
         let mut channels = self.offers.channels.clone();
         channels.retain(|name| only.is_none_or(|only| only == name));
         if channels.is_empty() {

@@ -40,7 +40,7 @@ impl BulkPlan {
             }
             messages.append(&mut at_others);
         }
-        self.route_warning = route_warning(ledger, &incident).await?;
+        self.warning = route_warning(ledger, &incident).await?;
         let failed = messages.iter().filter(|it| it.has(Effect::Failed));
         let failed = Vec::from_iter(failed.map(|it| it.id));
         let repeated = ledger.repeated_failures(&failed).await?;

@@ -77,8 +77,8 @@ pub struct BulkPlan {
     pub is_list_unread: bool,
     /// Some resends are on a channel that is paused.
     pub has_paused_resends: bool,
-    /// For the resend of an incident whose route still fails.
-    pub route_warning: Option<String>,
+    /// An incident's route still fails, or a cancel has missed the failed notifications.
+    pub warning: Option<String>,
     pub file: Option<ProofReport>,
     /// When a complete listing lacked each of these notifications.
     pub absent_at: BTreeMap<Uuid, DateTime<Utc>>,

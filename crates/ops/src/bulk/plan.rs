@@ -46,7 +46,7 @@ pub async fn plan(
         refused: BTreeMap::new(),
         is_list_unread: false,
         has_paused_resends: false,
-        route_warning: None,
+        warning: None,
         file: None,
         absent_at: BTreeMap::new(),
         evidence: BTreeMap::new(),

@@ -17,6 +17,9 @@ use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::{Filter, Moment, Subset};
 use nuncio_ledger::query::row::Row;
 
+const OFFERS_UNREAD: &str = "The search for failed notifications timed out, so `nuncio status` may still offer to resend \
+    those that match. Repeat this command afterwards.";
+
 /// A search for resends that is still to be made.
 #[derive(Serialize, Deserialize)]
 pub struct ResendSearch {
@@ -95,8 +98,12 @@ impl BulkPlan {
         filter: &Filter,
     ) -> Result<(), OpsError> {
         let ids = offers::offered_ids(ledger, filter.channel.as_deref()).await;
+        let Some(ids) = offers::unless_slow(ids.map(Some))? else {
+            self.warning = Some(OFFERS_UNREAD.to_owned());
+            return Ok(());
+        };
         let offered = Filter {
-            ids: Some(offers::unless_slow(ids)?),
+            ids: Some(ids),
             ..filter.clone()
         };
         Box::pin(self.add_ended(ledger, &offered)).await

@@ -181,7 +181,7 @@ impl BulkPlan {
                 agree(count, "is", "are")
             ));
         }
-        parts.extend(self.route_warning.clone());
+        parts.extend(self.warning.clone());
         if self.resend_search.is_some() {
             parts.push("Matching notifications that are already sent will not be resent if their delivery fails.".to_owned());
         }

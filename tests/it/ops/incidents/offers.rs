@@ -47,6 +47,7 @@ async fn status_offers_only_what_a_repair_can_cure_and_its_command_resends_that(
         ("fraud", "d", Some(FRAUD_GUARD)),
         ("expired", "e", Some(COUNTRY_DISABLED)),
         ("cancelled", "f", Some(COUNTRY_DISABLED)),
+        ("cancelled-repeat", "f", Some(COUNTRY_DISABLED)),
         ("sent-since", "g", Some(COUNTRY_DISABLED)),
         ("its-repeat", "g", None),
         ("first-try", "h", Some(COUNTRY_DISABLED)),
@@ -65,7 +66,7 @@ async fn status_offers_only_what_a_repair_can_cure_and_its_command_resends_that(
     let cancel = Vec::from_iter(cancel.split(' '));
     let cancelled = shop.world.nuncio(&shop.config, &cancel).await;
     assert!(
-        cancelled.stdout.contains("1 that is failed"),
+        cancelled.stdout.contains("2 that are failed"),
         "{cancelled:?}"
     );
 
