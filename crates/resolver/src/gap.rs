@@ -12,7 +12,7 @@
 //! [`resolve`]: nuncio_domain::evidence::resolve::resolve
 
 use std::collections::HashSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use uuid::Uuid;
@@ -29,7 +29,7 @@ use nuncio_domain::evidence::resolve::Verdict;
 use nuncio_domain::ordering::stream::Ordering;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::policy::Policy;
-use nuncio_ledger::restore::doubts::{GapDoubt, GapSelection};
+use nuncio_ledger::restore::doubts::{GapDoubt, GapSelection, MAX_COMPARED};
 use nuncio_ledger::transition::takeover::StaleRow;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::{LookupQuery, Provider, ProviderSettings};
@@ -37,6 +37,12 @@ use nuncio_runtime::periodic::interval;
 
 /// The longest wait for one page of a log, with its retries. Rows wait for the listing, so a log that hangs must fail.
 const MAX_PAGE_TIME: Duration = Duration::from_secs(120);
+
+/// A search of a gap's queued rows that takes longer than this is followed by a rest, as with a million scheduled rows.
+const SLOW_SEARCH: Duration = Duration::from_secs(1);
+
+/// The rest is this many times as long as the search, for each channel. Rows that come due meanwhile do not wait for it.
+const REST_FACTOR: u32 = 20;
 
 const RESENT_WHEN_DUE: &str =
     "no provider's log has it from the gap, so it is sent when it is due: a possible duplicate";
@@ -152,13 +158,19 @@ impl Resolver {
         let Some(settle) = gap_settle(settings(channel)) else {
             return Ok(Vec::new());
         };
+        let started = Instant::now();
         let selection = GapSelection {
             channel: &channel.name,
+            with_queued: self.gap_rests.lock().get(&channel.name) <= Some(&started),
             settle,
             retry: resends_absent(channel, settings(channel))
                 .then(|| (&channel.provider_names[..], interval(MIN_PAUSE))),
         };
         let ids = ledger.due_gap_rows(&selection).await?;
+        if selection.with_queued && started.elapsed() > SLOW_SEARCH && ids.len() < MAX_COMPARED {
+            let until = started + started.elapsed() * REST_FACTOR * self.channels.len() as u32;
+            self.gap_rests.lock().insert(channel.name.clone(), until);
+        }
         let mut doubts = ledger.gap_doubts(&ids).await?;
         let Some(read_at) = doubts.first().map(|it| it.row.now) else {
             return Ok(Vec::new());
@@ -192,7 +204,8 @@ impl Resolver {
                 continue;
             }
             // The policy would resend it whatever a later control showed.
-            if channel.policy == Policy::AtLeastOnce
+            if channel.allows_duplicates()
+                && channel.max_sends > 1
                 && hold.is_none_or(|it| it.reason == HoldReason::NoLaterControl)
                 && doubt.phase == Phase::Queued
                 && !may_be_outdated(doubt, channel)

@@ -137,6 +137,8 @@ pub struct Resolver {
     every: Duration,
     resends: Mutex<ResendBudget>,
     reconciler: Reconciler,
+    /// By channel: when the queued rows of a gap may be searched again.
+    gap_rests: Mutex<HashMap<Arc<str>, Instant>>,
     logs: HashMap<Arc<str>, ProviderLog>,
     /// Unclassified responses up to this number have been reclassified.
     reclassified_until: AtomicI64,
@@ -173,6 +175,7 @@ impl Resolver {
         let logs = providers.values().filter_map(log).collect();
         let every = config.resolver.every;
         Self {
+            gap_rests: Mutex::default(),
             reconciler: Reconciler::new(
                 ledger.clone(),
                 client.clone(),

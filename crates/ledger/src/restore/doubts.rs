@@ -49,6 +49,8 @@ pub struct GapDoubt {
 /// Which of a channel's rows to compare with the logs.
 pub struct GapSelection<'a> {
     pub channel: &'a str,
+    /// Also select rows that are not due yet, which takes a search of every channel's.
+    pub with_queued: bool,
     /// The settle time of its slowest log.
     pub settle: Duration,
     /// With `resend_absent`: its providers, and the shortest pause after which a row is compared again.
@@ -72,7 +74,7 @@ impl Ledger {
                     "max_age": "float8" = seconds(MAX_DOUBT_AGE),
                     "start": "uuid" = start,
                     "is_first_page": "bool" = start.is_nil(),
-                    "page_size": "bigint" = PAGE as i64,
+                    "page_size": "bigint" = if of.with_queued { PAGE as i64 } else { 1 },
                 },
                 r#", latest as materialized (
                     select noticed_at, (select max(sends_end) from gap) as sends_end,
@@ -119,7 +121,7 @@ impl Ledger {
             );
             let page = self.fetch_one(query).await?;
             ids.extend(page.ids);
-            after = page.next;
+            after = page.next.filter(|_| of.with_queued);
         }
         ids.truncate(MAX_COMPARED);
         Ok(ids)

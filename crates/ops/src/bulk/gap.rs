@@ -26,6 +26,9 @@ const OUTDATED: &str = "A newer notification of their stream may have been sent 
 const CHANGED_ACCOUNT: &str = "Since the gap in the ledger, the channel has lost a provider or changed an account, which may \
     have sent them. Search that log yourself, then use --resend without the log.";
 
+const UNKNOWN_CHANNEL: &str = "Their channel is not in this configuration, so the logs of its other providers cannot be \
+    read. Use the configuration that has it.";
+
 /// The matching rows that a gap has left queued, and whose resend nobody has decided.
 pub(super) async fn undecided(ledger: &Ledger, filter: &Filter) -> Result<Vec<Row>, OpsError> {
     let is_selected = (filter.phases.is_empty() || filter.phases.contains(&Phase::Queued))
@@ -72,6 +75,7 @@ impl ProviderLogs {
                 obstacles.extend(found.await?);
             }
         }
+        obstacles.extend(all.iter().map(|it| (it.row.id, UNKNOWN_CHANNEL.to_owned())));
         Ok(obstacles)
     }
 

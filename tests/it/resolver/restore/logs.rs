@@ -148,6 +148,22 @@ async fn a_scheduled_campaign_is_decided_when_the_logs_have_settled_and_leaves_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_channel_that_allows_no_duplicate_resends_no_row_of_a_gap() {
+    let shop = Shop::new(AtLeastOnce, |it| {
+        it.more += "resend = { first = '200ms' }\nmax_possible_duplicates = 0\n"
+    })
+    .await;
+    let world = &shop.world;
+    let backup = shop.back_up(&["later"]).await;
+    world.database.restore(&backup).await;
+    let _worker = world.start(&shop.config).await;
+    shop.wait_for_checks(1).await;
+    make_due(world).await;
+    let row = world.wait_for_row("parked", "sms", "later", |it| it.phase == Parked);
+    assert_eq!((row.await.possible_duplicates, shop.copies().await), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_second_gap_or_a_release_takes_back_a_resend_that_is_not_due_yet() {
     let shop = Shop::new(AtLeastOnce, |_| {}).await;
     let world = &shop.world;
