@@ -2,6 +2,13 @@
 //!
 //! Any evaluation can begin a finding or raise its level. Only one that has read its [sources](Source) can lower or end
 //! it, and only if no other has contradicted that for `CLEAR_AFTER`.
+//!
+//! A finding that is no longer seen stays open in three cases:
+//!
+//! - The problem has spread or narrowed, as when `undelivered` for France becomes `undelivered` for the whole channel.
+//!   It is downgraded if the new finding is only a warning.
+//! - It reports a backlog, and a pause, an outage or an exhausted budget now stops the channel.
+//! - It belongs to a provider's incident, and the provider has not recovered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,5 +1,5 @@
 //! Delivery health rules. `nuncio status`, the console and the metrics all report the findings of these rules,
-//! so they cannot disagree. `docs/reference/findings.md` lists the thresholds.
+//! so they cannot disagree. Each finding's task in `runbook.md` states its threshold.
 
 pub mod acknowledgement;
 pub mod alert;

@@ -211,7 +211,7 @@ fn missing_receipts_are_reported_only_for_routes_that_had_them() {
 
 #[test]
 fn the_manual_states_every_rule() {
-    let manual = nuncio_test_files::read("docs/reference/findings.md");
+    let manual = nuncio_test_files::read("runbook.md");
     for rule in RULES {
         assert!(rule.window <= MAX_WINDOW);
         let row = format!(

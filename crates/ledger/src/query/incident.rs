@@ -18,10 +18,13 @@ use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::destination;
 use nuncio_domain::stored_text::WINDOW_CLOSED;
 
-/// Each index yields at most this many candidates, which is also the limit of a bulk decision.
+/// Each index yields at most this many candidates, which is also the limit of a bulk decision. For a route, the
+/// provider's messages to other destinations use it up too.
 pub const MAX_AFFECTED: usize = 100_000;
 
-/// No index has the messages that were sent late, so this many of the incident's latest are read.
+/// No index has the messages that were sent late, so this many of the incident's latest are read. None was accepted
+/// more than an hour before the incident, so a campaign that was scheduled the day before can be missed. Messages with
+/// a failed request are all examined.
 const MAX_SCANNED: i64 = 500_000;
 
 /// Which of an incident's messages to look for.

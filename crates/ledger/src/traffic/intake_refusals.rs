@@ -28,6 +28,7 @@ pub const DROPPED_EVENT: &str = "dropped";
 pub type RefusalCounts = BTreeMap<(Arc<str>, &'static str), RefusalTally>;
 
 /// The different messages or people that one write names for a channel and reason. This bounds the size of a row.
+/// In a flood that exceeds it, a client's retry of a refused message may be counted again.
 const MAX_FINGERPRINTS: usize = 32;
 
 /// Refusals that have not been written yet.

@@ -157,6 +157,7 @@ impl StatusSnapshot {
 }
 
 /// The destination of nearly all `failures`, if the provider's `results` show that the others are healthy or unused.
+/// Without one, the incident of a finding that names no country or domain covers all of the provider's destinations.
 fn infer_destination(
     code: FindingCode,
     failures: &[&RouteResult],

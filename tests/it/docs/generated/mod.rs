@@ -2,6 +2,7 @@
 
 mod alerts;
 mod commands;
+mod findings;
 mod metrics;
 mod purposes;
 

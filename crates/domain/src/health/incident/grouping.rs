@@ -1,5 +1,16 @@
 //! Which findings belong together, and when their incidents begin and change level.
 //!
+//! A fault's incident absorbs the findings that the fault explains, unless they began before its first failure. A
+//! provider's takes those that name the provider. It also takes those that name only a channel, if the provider is that
+//! channel's first, or the channel has no healthy provider. None of them ends before the provider has recovered.
+//!
+//! `channel_failing` shares an incident with the findings that report its commonest reason, and makes that incident
+//! critical: it joins `no_worker` if the messages wait, and `refusals` if the provider refuses them. Whichever comes
+//! first, the operator is paged once.
+//!
+//! A database outage cannot be recorded while it lasts. Once the database is back, one incident is recorded, which
+//! absorbs the findings of the next 5 minutes. If no process is running by then, nothing is recorded.
+//!
 //! The decisions depend on the findings' records, not on their changes, because a process of an earlier release may
 //! have recorded those.
 

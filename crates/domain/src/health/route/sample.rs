@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::PROMPT;
 use crate::evidence::receipt::{Delivery, FailureCause};
 
-/// The most requests that join a sample in one pass.
+/// The most requests that join a sample in one pass: 4 a second, for each worker, channel and route.
 pub const MAX_NEW_REQUESTS: usize = 20;
 
 /// A sample of this size grows by one request per pass, which bounds the reads for a busy route without receipts.

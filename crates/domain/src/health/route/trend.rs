@@ -3,6 +3,10 @@
 //! A bad result opens an [`Episode`], whose score each result raises or lowers. The episode becomes an incident at a
 //! threshold, and ends at zero. Its results are added to the usual ones only if it never was an incident, so an
 //! incident cannot make itself look normal.
+//!
+//! In effect, the share must rise by about 12 percentage points: from a usual 8 % to about 20 %. A complete outage is
+//! reported after 3 messages on a new route, and after 6 on a busy one. If 30 % of the messages are affected, it takes
+//! about 15 to 35. An incident ends after 20 to 40 good results.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
