@@ -32,7 +32,7 @@ CODE_BLOCK = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
 
 
 def on_config(config: MkDocsConfig) -> None:
-    """Derives the navigation from the contents page: a section for each heading, and a group for each table row.
+    """Derives the navigation from the contents page: a section for each heading.
 
     A page appears only where it is first listed, so the introduction's numbered pages come first and stay in order.
     """
@@ -48,9 +48,7 @@ def on_config(config: MkDocsConfig) -> None:
     start = unlisted_pages("".join(re.findall(r"^\d+\. .*", introduction, re.MULTILINE)))
     navigation: list[object] = [{"Start here": start}, *unlisted_pages(introduction)]
     for section in sections:
-        rows = re.findall(r"^\| (.+?) \|(.*)", section, re.MULTILINE)
-        groups = [{name[0].upper() + name[1:]: pages} for name, links in rows if (pages := unlisted_pages(links))]
-        navigation.append({section.splitlines()[0]: [*groups, *unlisted_pages(section)]})
+        navigation.append({section.splitlines()[0]: unlisted_pages(section)})
     config.nav = [*({title: path} for title, path in first_pages.items()), *navigation]
 
 
