@@ -25,7 +25,7 @@ data:
     url = "env:NUNCIO_AMQP_URL"             # amqps://user:password@host1,host2,host3/vhost
 
     [suppression]
-    key = "env:NUNCIO_SUPPRESSION_KEY"      # openssl rand -hex 32. Back it up: no worker starts without it
+    key = "env:NUNCIO_SUPPRESSION_KEY"      # openssl rand -hex 32. Back it up: once used, it is required
     key_optional = true                     # start without it, until the ledger has been sealed with it
     strict_import = true                    # refuse a file in which it is unclear who opted out
 
