@@ -41,14 +41,15 @@ fn finding_row(code: FindingCode) -> String {
     ])
 }
 
-/// The rules of deploy/alerts.yaml that select this finding. The catalogue names only the generated rules.
+/// The rules of deploy/alerts.yaml that select this finding and link to its task. The catalogue names only the generated
+/// rules.
 fn handwritten_alerts(code: FindingCode) -> Vec<&'static str> {
     let selector = regex(&format!(
         r#"nuncio_health_finding\{{[^}}]*code=~?"(\w+\|)*{code}[|"]"#
     ));
     let rules = page("deploy/alerts.yaml").split("- alert: ").skip(1);
     let mut names: Vec<&str> = rules
-        .filter(|rule| selector.is_match(rule))
+        .filter(|rule| selector.is_match(rule) && rule.contains(code.definition().runbook))
         .filter_map(|rule| rule.lines().next())
         .collect();
     names.dedup();
