@@ -77,7 +77,7 @@ pub async fn crash_looping_worker(ledger: &Harness) {
     execute(
         ledger,
         "insert into process (id, host, pid, version, roles, started_at, seen_at, lost_claims)
-         select n::text, host, pid, '0.5.0', 'worker,resolver,receipts,intake,outbox,events,console',
+         select n::text, host, pid, '0.9.0', 'worker,resolver,receipts,intake,outbox,events,console',
             now() - lived - seen, now() - seen, lost
          from (
             select 1 as n, 'web-1' as host, 4711 as pid, interval '6 h' as lived, interval '0' as seen, 0 as lost
