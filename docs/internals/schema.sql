@@ -1268,12 +1268,13 @@ CREATE FUNCTION public.replaced_texts(own uuid) RETURNS integer
     select coalesce((select 1 from history where notification_id = own and event = 'replace' limit 1), 0)
 $$;
 
--- From migrations/0068_lifted_bounces.sql:
--- A resend is counted when it is decided, and may be stopped before its request. Requests in a gap are not in `sends`.
+-- From migrations/0123_gap_resends.sql:
+-- A notification that a gap has left queued can be counted as resent before it is due. If it is stopped before its first
+-- claim, that resend was never made.
 CREATE FUNCTION public.requested_duplicates(possible_duplicates integer, sends integer, doubt_generation integer) RETURNS integer
     LANGUAGE sql IMMUTABLE
     AS $$
-    select case when doubt_generation = gap_generation() then possible_duplicates
+    select case when doubt_generation = gap_generation() and sends > 0 then possible_duplicates
         else least(possible_duplicates, greatest(sends - 1, 0)) end
 $$;
 
@@ -2049,10 +2050,13 @@ CREATE TABLE public.failed_request (
     first_at timestamp with time zone DEFAULT now() NOT NULL,
     last_at timestamp with time zone DEFAULT now() NOT NULL,
     attempt integer NOT NULL,
-    reason text NOT NULL
+    reason text NOT NULL,
+    backoff_until timestamp with time zone
 );
 
 COMMENT ON TABLE public.failed_request IS 'Notifications that stayed open after a failed request or connection, for findings.';
+
+COMMENT ON COLUMN public.failed_request.backoff_until IS 'The due_at that followed the failure, or null if it had a Retry-After. Only such a wait is ended early.';
 
 CREATE TABLE public.failing_provider (
     provider text NOT NULL,
@@ -2301,13 +2305,16 @@ CREATE TABLE public.monitored_channel (
     repeated_at timestamp with time zone,
     repeated_copies bigint,
     foreign_consumers_since timestamp with time zone,
-    foreign_consumers_seen_at timestamp with time zone
+    foreign_consumers_seen_at timestamp with time zone,
+    send_window text
 )
 WITH (fillfactor='20');
 
 ALTER TABLE ONLY public.monitored_channel REPLICA IDENTITY FULL;
 
 COMMENT ON TABLE public.monitored_channel IS 'When a process with this channel and retention.keep last evaluated its health.';
+
+COMMENT ON COLUMN public.monitored_channel.send_window IS 'The send_window of the latest worker to start, by which others detect a change.';
 
 CREATE TABLE public.named_webhook_event (
     id bigint NOT NULL,
@@ -2634,7 +2641,8 @@ CREATE TABLE public.process (
     schema_version bigint,
     tzdata_version text,
     forwarded_at timestamp with time zone,
-    tasks text[]
+    tasks text[],
+    failing_logins text[]
 )
 WITH (fillfactor='50', autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
 
@@ -2649,6 +2657,8 @@ COMMENT ON COLUMN public.process.tzdata_version IS 'The release of the IANA time
 COMMENT ON COLUMN public.process.forwarded_at IS 'When its HTTP API, without tokens, last served a request that came through a proxy.';
 
 COMMENT ON COLUMN public.process.tasks IS 'The housekeeping that it is configured for. Of the running processes that list a task, the oldest runs it.';
+
+COMMENT ON COLUMN public.process.failing_logins IS 'The sections of its configuration whose URL file has a new login that keeps failing its test.';
 
 CREATE TABLE public.process_scope (
     process text NOT NULL,
@@ -3071,7 +3081,8 @@ CREATE TABLE public.recovery_wait (
     has_resend boolean,
     awaits_api boolean,
     api_up_since timestamp with time zone,
-    can_be_held boolean
+    can_be_held boolean,
+    is_paused boolean
 );
 
 COMMENT ON TABLE public.recovery_wait IS 'Notifications in doubt that wait for a resend: its deadline, and what brings it forward.';
@@ -3083,6 +3094,8 @@ COMMENT ON COLUMN public.recovery_wait.awaits_api IS 'The return of the provider
 COMMENT ON COLUMN public.recovery_wait.api_up_since IS 'The last return of the API that the resolver has considered.';
 
 COMMENT ON COLUMN public.recovery_wait.can_be_held IS 'An outage of the provider''s API holds this resend. Null if an earlier release wrote the row.';
+
+COMMENT ON COLUMN public.recovery_wait.is_paused IS 'Only the pause of its channel holds back the next request.';
 
 CREATE TABLE public.refusal (
     notification_id uuid NOT NULL,

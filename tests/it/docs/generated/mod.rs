@@ -29,7 +29,10 @@ fn assert_current(path: &str, generated: &str) {
     );
     if std::env::var_os("NUNCIO_UPDATE_DOCS").is_some() {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
-        return std::fs::write(file, expected).expect("the page is writable");
+        // Other tests read it meanwhile, and must never see it empty.
+        let new = file.with_extension("new");
+        std::fs::write(&new, expected).expect("the directory is writable");
+        return std::fs::rename(new, file).expect("the page is replaced");
     }
     assert!(
         current == expected,
