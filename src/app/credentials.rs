@@ -1,5 +1,8 @@
 //! Tests the credentials of idle providers, so that a spare's revoked key or restricted account is noticed before an
 //! outage. The result is only a finding: routing never reads it.
+//!
+//! If the worker's test finds a restriction, such as a trial account, it repeats the test every hour, even if the
+//! provider accepts messages.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -8,6 +8,9 @@
 //! | `database`, `postgres`, `broker`, `ports` | what is created at the start and removed at the end |
 //! | `worker`, `console` | run [`crate::app`] and the console, so that each can be restarted |
 //! | `summary` | what is printed |
+//!
+//! With `--listen`, a request's `Host` header must be an IP address, a name without dots, or `host.docker.internal`.
+//! This keeps out web pages that point their own domain at the developer's machine.
 
 mod adapter;
 mod broker;

@@ -1,4 +1,6 @@
 //! A private Postgres server from the installed programs. It has no TCP port, and its socket is in a private directory.
+//!
+//! It runs without `fsync`.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -1,4 +1,7 @@
 //! `[retention]`: how long keys are kept, and how late a duplicate can arrive.
+//!
+//! `retention.keep` also applies to a provider's earlier request templates, which nuncio stores so that it can repeat
+//! an old request byte for byte.
 
 use std::time::Duration;
 

@@ -2,6 +2,10 @@
 //!
 //! The ledger stores the marker, and each request replaces it with the link of the stored `List-Unsubscribe` header. So
 //! no comparison sees the link, and every request for a copy has the same bytes.
+//!
+//! The marker is not replaced inside another URL. Otherwise, a user could write a comment with the marker in a link to
+//! their own site, and an email that quotes the comment would leak the recipient's link. If nuncio replaces another
+//! marker in the same email, it writes the skipped markers in lower case.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,6 +1,9 @@
 //! Posts events to an application's webhook, signed per Standard Webhooks (<https://www.standardwebhooks.com>).
 //!
 //! Each pass records results, tops up the webhook's queue and reads the next events, while the window keeps sliding.
+//!
+//! A process with the role `events` applies a named webhook's `types` and `channels`. While no such process runs, the
+//! webhook's backlog also counts events that it will never get.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

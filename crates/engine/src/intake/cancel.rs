@@ -1,4 +1,6 @@
 //! Stores the events of rules with `cancel = true`.
+//!
+//! A cancellation is stored before nuncio acks its event or responds to it.
 
 use futures_util::FutureExt;
 

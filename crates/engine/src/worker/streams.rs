@@ -1,4 +1,7 @@
 //! Streams that have changed, so that their next notification may be ready to send.
+//!
+//! A missing message may still be in the queue, so before it skips one, nuncio reads everything that was published
+//! before `gap_timeout` ran out. After a database outage, the timeout starts again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

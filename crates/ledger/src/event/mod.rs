@@ -1,4 +1,7 @@
 //! The queue of pending events, in order of change. [`triggers`] write it.
+//!
+//! A trigger records each event in the same transaction as the change, and nuncio deletes it only after the destination
+//! has accepted it.
 
 pub mod failed;
 pub mod recipient;

@@ -1,4 +1,9 @@
 //! Receipts that match no notification yet.
+//!
+//! nuncio finds a receipt's notification by the send key, or by the provider's id for the message. A receipt can arrive
+//! before the worker has recorded that id, so nuncio keeps it and matches it later. If it still matches nothing after a
+//! day, nuncio assumes that another application sent the message. Such a receipt stays in the table `receipt` for a
+//! week.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,8 @@
 //! `collect` counts each notification once, in order of `accepted_at`. A trigger logs the previous state of every later
 //! change, by a worker of any version, and `collect` replaces that state's contribution with the current one. Each step
 //! is one statement fenced by `stats_state.version`, so any number of processes may collect.
+//!
+//! After a crash, the percentiles count the end of the worker's lease as the time of sending.
 
 mod collect;
 mod coverage;

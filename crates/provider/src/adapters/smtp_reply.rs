@@ -2,6 +2,11 @@
 //!
 //! Many replies have no enhanced status code (RFC 3463), and many others use 5.7.1 or 5.1.1 for every kind of rejection.
 //! So phrases decide first, and then the innermost code: providers wrap a reply in codes of their own.
+//!
+//! Providers also sort bounces into their own classes. A specific class, such as Postmark's `Blocked`, determines the
+//! cause by itself. For a catch-all class, nuncio takes the cause from the server's reply, and assigns none if it does
+//! not recognize the reply. The catch-all classes are SES's `General` and `Undetermined`, Postmark's `Unknown`,
+//! SendGrid's `Unclassified`, Mailgun's `generic` and Brevo's `soft_bounce`.
 
 use std::net::Ipv4Addr;
 

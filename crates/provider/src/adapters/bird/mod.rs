@@ -1,6 +1,18 @@
 //! Bird SMS. The message list is searchable by tag. Requests have an idempotency key, but are never replayed: Bird keeps
 //! a key only once its request has ended with 2xx or 4xx, and after a lost response nobody knows whether it has.
 //!
+//! Bird releases an idempotency key after a 5xx, and after about 30 s of an unfinished request, so a replay after a
+//! timeout could be a second text.
+//!
+//! Each request still has an `Idempotency-Key`. A resend of a message in doubt keeps that key, so Bird drops the resend
+//! if it has stored an acceptance of the first request.
+//!
+//! If Bird refuses a request, for example for lack of credit, it repeats that response for the same key, even after the
+//! account is paid. The retry therefore has a new key. If the refusal itself was lost, the message gets a new key after
+//! Bird has repeated the refusal, once the log proves that the message was not sent or the policy resends it.
+//!
+//! A receipt with `insufficient_balance` makes the provider unavailable.
+//!
 //! Sources: <https://bird.com/docs/api/idempotency>, `/docs/api/errors`, `/docs/guides/sms/events`,
 //! `/docs/guides/sms/opt-outs-and-keywords`, and its SDKs of August and October 2026. The older MessageBird API is not
 //! supported.

@@ -1,6 +1,9 @@
 //! Infobip SMS. nuncio chooses the message id, and the log is searchable by it. A repeated id is another message,
 //! unless Infobip has enabled idempotency for the account.
 //!
+//! If Infobip rejects a request, for example for lack of credit, the retry has a new message id. An account with
+//! idempotency might otherwise drop the retry.
+//!
 //! Sources: <https://www.infobip.com/docs/api/channels/sms> (its description of July 2026),
 //! `/docs/essentials/api-essentials/response-status-and-error-codes`,
 //! `/docs/developer-resources/api-fundamentals/idempotent-message-sending`,

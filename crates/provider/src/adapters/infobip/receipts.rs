@@ -1,4 +1,7 @@
 //! Infobip's delivery reports and inbound texts.
+//!
+//! A "rejected" report never settles a message in doubt. If its reason is a lack of credit, nuncio treats the provider
+//! as unavailable.
 
 use super::{DELIVERED, EXPIRED, InfobipMessage, PENDING, REJECTED, UNDELIVERABLE};
 use crate::adapters::paging::Timestamp;

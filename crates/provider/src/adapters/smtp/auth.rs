@@ -1,4 +1,6 @@
 //! SMTP authentication (RFC 4954): PLAIN or LOGIN with a password, XOAUTH2 with an OAuth 2.0 access token.
+//!
+//! If the relay rejects a token, nuncio tries one new token before the provider becomes unavailable.
 
 use std::io;
 use std::sync::OnceLock;

@@ -1,6 +1,9 @@
 //! SMTP to any relay. No deduplication, but a stable Message-ID lets recipients detect duplicates, and a relay with an
 //! HTTP search can be asked for it.
 //!
+//! A relay may have a lookup. After a timeout, the search begins when the wait for a late reply ends, and its `settle`
+//! time is two minutes longer.
+//!
 //! Source: RFC 5321. The outcome is only unknown between the final dot and its reply (section 4.5.3.2.6, RFC 1047).
 
 mod auth;

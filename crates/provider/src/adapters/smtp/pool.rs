@@ -1,4 +1,7 @@
 //! The connections to one relay: reuse, idle timeout, and the relay's connection limit.
+//!
+//! After a 421, or if a reused connection closes before the message is accepted, nuncio reconnects within the same
+//! attempt. If the relay closes an idle connection first, nuncio opens another, and no email is in doubt.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
