@@ -6,6 +6,8 @@
 //! notification's [hold](AbsenceHold).
 //!
 //! The log is listed only once the provider has accepted a later message. Until then, nothing is logged.
+//!
+//! If `resend_absent` cannot decide, it downloads the log again every minute at first, and later every 15 minutes.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Lookups for the earlier requests of a resent notification, and for those that a gap may hide.
+//!
+//! Before it resends once more, nuncio searches the logs of the earlier providers that are healthy. Before it parks or
+//! closes the notification, it searches the logs of all earlier providers.
 
 use tokio::time::timeout;
 use uuid::Uuid;

@@ -7,6 +7,9 @@
 //! delays neither resends nor other providers. A queue holds at most `resolver.batch` rows. If every lookup at a
 //! provider has failed for `resolve_within`, the rows that have been in doubt that long go to the policy without a
 //! lookup.
+//!
+//! The resolver alternates between the newest messages and the most urgent: those that are about to expire, or whose
+//! evidence the provider will soon forget.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

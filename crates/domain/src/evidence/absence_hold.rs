@@ -1,4 +1,7 @@
 //! Why `resend_absent` has examined a notification and not resent it. The ledger keeps this for operators.
+//!
+//! A notification that waits only for the provider's queue or for the send window causes no chat alert, and does not
+//! make the finding `parked` critical, until about 15 minutes after the wait ends.
 
 use std::fmt;
 use std::time::Duration;

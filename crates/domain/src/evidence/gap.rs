@@ -2,6 +2,21 @@
 //!
 //! A ledger restored from a backup, or promoted from a lagging standby, does not know what was sent since. Heartbeats
 //! reveal that through properties that a copy cannot preserve: see `migrations/0013_restored.sql`.
+//!
+//! After a gap, the deadline of `resend.within` still applies to a notification if all of these are true:
+//!
+//! - The gap was short.
+//! - The notification was scheduled for after the gap, and was neither claimed nor in doubt before it.
+//! - If several gaps affect the notification, each gap meets these conditions, or an operator has released its
+//!   messages.
+//!
+//! The deadline is counted from when the notification was marked as in doubt. Suppose that this happens at 09:00:00,
+//! with `resend.within = "1m"`. A reminder for 09:00:20 goes out at 09:01:00, and a reminder for 10:00 goes out on
+//! time. nuncio first searches the provider's log once, and counts the reminder as a possible duplicate if it sends it.
+//!
+//! A notification that is due before the logs have settled is sent by this deadline, and `resolver.max_resends` limits
+//! how fast such notifications go out. If that request ends in doubt too, nuncio waits for all evidence before the next
+//! resend.
 
 use std::fmt;
 

@@ -1,4 +1,7 @@
 //! One record of a provider's log, and what it means.
+//!
+//! A record of a refused or failed request has the status `failed` at Twilio, and `rejected` at Infobip, Mailgun,
+//! Vonage and `http` providers.
 
 use std::cmp::Reverse;
 

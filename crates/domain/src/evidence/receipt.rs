@@ -1,4 +1,8 @@
 //! Delivery receipts, and their effect on a notification's phase.
+//!
+//! Suppose that a request in doubt was resent through a spare. If the first provider reports a bounce or an opt-out,
+//! nuncio applies that as usual. If it reports `undelivered`, nuncio neither stops the spare's copy nor marks that copy
+//! as undelivered.
 
 use std::fmt;
 

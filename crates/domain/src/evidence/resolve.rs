@@ -55,6 +55,10 @@
 //! - A relay's late reply needs no rule. The worker records the timeout with a first check in two minutes, or at the
 //!   deadline. Until then its fence holds, so `worker::late_response` can settle the claim a second time.
 //! - An acceptance that a worker learns after a takeover is treated like a receipt.
+//!
+//! `resolve_within` counts from the first failed lookup, and a successful lookup resets it. A lookup that lacks a
+//! control counts as failed. If nuncio was stopped meanwhile, that downtime counts for at most half of
+//! `resolve_within`.
 
 use std::time::Duration;
 

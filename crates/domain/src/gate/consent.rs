@@ -3,6 +3,16 @@
 //! Reports apply in the order in which they happened, and an opt-out wins over an opt-in with the same time. Without a
 //! time of its own, an inbound text is dated by its first arrival, which is remembered for 30 days. A failed delivery
 //! is dated by when the message got that delivery state, and any other opt-out by each arrival.
+//!
+//! A provider may drop an email because its recipient unsubscribed, complained or bounced earlier. If it names that
+//! cause, nuncio suppresses the recipient as it would have for the earlier report. The dropped email's delivery state
+//! stays `undelivered`.
+//!
+//! For `stop_scope`, a channel also uses a number if it has a stored notification to this person with that number as
+//! its `from`.
+//!
+//! A person can text START to any of our numbers at the provider that reported their STOP, unless `stop_scope =
+//! "category"` limits a STOP to that number to its categories. A START to such a number lifts only those categories.
 
 use std::collections::BTreeSet;
 use std::fmt;

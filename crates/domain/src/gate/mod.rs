@@ -38,6 +38,43 @@
 //! | ends it as `suppressed` | `crates/ops/src/explain/status.rs` and `crates/ops/src/status/losses.rs`, which otherwise blame another cause |
 //! | holds back the whole channel | `NotSent::blocks_all_claims` and `crates/engine/src/worker/lane.rs`; see `crates/engine/src/worker/budget.rs` |
 //! | applies to `preview` or `check --send-to` | `src/preview/mod.rs`, `src/check/account/message.rs` |
+//!
+//! # Exceptions to `latest_only` and `resend.latest_only`
+//!
+//! If a message's timestamp is later than its arrival, `latest_only` uses the time of arrival. A newer message does not
+//! overtake an older message in these cases:
+//!
+//! - The newer message is suppressed because it repeats the same text. On an at-most-once channel, a repeated text may
+//!   also be waiting to learn whether the older message was sent. It does not overtake that message meanwhile.
+//! - The newer message is still waiting for its `send_at`, or was cancelled before that time.
+//! - The older message had already expired.
+//! - The newer message arrived before `latest_only` or `same_text_within` was turned on.
+//! - The newer message was erased by `nuncio forget`, or lost in a database restore.
+//!
+//! With `resend.latest_only`, arrival decides which message is newer. The newer message does not stop the older
+//! message's resend in these cases:
+//!
+//! - The newer message was not delivered, or was erased by `nuncio forget`.
+//! - It arrived before the older message's `send_at`.
+//! - It arrived more than `expires_after` after the older message.
+//!
+//! Without `per_recipient`, `resend.latest_only` searches for the newer message only among the 10,000 notifications
+//! that followed the older message and the 10,000 most recent.
+//!
+//! # Blocked ranges and the budget
+//!
+//! A whole phone number is refused as the prefix of a blocked range. In some countries, such as Germany, one valid
+//! number can also be the prefix of numbers that are four digits longer. nuncio accepts such a prefix.
+//!
+//! A replay, which repeats a request under the same idempotency key, is free if the original request was charged. If
+//! the original was not charged, the replay waits while the budget is exhausted, and the provider may forget the
+//! idempotency key meanwhile.
+//!
+//! # What a stopped attempt costs
+//!
+//! A notification never blocks itself: its retry does not count as a second message to that recipient, for example. An
+//! attempt that the gate stops does not count towards `max_sends`, and does not start the provider's deduplication
+//! window.
 
 pub mod consent;
 mod keyword;

@@ -8,6 +8,12 @@
 //!
 //! When a backlog first meets a limit, each worker can have up to `concurrency` requests throttled per channel. A
 //! throttled message that cannot fail over is retried after an eighth of its usual `retry` delay.
+//!
+//! With several workers and no configured `rate`, a quarter of the requests may be throttled if the limit allows about
+//! one request per response time, such as 5/s with responses that take 200 ms.
+//!
+//! Workers do not share a limit on concurrent requests evenly. Each worker keeps roughly the share that it got first.
+//! With a limit of 10, one worker may hold all 10 requests, while a second worker leaves its messages to the first.
 
 pub mod rate;
 mod rate_control;

@@ -12,6 +12,7 @@
 //! | closed | any but pending | none |
 //!
 //! Only the holder of a claim can make it pending again, so a crash never causes a further request.
+//! The resend is retried only if its request certainly sent nothing.
 //!
 //! The timer of `resend.undelivered_after` may fire up to 5 s late. An account works again once the provider has
 //! delivered a probe, or any message that was sent after the last receipt that blamed the account.
@@ -21,6 +22,16 @@
 //! for the account. The provider stays available, because the record may be hours old. On a channel without a spare,
 //! any other failure of the route waits for its receipt, which may yet blame the account. A logged failure is reported
 //! at once if no resend can follow.
+//!
+//! If nuncio resends an undelivered message and the spare refuses it, that resend still counts in
+//! `possible_duplicates`. The refused resend reached nobody, so `explain` and `find` do not describe it as a duplicate.
+//!
+//! The timer does not resend if nuncio may have missed the receipt. That is possible if, since the request, a receipt
+//! listener has started, lost its database connection, or rejected a POST for that provider. Nor does it resend if it
+//! is more than 10 min overdue, because no worker was running.
+//!
+//! A failure in the log causes no resend if the request is over a day old, or if the provider has no receipts
+//! configured.
 
 use std::time::Duration;
 

@@ -28,6 +28,11 @@
 //! An accepted early probe makes the provider available for all channels. If receipts had blamed the account, a receipt
 //! must also report the probe as delivered. There are no early probes during an operator's pause or throttling, and a
 //! delivery resend is never used for one.
+//!
+//! # Probes that can end in doubt
+//!
+//! While the credentials test fails, nuncio uses an at-most-once message without an expiry as a probe only once every
+//! 10 min.
 
 use std::fmt;
 use std::time::Duration;

@@ -9,6 +9,19 @@
 //! A missing receipt is weak evidence against a route: SMS pumping requests codes for unusual countries, and must not
 //! move them to the spare. So a code that merely had no receipt counts towards avoiding its route only if the provider
 //! usually confirms deliveries there, or if the route has no history and the channel's `regions` lists the country.
+//!
+//! nuncio diverts a message if the previous request for that recipient:
+//!
+//! - was not delivered, with the cause *route* or *unclear*, and no resend was delivered either;
+//! - is in doubt; or
+//! - has had no final receipt for 15 s, on a channel with `resend.undelivered_after`.
+//!
+//! nuncio does not divert a message if that could bypass an opt-out or a deliberate refusal:
+//!
+//! - The channel has a `category`.
+//! - One of the recipient's recent messages failed for another reason, such as a fraud guard, an opt-out or an error
+//!   code that nuncio does not know.
+//! - The database was restored less than `expires_after` ago, and may have lost the record of such a refusal.
 
 use std::cmp::Reverse;
 

@@ -2,6 +2,14 @@
 //!
 //! Invariant 11: another provider only when the earlier attempts certainly had no effect, or the copy is counted.
 //! Providers are identified by their index in the channel.
+//!
+//! A resend in doubt goes to a healthy spare, with a new send key, in the following cases. That holds whether the
+//! policy or an operator asked for the resend. Otherwise, the resend normally goes to the original provider.
+//!
+//! - The original provider is unavailable, paused or avoided.
+//! - The original provider's error or timeout caused the doubt, and that provider would not deduplicate the resend.
+//! - The original provider does not process the resend, or refuses it in a way that allows a failover. A resend never
+//!   moves after an opt-out or a fraud filter's refusal.
 
 use std::time::Duration;
 

@@ -3,6 +3,18 @@
 //! `form` recognizes a file, `syslog` splits and dates a line, `event` interprets it, `queue` collects the lines of each
 //! queue id, and `email` joins the queue ids of one email. `owner` finds the notification of a record that has no send key.
 //! `sources` finds the period that the logs of all relays cover.
+//!
+//! A later delivery prevents a suppression. If the log shows that an address bounced on Monday and accepted email on
+//! Tuesday, nuncio marks Monday's email as `undelivered`, and does not suppress the address. If an earlier run has
+//! already suppressed the address, it stays suppressed.
+//!
+//! A line is damaged in these cases:
+//!
+//! - It begins with NUL bytes, as after a crash. NULs at the very start of a file, which logrotate's `copytruncate`
+//!   leaves, do no harm.
+//! - It is longer than 1 MiB.
+//! - rsyslog has cut off the daemon's name, because it shortens tags to 32 characters when it forwards a log. nuncio
+//!   can still read the line if Postfix's `syslog_name` begins with `postfix` and has fewer than 32 characters.
 
 mod email;
 mod event;

@@ -1,5 +1,10 @@
 //! Determines what an export covers. A missing message counts as not sent only if the file would list it: a truncated
 //! file, or one exported before the provider's log was complete, proves nothing about the rest. Pure.
+//!
+//! Suppose that nuncio made two requests for a notification, and the export has one failed line for it. The other
+//! request may have succeeded. nuncio therefore treats the notification as if the file did not list it: it applies
+//! `--rest` only if the file is complete, and covers the time of both requests. With `--proof-listing`, these
+//! conditions apply to every failed record, even after a single request.
 
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;

@@ -2,6 +2,9 @@
 //!
 //! A log is much longer than an export. Only the emails that may concern a notification in doubt become lines; of the
 //! others, just enough is kept to recognize the controls.
+//!
+//! nuncio detects a relay that replaces Message-IDs by the newest emails that the relay confirmed. If the content of
+//! all those emails has been erased, it cannot check, and also refuses to resend.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};

@@ -1,4 +1,6 @@
 //! What an export shows about each notification in doubt, by the rules of [`nuncio_domain::evidence::matching`]. Pure.
+//!
+//! An opt-out from a failed line is dated by the line's time, so it does not undo a later START.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

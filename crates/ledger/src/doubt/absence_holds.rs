@@ -1,4 +1,7 @@
 //! Stores why `resend_absent` has not resent a notification, and finds the newer messages that replace one.
+//!
+//! Under at-most-once, a newer message to the recipient stops `resend_absent`, even if its resend was already queued. A
+//! message is newer if it was neither accepted nor due before the original.
 
 use std::collections::{HashMap, HashSet};
 

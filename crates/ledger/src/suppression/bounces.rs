@@ -1,4 +1,7 @@
 //! Lifts the entries that false bounces have caused: see `migrations/0068_lifted_bounces.sql`.
+//!
+//! `--lift-bounces` takes the recipients of false bounces off the list. If the provider redelivers the bounce's
+//! receipt, the recipient is not added again.
 
 use uuid::Uuid;
 

@@ -2,6 +2,9 @@
 //!
 //! An index finds the delivery resends that wait. Finding those that may still follow reads every sent row of the period,
 //! so it comes after the other notifications are stopped. The search is stored with the decision, and so is resumed with it.
+//!
+//! The preview counts the resends that could still follow only with `--dry-run --json`, for a cancel by a file of
+//! message keys or by an incident, or if nothing else matches the filters.
 
 use std::collections::HashSet;
 

@@ -7,6 +7,21 @@
 //! controls that are in the provider's queue or younger than the settle time may be missing. If young ones are, the
 //! later control must be older than the settle time. An unexplained record prevents the resend if it is from 1 min
 //! before the first request to 10 min after the last, and has the message's [`Likeness`].
+//!
+//! After a crash, nuncio does not know exactly when the request was made, so it needs a control that was sent after the
+//! dead worker's lease ended. A record that nuncio does not recognize, such as a test from Twilio's console, must have
+//! both another recipient and another wording, or come from one of the `other_senders`.
+//!
+//! With `shared_senders`, a text from 12:00 is not resent if the other application sent the same wording between 11:59
+//! and 12:10, or has texted the same person since 11:50.
+//!
+//! `--proof-listing` and `resend_absent` also mark absent requests, as does the resolver when it lists the log for a
+//! backlog.
+//!
+//! nuncio marks a request only after the resolver has finished with it, and only if the listing is complete and shows a
+//! later message. `trust_absence = "always"` waives the later message. Nothing is marked with `trust_absence =
+//! "never"`, in a dry run, from an exported file, or in a period that the ledger lost in a restore. Each later
+//! reconciliation updates the mark's time, or removes the mark if it finds a record that may be this message.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;

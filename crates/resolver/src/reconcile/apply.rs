@@ -1,4 +1,7 @@
 //! Compares one page, and writes what it proves.
+//!
+//! If a notification was resent, nuncio stores each record's id and delivery state with the request that caused it. An
+//! old bounce in the log does not suppress a recipient who has since been removed from the suppression list.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,4 +1,7 @@
 //! Reads a provider's export or a relay's log on a thread of its own, one page ahead of the run.
+//!
+//! Twilio can queue a text for 10 hours. So if an export ends at 18:00 and lacks a text from after 08:00, nuncio
+//! reports that text as not compared, rather than as missing.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

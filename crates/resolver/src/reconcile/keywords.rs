@@ -1,6 +1,9 @@
 //! Applies the STOP and START texts in a provider's log like those that it pushes.
 //!
 //! The log also has the texts to other applications on the account, so a keyword applies only if its number is ours.
+//!
+//! A number or messaging service is ours if it is a `from` in the configuration, the `from` of a notification to that
+//! person, or the sender of a message that this reconciliation matched by its id.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;

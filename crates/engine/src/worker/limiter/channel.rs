@@ -10,6 +10,20 @@
 //! The tables `provider_pace` and `provider_limit` hold this limiter under the name `CHANNEL/channel`. A channel
 //! without a configured or learned rate runs no statement for it. Each worker adopts a learned rate after its own first
 //! throttled request.
+//!
+//! A retry waits behind the messages that are already due.
+//!
+//! The learned rate acts like a configured `rate`, and never exceeds it. nuncio forgets it after five minutes without a
+//! throttled request.
+//!
+//! A rate is learned only for a campaign's own sender. These responses still slow the whole provider:
+//!
+//! - any response with a `Retry-After`;
+//! - Twilio's error 20429 and Vonage's status 10, which are about the account;
+//! - a throttled request of any other channel.
+//!
+//! If the provider throttles every text of the campaign, the channel slows to one request in 5 s. It does so even if it
+//! has a spare, which then gets each throttled text.
 
 use std::sync::Arc;
 
