@@ -1,4 +1,6 @@
 //! The page of one notification.
+//!
+//! Its history, like that of `nuncio explain`, shows repeated lookups with the same result as one line.
 
 use std::sync::Arc;
 

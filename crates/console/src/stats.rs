@@ -1,4 +1,8 @@
 //! Delivery statistics: their own page, and the section that the start page and the channel pages share.
+//!
+//! The chart shows a stuck message at the time when it should have been sent. If that was before the chart's period,
+//! the message is in the first column. Messages that are stuck in RabbitMQ are in the last column, because nuncio
+//! cannot see their age. The chart of a channel's backlog reaches back at most one day.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,7 @@
 //! The history of incidents and findings, with filters for the notifications of their time.
+//!
+//! The filters cover a period that starts 15 minutes before the finding began, or earlier if the finding counts older
+//! messages. They leave out notifications that nuncio accepted after the finding ended.
 
 use std::cmp::Reverse;
 

@@ -1,5 +1,8 @@
 //! Overdue notifications: those that the balance counts as waiting too long, and those that wait for an unavailable
 //! provider. The stuck list shows them, and the console's shares include them.
+//!
+//! For each channel, about 10,000 of the oldest due notifications are read, and 10,000 that wait in a stream, up to
+//! 50,000 for all channels together. A filter searches only those notifications.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;

@@ -1,4 +1,7 @@
 //! An operator's statement that a finding was handled. Its rule then counts only what happened later.
+//!
+//! A finding that is acknowledged at 10:15:20 ignores all messages up to the end of that minute, and counts again from
+//! 10:16. The acknowledgement is shown beside the findings for at least a week.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;

@@ -1,4 +1,15 @@
 //! Sorts a channel's final notifications into sent, stopped on purpose and lost. Only what is listed here is intended.
+//!
+//! The finding `dropped` appears when a channel's dropped messages of the last day reach both a share and a minimum:
+//!
+//! - `regions`, under either policy: 10 % and 5.
+//! - A blocked range, or `per_recipient` where that counts as lost: any message.
+//! - `per_recipient` on a channel for codes, which has `latest_only`, or `expires_after` and `resend.within`: 1 % of an
+//!   average hour's messages, and 3 people within an hour. A channel that sends 12,000 login codes a day averages 500
+//!   an hour, so it gets the warning when 5 people reach their limit within an hour.
+//!
+//! For `unsent`, a provider's refusals count as invalid recipients, except those with the cause *route*, such as an
+//! unverified sender. Among 1,200 messages a day, 24 mistyped numbers are normal, but 12 expired messages are not.
 
 use std::cmp::Reverse;
 

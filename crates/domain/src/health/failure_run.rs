@@ -1,4 +1,8 @@
 //! Judges a route that has too few messages for a rate, by its latest failures.
+//!
+//! An unbroken run raises a warning of `undelivered`, `refusals` or `receipts_stopped`: two refused texts a day are
+//! reported on the fifth day. Failures among successes raise only `undelivered`: if 5 of 16 texts fail every day, it
+//! appears on the fourth day.
 
 use chrono::{DateTime, TimeDelta, Utc};
 

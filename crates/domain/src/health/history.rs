@@ -9,6 +9,10 @@
 //!   It is downgraded if the new finding is only a warning.
 //! - It reports a backlog, and a pause, an outage or an exhausted budget now stops the channel.
 //! - It belongs to a provider's incident, and the provider has not recovered.
+//!
+//! To check a finding, a process must have the finding's channel, provider and outbox in its configuration. For a
+//! finding about a queue, it must be a worker that can reach RabbitMQ. For a failure rate, the statistics must be
+//! current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -2,6 +2,15 @@
 //!
 //! A pager keeps one alert for all processes, and outlives each of them. So a process repeats its trigger, which a healthy
 //! one may have resolved, and resolves the alert that it may have left open before its start.
+//!
+//! A process resolves the pager's alert once it has been able to use the database for five minutes, also after a start.
+//! It retries a failed post at least once a minute.
+//!
+//! In the count of refused requests, a batch counts once, and each retry counts again. A process keeps its alerts and
+//! its count only in memory. After a restart during the outage, it tells no destination but the pager that the alert
+//! has ended, though a chat gets the incident's post anyway. A process that starts during the outage dates it from the
+//! last heartbeat that any process wrote in the previous hour. If the only process crashed at 10:00 and the database
+//! failed at 10:20, the outage is dated from 10:00.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,11 @@
 //! Rules about the share of messages that go wrong: [`RULES`].
+//!
+//! The newest messages look healthy once 20 of them have succeeded, and the share that failed or still lacks a result
+//! is at most half the threshold. With a threshold of 50 %, 20 deliveries among the last 26 messages are enough.
+//!
+//! `undelivered` and `deferred` leave out resends of undelivered messages and diverted codes. The other findings and
+//! `nuncio stats` do count these messages. `refusals` counts people: if one person asks for 30 codes to an invalid
+//! number, only the latest refusal counts.
 
 use std::collections::BTreeMap;
 

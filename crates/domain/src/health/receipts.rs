@@ -1,4 +1,8 @@
 //! Missing receipts that the rate rule cannot see, because it needs valid ones within its window.
+//!
+//! `receipts_rejected` needs 10 requests that failed authentication, and no receipt for the latest 20 or more messages.
+//! If a provider has `receipts` and none has ever come, messages from before that setting also count, so
+//! `receipts_stopped` can appear at once.
 
 use chrono::{DateTime, TimeDelta, Utc};
 

@@ -1,4 +1,8 @@
 //! Detects a regular channel that has stopped sending, by comparing each day with the same day of earlier weeks.
+//!
+//! On each of the earlier days, the channel must have sent at least 10 messages, spread over four or more hours. A
+//! channel is not silent, or no longer silent, if it sends at least half of what it used to send outside its three
+//! busiest hours. If each Tuesday had a newsletter of 10,000 emails and 200 other emails, then 100 emails are enough.
 
 use chrono::{DateTime, TimeDelta, Utc};
 

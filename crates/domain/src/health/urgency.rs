@@ -1,4 +1,6 @@
 //! Decides how urgent a finding is, for `/health`, the chat, the console, `nuncio status` and Prometheus alike.
+//!
+//! A dead letter counts from when a worker first sees it, normally within 15 seconds.
 
 use super::{FindingCode, Level};
 

@@ -1,5 +1,11 @@
 //! Queues with more consumers than this ledger has workers. A worker subscribes to a queue at most once, so the other
 //! consumers belong to another program, which takes a share of the messages.
+//!
+//! This assumes that every running worker reads the queue. A worker does not read the queue if the channel is paused,
+//! or is not in that worker's configuration. Suppose that only one of two workers reads the queue, and staging reads it
+//! too. nuncio sees two workers and two consumers, and does not warn.
+//!
+//! An acknowledged finding stays hidden for a week, or until the other consumer leaves and comes back.
 
 use std::time::Duration;
 

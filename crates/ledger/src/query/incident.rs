@@ -1,4 +1,9 @@
 //! The messages that an incident affected. Its counts, its lists and its resend all come from this one query.
+//!
+//! An outage of the database or the broker has the messages on all channels that were due before the recovery, or were
+//! in RabbitMQ when a worker subscribed again. Messages that waited in the application or its outbox count only if they
+//! expired meanwhile. An incident of `channel_failing` without a known fault counts that channel's messages that were
+//! due before it ended.
 
 use std::borrow::Cow;
 use std::collections::HashSet;

@@ -1,6 +1,9 @@
 //! Identical messages to one recipient under different keys: the pattern of a producer that is stuck in a loop.
 //!
 //! One process searches for them and records the result, which every process reads.
+//!
+//! A loop is reported within two minutes. The search compares the same fields as the check for duplicates, so metadata
+//! and email headers may differ.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,4 +1,24 @@
 //! The messages that have failed or waited since their channel last sent one, wherever they stopped.
+//!
+//! A message counts if it:
+//!
+//! - was refused over HTTP or SMTP, or is in quarantine;
+//! - reuses a message key for another recipient;
+//! - was refused by the provider, or has expired;
+//! - is due, throttled, retrying or in doubt;
+//! - was superseded after its request had failed;
+//! - waits in RabbitMQ while the channel's providers are unavailable or throttle every request.
+//!
+//! A message does not count if it:
+//!
+//! - is scheduled for later, or waits for the send window or its turn in a stream;
+//! - reuses a message key for the same recipient;
+//! - waits while the channel or one of its providers is paused;
+//! - is excluded by `regions`, or was stopped on purpose in any other way;
+//! - names no channel, or has no valid token.
+//!
+//! One person counts once, however often they ask. Each message whose recipient nuncio cannot read counts as another
+//! person. In a flood, the count can be too low.
 
 use chrono::{DateTime, Utc};
 

@@ -1,4 +1,7 @@
 //! What a post about an incident says. It has no key, recipient, content or text of a provider.
+//!
+//! A post refers to `nuncio status` or the console in place of a command that has `--proof-complete`, names a
+//! recipient's domain or number, or releases messages without a preview, as `nuncio resume` does.
 
 use url::Url;
 

@@ -1,4 +1,7 @@
 //! Incidents with their findings, as the console and the commands show them.
+//!
+//! If a worker crashes with messages in flight, the first line of `nuncio status` says so from 15 seconds after its
+//! last heartbeat, until those messages are settled.
 
 pub mod cost;
 pub(crate) mod resend;

@@ -1,4 +1,9 @@
 //! The one next step of an incident, or of a notification in doubt. Posts, the console and the commands all show it.
+//!
+//! While nuncio can still end a doubt by itself, the step gives the time of the next resend, or the time at which
+//! `resend_absent` will decide from the provider's log. If `resend_absent` has not decided 15 minutes after that time,
+//! the decision becomes the operator's step, which says what prevented it. The step follows from the 500 messages that
+//! have been in doubt longest.
 
 mod doubt;
 pub mod example;

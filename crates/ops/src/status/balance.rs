@@ -1,4 +1,13 @@
 //! The balance of each channel: every message that is open, or ended within the last day, is in exactly one class.
+//!
+//! The counts have these limits:
+//!
+//! - The counts of final messages come from the statistics, which are seconds behind.
+//! - The counts of waiting messages stop at 10,000 in the ledger, and omit what a worker has fetched from RabbitMQ but
+//!   not yet stored.
+//! - In a strict stream, one late message holds up its successors. So once any message of the channel has waited too
+//!   long, every message that is waiting for its predecessor counts as waiting too long.
+//! - The lost messages of a removed channel no longer appear in the balance. `nuncio stats` still counts them.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;

@@ -1,4 +1,7 @@
 //! Campaigns that are going out: their progress, and when to pause them.
+//!
+//! Counting stops at 50,000 due or 10,000 scheduled messages. The time left is estimated from the segments of the next
+//! 100, and uses the send window's own time zone.
 
 use serde::Serialize;
 

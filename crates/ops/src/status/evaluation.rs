@@ -1,4 +1,7 @@
 //! Reduces findings to what may be stored, and names the sources that they and the snapshot have.
+//!
+//! Operators may give different channels to different processes on purpose, so `not_configured` is not recorded or
+//! posted if any process has evaluated that channel within the last 3 minutes.
 
 use super::StatusSnapshot;
 use super::findings::HealthFinding;

@@ -1,4 +1,15 @@
 //! Providers that fail without having tripped the circuit breaker, and what incidents need to know of all providers.
+//!
+//! `provider_unavailable` appears in three cases:
+//!
+//! - The provider's circuit breaker has tripped.
+//! - Requests for 3 different messages have failed during 30 seconds or more, the last of them within the past hour,
+//!   and the provider has confirmed no request since.
+//! - The provider accepts some requests and fails others: see `MIN_FAILING_MINUTES`.
+//!
+//! In the first two cases, the finding is critical while a channel without a healthy provider has messages waiting or
+//! in doubt, unless the provider is only throttling. In the third case, it is critical once 3 of the failed messages
+//! have waited over a minute. Otherwise it is a warning.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,11 @@
 //! The finding `channel_failing`. It has two triggers: requests that keep failing, and people who get nothing.
+//!
+//! The first trigger applies under either policy, and needs only one message: requests or connections have kept failing
+//! for 10 minutes, and none was accepted. Throttling does not count, and recipients that an SMTP relay defers count
+//! only from 5 messages on. If circuit breakers then stop the channel, the finding stays while a failed message waits
+//! for its retry, and for at least an hour after the last failure.
+//!
+//! The second trigger applies to an at-least-once channel. It reads the statistics, and is delayed if they are behind.
 
 use chrono::TimeDelta;
 

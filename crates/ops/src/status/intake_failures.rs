@@ -1,4 +1,18 @@
 //! Findings about messages that did not become notifications.
+//!
+//! Failures at a channel's intake are critical in either of two cases:
+//!
+//! - At least five different messages failed within the last hour, and they outnumber the accepted messages.
+//! - The last five messages all failed, within the last day.
+//!
+//! Quarantined and refused messages count together, and the latest failure determines whether the finding's code is
+//! `quarantined` or `intake_refused`. Invalid recipients, conflicting message keys, and messages that were moved with
+//! `nuncio quarantine take` do not count. If a client retries a refused message, it counts only once. The rule reads
+//! the statistics, and is delayed if they are behind. It stops being critical once a message was accepted after the
+//! last failure, and the statistics cover the minute after that failure.
+//!
+//! If all quarantined messages have an invalid recipient, a chat gets a post only once they are at least 5, and 10 % of
+//! a channel's messages of the last day.
 
 use super::findings::HealthFinding;
 use super::{StatusSnapshot, intake_refusals};

@@ -1,4 +1,11 @@
 //! Findings about backlogs that wait too long, in the ledger or in RabbitMQ.
+//!
+//! The limit is 5 minutes. While a channel sends as fast as its own rate or its first provider's `rate` allows, the
+//! limit is an hour. A marketing channel has no limit while it reaches half of its own rate, configured or learned.
+//!
+//! Messages in RabbitMQ are overdue if the last of them will exceed the limit at the current send rate, or no message
+//! has left the queue for 2 minutes. Once a channel has sent at its `rate` for a whole hour, it is not catching up, and
+//! the limit for these messages is 5 minutes again.
 
 use chrono::{DateTime, TimeDelta, Utc};
 

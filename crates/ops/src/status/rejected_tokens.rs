@@ -1,4 +1,8 @@
 //! The finding about an application whose API token is wrong.
+//!
+//! It warns once five requests over about two minutes have got 401, and have named a channel that has accepted nothing
+//! since. A request must name its channel with `?channel=NAME` to count, because nuncio does not read the body without
+//! a valid token.
 
 use chrono::{DateTime, TimeDelta, Utc};
 

@@ -1,4 +1,10 @@
 //! Findings about routes that deliver much later, or fail much more often, than usual.
+//!
+//! Here `undelivered` counts the requests that fail within an hour with the cause *route* or *unclear*, even if a spare
+//! then delivers the message. Only a route that usually reports quickly can be late: most of its earlier messages, not
+//! counting failures, must have been reported as delivered within a minute.
+//!
+//! The sample leaves out channels with a `category`, resends of undelivered messages, and diverted codes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Findings about open notifications that make no progress.
+//!
+//! `ledger_gap` leaves out the messages that a short gap only delays. A count of 10,000 or more may be too low. For
+//! `long_pause`, messages in RabbitMQ are assumed to have waited since the pause began.
 
 use chrono::TimeDelta;
 

@@ -1,4 +1,7 @@
 //! When the incident of a crash, or of a channel's messages in doubt, is posted. nuncio settles most of them by itself.
+//!
+//! If the previous post asked for no decision, the next post does not wait for the quiet period. The end is posted only
+//! if the beginning was.
 
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};

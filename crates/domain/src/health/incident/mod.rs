@@ -1,5 +1,12 @@
 //! Groups findings by their cause. The incident of a [`Fault`] has the findings that show it or that it explains, counts
 //! its messages, and ends with a recovery. Any other finding is an incident of its own. [`grouping`] has the rules.
+//!
+//! An incident opens when its first finding is recorded, and is dated from the first failure. The new incident for
+//! findings that outlast another is posted only if it is critical, or if more messages need a decision.
+//!
+//! The incident of a crash appears about 30 seconds after nuncio finds that the process's leases have expired. It is a
+//! warning, unless the finding `parked` is critical. Resends of undelivered messages do not count as messages in
+//! flight.
 
 pub mod attention;
 pub mod cause;

@@ -1,5 +1,12 @@
 //! Posts only one of several incidents with the same cause, such as a revoked token that two providers share, or a
 //! deployment that breaks every channel. The others stay separate incidents, and are posted if they outlast that one.
+//!
+//! Incidents share a post in two cases:
+//!
+//! - Their providers have the same server and credentials, and fail with the same cause. nuncio cannot compare the
+//!   credentials of `http` and `smtp` providers.
+//! - Their channels fail, or have a failing intake, for the same reason, and began to within an hour of each other.
+//!   Messages that merely wait do not count as a reason.
 
 use chrono::{DateTime, Utc};
 
