@@ -1,6 +1,4 @@
 //! Renders each channel's sample events, and warns of the rules, files and blocks that have no effect.
-//!
-//! A rule that no sample reaches is reported only once all of the channel's samples pass.
 
 use std::collections::BTreeSet;
 

@@ -4,12 +4,6 @@
 //! It may depend on `nuncio-ops` and the crates below it. Start with the routes in this file, and then read `post`.
 //!
 //! After a 503 with the reason `ledger`, nuncio starts no new write for that request.
-//!
-//! Batches and events have two extra paths, because generated clients need one path for each kind of body.
-//!
-//! A request that waits for its outcome holds no database connection or lock.
-//!
-//! `DELETE`, `nuncio cancel`, the console and rules all write the same `cancel` record to the history.
 
 mod body_budget;
 pub mod callers;

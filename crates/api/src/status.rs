@@ -1,4 +1,6 @@
 //! `GET` and `DELETE`: a notification's status, and cancellation before it is sent.
+//!
+//! `DELETE`, `nuncio cancel`, the console and rules all write the same `cancel` record to the history.
 
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
 //! `Prefer: wait=N` (RFC 7240): holds a response until its notification is final.
 //!
 //! Any process may settle it, so the ledger is polled, with one statement for all waiting requests.
+//!
+//! A request that waits for its outcome holds no database connection or lock.
 
 use std::collections::HashMap;
 use std::time::Duration;

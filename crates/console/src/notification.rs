@@ -1,6 +1,4 @@
 //! The page of one notification.
-//!
-//! Its history, like that of `nuncio explain`, shows repeated lookups with the same result as one line.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Lookups in a provider's log, which may take several requests.
+//!
+//! The scope of a lookup that the user configures is that lookup's whole request, without the credentials.
 
 use std::time::{Duration, Instant};
 

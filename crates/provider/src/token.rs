@@ -4,7 +4,6 @@
 //! The fetch and the request share one request timeout, so the lease covers both. If the fetch fails, nothing was sent.
 //!
 //! An OAuth access token is also renewed once after a 401, if the response rules say that the message was not sent.
-//! Fetching a token may take up to half of `request_timeout`.
 
 use std::cmp::Reverse;
 use std::fmt;

@@ -3,8 +3,6 @@
 //!
 //! The rows pass in rounds. A round's opening controls are looked up once. Rows that are absent then wait for the end
 //! of the round, so that one lookup of each closing control follows all of theirs.
-//!
-//! If the log lacks a whole group of controls, the resolver checks the log again at least every five minutes.
 
 use std::collections::HashMap;
 use std::sync::Arc;

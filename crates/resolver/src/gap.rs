@@ -9,8 +9,8 @@
 //! | all lack it | the policy resends it, and a scheduled row is counted now | resent like any absence, if [`gap_resend`] allows |
 //! | prove nothing | the policy resends it when it is due | parked when it is due |
 //!
-//! A notification that any log has is marked as sent. A record counts if it has the send key, a known message id, or
-//! the exact text at a time when the notification was due. A receipt counts too.
+//! A record counts if it has the send key, a known message id, or the exact text at a time when the notification was
+//! due. A receipt counts too.
 //!
 //! If the notification is cancelled or expires, it ends as `unconfirmed`. If it would expire before the logs settle,
 //! nuncio lists them once at the start, and then does not wait for them.

@@ -5,9 +5,6 @@
 //! reason. Any number of instances may run at once: each takes different rows, and every write names its attempt.
 //!
 //! It may depend on `nuncio-engine` and the crates below it. Start with [`Scheduler`].
-//!
-//! `nuncio reconcile` checks the messages that were due when it started. It gives up on a provider's log after five
-//! failed attempts to reach it, or if the provider sends a `Retry-After` of more than two minutes.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,6 +1,4 @@
 //! One lookup: a permit for every request, and a record of whether the log works.
-//!
-//! The scope of a lookup that the user configures is that lookup's whole request, without the credentials.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;

@@ -1,4 +1,7 @@
 //! Finds expired leases on schedule, and keeps a [`CheckQueue`] running wherever rows are due.
+//!
+//! `nuncio reconcile` checks the messages that were due when it started. It gives up on a provider's log after five
+//! failed attempts to reach it, or if the provider sends a `Retry-After` of more than two minutes.
 
 use std::collections::HashSet;
 use std::sync::Arc;

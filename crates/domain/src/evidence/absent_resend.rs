@@ -5,13 +5,8 @@
 //! If the provider has idempotency keys, or a log that can be searched by nuncio's own id, `resend_absent` lets that
 //! better evidence go first, and acts only once the message is parked.
 //!
-//! `resend_absent` does not resend in these cases:
-//!
-//! - An at-least-once message has reached `max_possible_duplicates`. On a channel with `resend.again_at`, this limit
-//!   applies only if the configuration file sets it.
-//! - The message has expired, or a newer message of its stream has replaced it.
-//! - A request in doubt went to another provider, account, stream or domain, or the channel no longer has the provider.
-//! - The cause of doubt is `unintelligible` or `key_mismatch`, because the response would be the same.
+//! [`AbsenceObstacle`] lists what prevents the resend. On a channel with `resend.again_at`, `max_possible_duplicates`
+//! does so only if the configuration file sets it.
 
 use std::time::Duration;
 

@@ -8,9 +8,6 @@
 //! cause, nuncio suppresses the recipient as it would have for the earlier report. The dropped email's delivery state
 //! stays `undelivered`.
 //!
-//! For `stop_scope`, a channel also uses a number if it has a stored notification to this person with that number as
-//! its `from`.
-//!
 //! A person can text START to any of our numbers at the provider that reported their STOP, unless `stop_scope =
 //! "category"` limits a STOP to that number to its categories. A START to such a number lifts only those categories.
 

@@ -61,10 +61,7 @@
 //! Without `per_recipient`, `resend.latest_only` searches for the newer message only among the 10,000 notifications
 //! that followed the older message and the 10,000 most recent.
 //!
-//! # Blocked ranges and the budget
-//!
-//! A whole phone number is refused as the prefix of a blocked range. In some countries, such as Germany, one valid
-//! number can also be the prefix of numbers that are four digits longer. nuncio accepts such a prefix.
+//! # Replays and the budget
 //!
 //! A replay, which repeats a request under the same idempotency key, is free if the original request was charged. If
 //! the original was not charged, the replay waits while the budget is exhausted, and the provider may forget the

@@ -3,8 +3,8 @@
 //! Messages are at risk if they expire before their turn, or before a pause or throttling ends. If 200 codes have ten
 //! minutes left and five are sent a minute, 150 are at risk. Messages in RabbitMQ are assumed to have the same lifetime
 //! as the channel's latest notifications, or failing that the channel's `expires_after`. If the channel is sending and
-//! that guess is all there is, the finding is a warning, so a newsletter does not page anyone just because the messages
-//! before it were login codes.
+//! only the lifetime of those notifications predicts a loss, the finding is a warning, so a newsletter does not page
+//! anyone just because the messages before it were login codes.
 
 use chrono::{DateTime, TimeDelta, Utc};
 

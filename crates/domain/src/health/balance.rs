@@ -9,7 +9,7 @@
 //!   an hour, so it gets the warning when 5 people reach their limit within an hour.
 //!
 //! For `unsent`, a provider's refusals count as invalid recipients, except those with the cause *route*, such as an
-//! unverified sender. Among 1,200 messages a day, 24 mistyped numbers are normal, but 12 expired messages are not.
+//! unverified sender.
 
 use std::cmp::Reverse;
 

@@ -1,7 +1,8 @@
 //! Rules about the share of messages that go wrong: [`RULES`].
 //!
-//! The newest messages look healthy once 20 of them have succeeded, and the share that failed or still lacks a result
-//! is at most half the threshold. With a threshold of 50 %, 20 deliveries among the last 26 messages are enough.
+//! The newest messages look healthy once the rule's `min_count` of them have succeeded, and the share that failed or
+//! still lacks a result is at most half the threshold. With a minimum of 20 and a threshold of 50 %, 20 deliveries
+//! among the last 26 messages are enough.
 //!
 //! `undelivered` and `deferred` leave out resends of undelivered messages and diverted codes. The other findings and
 //! `nuncio stats` do count these messages. `refusals` counts people: if one person asks for 30 codes to an invalid

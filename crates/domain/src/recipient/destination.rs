@@ -1,4 +1,7 @@
 //! Groups of recipients: the domain of an email address, and the number range of a phone number.
+//!
+//! A whole phone number is refused as the prefix of a blocked range. In some countries, such as Germany, one valid
+//! number can also be the prefix of numbers that are four digits longer. nuncio accepts such a prefix.
 
 use std::sync::LazyLock;
 

@@ -11,8 +11,8 @@
 //! | claimed and counted | unknown, then accepted | the end of the wait for its receipt |
 //! | closed | any but pending | none |
 //!
-//! Only the holder of a claim can make it pending again, so a crash never causes a further request.
-//! The resend is retried only if its request certainly sent nothing.
+//! Only the holder of a claim can make it pending again, so a crash never causes a further request. The resend is
+//! retried only if its request certainly sent nothing.
 //!
 //! The timer of `resend.undelivered_after` may fire up to 5 s late. An account works again once the provider has
 //! delivered a probe, or any message that was sent after the last receipt that blamed the account.

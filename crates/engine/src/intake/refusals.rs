@@ -1,5 +1,7 @@
 //! Logs and counts what the HTTP API and SMTP submission refuse. Some clients ignore the response, so the refusal would
 //! otherwise leave no trace on either side.
+//!
+//! Every five seconds, the log gets one line `refused at intake` for each reason, caller and channel.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};

@@ -4,9 +4,6 @@
 //!
 //! One process reads an outbox, and keeps the order of each channel. The others stand by, and take over when it fails,
 //! hangs or stops.
-//!
-//! While there is a backlog, the reader also takes up to 500 rows of the channels with high priority, at most once a
-//! second. It stores each batch in the ledger before it reads the next.
 
 mod backlog;
 mod inspect;

@@ -1,4 +1,7 @@
 //! Lets channels with high priority overtake an outbox's backlog.
+//!
+//! While there is a backlog, the reader also takes up to 500 rows of the channels with high priority, at most once a
+//! second. It stores each batch in the ledger before it reads the next.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,4 @@
 //! Splits an export into titles, header and pages of message rows.
-//!
-//! nuncio ignores a stray NUL byte in a cell. It considers a line damaged if the line begins with a NUL, has eight NULs
-//! in a row, has an unclosed quote, or has values beyond the last column.
 
 use std::io;
 

@@ -5,8 +5,7 @@
 //! In a file with several senders, a line without a text matches only if its sender is ours: in the configuration, or
 //! on a line whose id nuncio knows.
 //!
-//! In an export with a line for each event, an open or a click never matches by its time, and is no discrepancy. In an
-//! export with one line for each email, `opened` means delivered.
+//! In an export with a line for each event, an open or a click never matches by its time, and is no discrepancy.
 //!
 //! If an export has both `Date Created` and `Date Sent`, nuncio uses the time of creation. If it has only the time of
 //! sending, a Twilio line may be dated up to 10 hours after its request. Such a late line matches only if it has the

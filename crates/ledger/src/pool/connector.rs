@@ -2,6 +2,9 @@
 //!
 //! A new login from a URL's file is tested in the background, and connections use the previous one until it has passed.
 //! No caller should wait for that test: PgBouncer admits a user that Postgres refuses, and then leaves it waiting.
+//!
+//! The test is repeated every 5 s, and two failures raise the warning `login_failing`. A new RabbitMQ login is instead
+//! tried for each new connection.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;

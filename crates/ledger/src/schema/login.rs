@@ -2,10 +2,6 @@
 //!
 //! Another schema and missing privileges reject a new login. Ownership and settings only warn, because the previous
 //! user may be about to expire.
-//!
-//! nuncio tests a new Postgres login in the background, and uses the previous login until the test has passed. It
-//! repeats the test every 5 s, and after two failures raises the warning `login_failing`. A new RabbitMQ login is
-//! instead tried for each new connection.
 
 use sqlx::{Connection as _, PgConnection};
 

@@ -1,7 +1,4 @@
 //! Lifts the entries that false bounces have caused: see `migrations/0068_lifted_bounces.sql`.
-//!
-//! `--lift-bounces` takes the recipients of false bounces off the list. If the provider redelivers the bounce's
-//! receipt, the recipient is not added again.
 
 use uuid::Uuid;
 

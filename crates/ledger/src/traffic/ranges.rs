@@ -1,4 +1,7 @@
 //! Ranges of consecutive phone numbers among recent recipients: the pattern of SMS pumping.
+//!
+//! For example, a channel texts +491711234000 to +491711234599 within 24 hours. The search can miss an attack on a
+//! channel that has under 2 % of the traffic.
 
 use chrono::{DateTime, Utc};
 

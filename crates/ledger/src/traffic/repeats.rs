@@ -2,8 +2,8 @@
 //!
 //! One process searches for them and records the result, which every process reads.
 //!
-//! A loop is reported within two minutes. The search compares the same fields as the check for duplicates, so metadata
-//! and email headers may differ.
+//! A loop is normally reported within two minutes of reaching `MIN_COPIES`. The search compares the same fields as the
+//! check for duplicates, so metadata and email headers may differ.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! A notification's details and timeline.
+//!
+//! `nuncio explain` and the console show repeated lookups with the same result as one line. `--json` has every line.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;

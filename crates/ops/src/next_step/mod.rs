@@ -2,8 +2,7 @@
 //!
 //! While nuncio can still end a doubt by itself, the step gives the time of the next resend, or the time at which
 //! `resend_absent` will decide from the provider's log. If `resend_absent` has not decided 15 minutes after that time,
-//! the decision becomes the operator's step, which says what prevented it. The step follows from the 500 messages that
-//! have been in doubt longest.
+//! the decision becomes the operator's step, which says what prevented it.
 
 mod doubt;
 pub mod example;

@@ -1,8 +1,4 @@
 //! Findings about receipts, logs and credentials that no longer work.
-//!
-//! `lost_callbacks` concerns a provider that is not configured, but was used within the last 35 days. nuncio cannot
-//! authenticate such a request, so it only counts the request. The warning of `nuncio check` about a retired name ends
-//! 7 days after a process last had the channel, or 35 days after the provider's last message.
 
 use chrono::{DateTime, Utc};
 

@@ -3,8 +3,6 @@
 //! The warning appears when a channel's refusals of the last day reach both a share of its messages and a minimum: 10 %
 //! and 5 for invalid recipients, and 1 % and 3 for any other reason. One entry that a rule dropped from a list is
 //! enough. A refusal counts only if it is permanent, and the caller was allowed to use the channel.
-//!
-//! Every five seconds, the log gets one line `refused at intake` for each reason, caller and channel.
 
 use super::findings::HealthFinding;
 use nuncio_domain::health::FindingCode;

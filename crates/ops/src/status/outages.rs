@@ -1,7 +1,4 @@
 //! Unavailable providers (open circuit breakers) and pauses, with their descriptions and JSON.
-//!
-//! All workers obey a pause within two seconds, although a slow database can delay that by the time of one query. The
-//! messages that a worker had already fetched, at most twice its `concurrency`, wait in the ledger.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;

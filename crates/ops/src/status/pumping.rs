@@ -1,7 +1,4 @@
 //! The finding for SMS pumping.
-//!
-//! It reports a range of 10,000 numbers once a channel has texted 500 nearly consecutive numbers in it within 24 hours,
-//! such as +491711234000 to +491711234599. It can miss an attack on a channel that has under 2 % of the traffic.
 
 use chrono::{DateTime, TimeDelta, Utc};
 

@@ -15,9 +15,6 @@
 //! With `shared_senders`, a text from 12:00 is not resent if the other application sent the same wording between 11:59
 //! and 12:10, or has texted the same person since 11:50.
 //!
-//! `--proof-listing` and `resend_absent` also mark absent requests, as does the resolver when it lists the log for a
-//! backlog.
-//!
 //! nuncio marks a request only after the resolver has finished with it, and only if the listing is complete and shows a
 //! later message. `trust_absence = "always"` waives the later message. Nothing is marked with `trust_absence =
 //! "never"`, in a dry run, from an exported file, or in a period that the ledger lost in a restore. Each later

@@ -1,8 +1,7 @@
 //! The last test before a notification that a listing lacks is resent, by `resend_absent` or by an operator.
 //!
 //! For `--proof-listing` at a provider that is searched by recipient, such as Twilio, nuncio looks up each message that
-//! it would resend. It skips the message if that lookup fails, or finds an unknown record. At a second for each lookup,
-//! 500 take about 45 s.
+//! it would resend. It skips the message if that lookup fails, or finds an unknown record.
 
 use std::collections::HashSet;
 

@@ -1,7 +1,7 @@
 //! Decides which records of a lookup belong to its row, by [assigning](assign) them like a listed page.
 //!
 //! In a log that can be searched only by recipient, one matching record makes the message `sent`, marked as inferred.
-//! If that log has more matching records than nuncio made requests, nuncio parks the message.
+//! If that log has more records that name no other message than nuncio made requests, nuncio parks the message.
 
 use std::collections::HashMap;
 

@@ -1,6 +1,4 @@
 //! What an incident did to a message.
-//!
-//! A request that a complete listing lacks does not make a `Duplicate`, though `possible_duplicates` keeps it.
 
 use std::fmt;
 

@@ -1,4 +1,7 @@
 //! Operators' pauses, as last read by this process.
+//!
+//! All workers obey a pause within two seconds, although a slow database can delay that by the time of one query. The
+//! messages that a worker had already fetched, at most twice its `concurrency`, wait in the ledger.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};

@@ -1,8 +1,7 @@
 //! Bird SMS. The message list is searchable by tag. Requests have an idempotency key, but are never replayed: Bird keeps
 //! a key only once its request has ended with 2xx or 4xx, and after a lost response nobody knows whether it has.
 //!
-//! Bird releases an idempotency key after a 5xx, and after about 30 s of an unfinished request, so a replay after a
-//! timeout could be a second text.
+//! Bird releases the key of an unfinished request after about 30 s, so a replay after a timeout could be a second text.
 //!
 //! Each request still has an `Idempotency-Key`. A resend of a message in doubt keeps that key, so Bird drops the resend
 //! if it has stored an acceptance of the first request.

@@ -1,7 +1,6 @@
 //! Infobip's delivery reports and inbound texts.
 //!
-//! A "rejected" report never settles a message in doubt. If its reason is a lack of credit, nuncio treats the provider
-//! as unavailable.
+//! If the reason of a "rejected" report is a lack of credit, nuncio treats the provider as unavailable.
 
 use super::{DELIVERED, EXPIRED, InfobipMessage, PENDING, REJECTED, UNDELIVERABLE};
 use crate::adapters::paging::Timestamp;

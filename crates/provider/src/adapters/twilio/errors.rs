@@ -1,8 +1,8 @@
 //! Twilio's error codes. A Messaging Service reports in the receipt what a number reports in the response.
 //!
 //! An account without funds gets 401 with "is not active", and an account at its daily cap gets 429 with error 63038.
-//! nuncio reports both as faults of the account, and treats the provider as unavailable. A receipt with error 30002,
-//! 30454, 63038 or 90010 has the same effect.
+//! nuncio reports both as faults of the account, and treats the provider as unavailable. A receipt with any code that
+//! maps to `Meaning::ACCOUNT` has the same effect.
 //!
 //! Source: <https://www.twilio.com/docs/api/errors>.
 

@@ -1,8 +1,6 @@
 //! Twilio SMS. No idempotency key. The log is searchable by recipient and time only; our reference comes back only in
 //! the webhook URL.
 //!
-//! Twilio also logs requests that it refused, with the status `failed`. nuncio does not count such a record as a send.
-//!
 //! Sources: its OpenAPI description of April 2026 (Messages), <https://www.twilio.com/docs/api/errors>
 //! (20429: "never processed"; 20500: texts may have been sent), `/docs/usage/security` and
 //! `/docs/usage/webhooks/webhook-shared-keys` (signatures), `/docs/usage/webhooks/webhooks-connection-overrides`,
