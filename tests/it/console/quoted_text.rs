@@ -31,7 +31,7 @@ async fn backticks_in_keys_reasons_and_responses_are_not_formatted() {
         "/list?phase=any",
         "/list?phase=failed",
         "/list?%60quoted%60=1",
-        "/find?q=%60quoted%60",
+        "/find?q=%60quoted%60-unknown",
         &format!("/notifications/{id}"),
     ] {
         let html = console.get(path, &[("cookie", &cookie)]).await.text;

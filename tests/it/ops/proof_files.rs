@@ -243,14 +243,15 @@ async fn a_killed_bulk_decision_resumes_without_repeating_changes() {
         .database
         .wait_for_blocked_session("update entry")
         .await;
-    process.kill().await;
-    // The killed process's statement is still running, and commits without its progress being recorded.
+    // Its statement commits without its progress being recorded. After a kill, Postgres could notice the closed socket first.
+    process.suspend();
     sqlx::query("commit").execute(&mut session).await.unwrap();
     wait_until("the row is changed", async || {
         let row = outage.world.row("sms", &key(10)).await;
         (row.phase == Phase::Sent).then_some(())
     })
     .await;
+    process.kill().await;
 
     let unfinished = outage.world.nuncio(&outage.config, &["decisions"]).await;
     insta::assert_snapshot!(output_on(&unfinished, 0, "--continue").rsplit_once(" pending").expect("a count").1, @". Resume with: nuncio decisions --continue 1");
