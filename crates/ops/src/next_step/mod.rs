@@ -288,7 +288,7 @@ pub(crate) fn start_process() -> NextStep {
 
 /// The step of an open incident that no finding shows any more.
 fn await_recovery() -> NextStep {
-    let text = "Nothing: no finding shows this problem now. The incident stays open until its recovery is confirmed.";
+    let text = "No repair is needed: no finding shows this problem now. The incident stays open until its recovery is confirmed.";
     NextStep::new(StepKind::Wait, text, AFTER_OUTAGE)
 }
 

@@ -174,13 +174,14 @@ fn held_by_gap(channel: &str, count: usize) -> HealthFinding {
             number(count)
         ),
         format!(
-            "The database was restored, moved or failed over, so they may have been sent. Workers mark as sent what a \
-             provider's log has. At-least-once sends the rest as possible duplicates, and at-most-once usually parks it. \
+            "The database was restored, moved or failed over, so they may have been sent. Once the providers' logs have \
+             settled, workers mark as sent what a log has. At-least-once sends the rest as possible duplicates, and \
+             at-most-once usually parks it. \
              First repeat the cancellations and opt-outs that were made during the gap. Then, if no producer uses \
              `reschedule` in the gap or the hour after it, release the scheduled messages with \
-             `nuncio restored --nothing-rescheduled`. To resend what every log lacks, use \
-             `nuncio resolve --channel {channel} --proof-listing --rest resend`, with `--proof-complete` if a provider has \
-             sent nothing since the gap. If no write was lost at all, use `nuncio restored --nothing-lost`."
+             `nuncio restored --nothing-rescheduled`. To resend what is still held after that comparison, use \
+             `nuncio resolve --channel {channel} --proof-listing --rest resend --reason TEXT`, with `--proof-complete` if a \
+             provider has sent nothing since the gap. If no write was lost at all, use `nuncio restored --nothing-lost`."
         ),
         "nuncio restored --dry-run".to_owned(),
     ];

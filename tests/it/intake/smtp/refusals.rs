@@ -81,7 +81,7 @@ async fn refused_emails_have_a_finding_and_failed_logins_only_a_log_line() {
 }
 
 #[tokio::test]
-async fn only_permanent_http_refusals_on_a_channel_of_the_caller_are_counted() {
+async fn only_permanent_http_refusals_and_rejected_tokens_are_counted_for_a_channel() {
     let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
     let mut config = config(&world, &relay, LOCAL);
     config.end = format!("[intake]\nlisten = \"127.0.0.1:0\"\n{}", config.end);
@@ -115,7 +115,11 @@ async fn only_permanent_http_refusals_on_a_channel_of_the_caller_are_counted() {
     let log = worker.stop().await.stderr;
     assert_eq!(
         counts(&world).await,
-        ["mail not_json 2", "sms bad_recipient 3"]
+        [
+            "mail not_json 2",
+            "sms bad_recipient 3",
+            "sms unauthorized 1"
+        ]
     );
     assert_eq!(
         (logged(&log, "code=401"), logged(&log, "")),
