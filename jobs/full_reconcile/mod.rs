@@ -140,12 +140,11 @@ async fn compare(
     let ledger = &resolver.ledger;
     let failed = |error| (COULD_NOT_RUN, format!("{error}"));
     ledger.migrate().await.map_err(failed)?;
-    require_recorded(ledger)
-        .await
-        .map_err(|error| match error {
-            OpsError::Usage(message) => (USAGE, message),
-            error => (COULD_NOT_RUN, error.to_string()),
-        })?;
+    if let Err(error) = require_recorded(ledger).await {
+        let is_usage = matches!(error, OpsError::Usage(_));
+        let code = if is_usage { USAGE } else { COULD_NOT_RUN };
+        return Err((code, error.to_string()));
+    }
     let now = ledger.now().await.map_err(failed)?;
     let since = args.since.unwrap_or(Moment::Ago(DEFAULT_PERIOD));
     let period = since.at(now)..args.until.map_or(now, |until| until.at(now).min(now));

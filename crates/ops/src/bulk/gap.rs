@@ -103,7 +103,8 @@ impl ProviderLogs {
                      complete by now, confirm that with --proof-complete."
                 )));
             }
-            trust => is_complete || trust == AbsenceTrust::Always,
+            AbsenceTrust::Never | AbsenceTrust::Checked => is_complete,
+            AbsenceTrust::Always => true,
         };
         let evidence = self
             .reconciler
