@@ -31,8 +31,8 @@ const UNVERIFIED_ZONE: &str = "its times have no zone, and no confirmed notifica
     machine's: give --proof-zone, such as UTC or Europe/Berlin";
 
 const IN_GAP: &str = "They may have been sent during a gap in the ledger, through any provider and under any send key. \
-    Use --proof-listing, which reads every provider's log. Or apply each provider's export with `nuncio reconcile --full`, \
-    then use --resend without a file.";
+    Use `nuncio resolve --proof-listing`, which reads every provider's log. Or apply each provider's export with \
+    `nuncio reconcile --full`, then use --resend without a file.";
 
 const HIDDEN: &str = "A header of theirs keeps them out of the provider's listing. Use its export.";
 
