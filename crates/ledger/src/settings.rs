@@ -1,4 +1,4 @@
-//! What a [`Ledger`](super::Ledger) is opened with.
+//! What a [`Ledger`] is opened with.
 
 use std::fmt;
 use std::sync::Arc;
