@@ -202,7 +202,7 @@ async fn the_step_in_status_finishes_a_paced_campaign_without_other_traffic() {
     round.assert_one_copy_each().await;
 }
 
-/// Publishes a new message every second, for ever.
+/// Publishes a new message every second, for ever. The sleep only paces the traffic: no assertion waits for it.
 async fn other_traffic(round: &RestoreRound) {
     let publisher = round.world.publisher(&round.config).await;
     for index in 0.. {

@@ -242,6 +242,11 @@ async fn an_operator_resends_only_what_the_log_of_each_unchanged_provider_lacks(
         let expected = "Skipping 2: Since the gap in the ledger, the channel has lost a provider or changed an account";
         assert!(preview.contains(expected), "{preview}");
     }
+    // Another configuration has the provider, but cannot know the channel's spare.
+    shop.config.whole = Some(complete.toml().replace("channels.sms", "channels.other"));
+    let preview = shop.resend_absent("--proof-complete --dry-run").await;
+    let expected = "Skipping 2: Their channel is not in this configuration";
+    assert!(preview.contains(expected), "{preview}");
     shop.config = complete;
 
     let output = shop
