@@ -1,4 +1,4 @@
-//! `.ci/release` resumes after an interruption. It runs in a scratch repository, where each step only logs its name.
+//! `.ci/release` resumes after an interruption or a fix. It runs in a scratch repository, where each step only logs its name.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,9 +7,14 @@ use std::process::Command;
 
 use crate::harness::environment;
 
-/// Fails if the file `target/broken` names it, and then saves a round if it is a search for bugs.
+/// Fails if the file `target/broken` names it. A search for bugs first passes one round, and then saves a failed one.
 const STEP: &str = r#"#!/bin/sh
 echo "ran $0"
+if [ "$0" = scripts/chaos ]; then
+    round=$NUNCIO_CHAOS_PASSED/round-${NUNCIO_CHAOS_SEED:-$3}
+    [ ! -e "$round" ] || echo "ran (kept a round)"
+    touch "$round"
+fi
 grep -qsx "$0" target/broken || exit 0
 [ "$0" != scripts/chaos ] || mkdir -p "$NUNCIO_CHAOS_SAVE_TO/kill-seed-1"
 exit 1
@@ -29,6 +34,7 @@ impl Repository {
         for script in STEPS.split(' ').chain(["scripts/services"]) {
             own.write(script, STEP);
         }
+        own.write("Cargo.toml", "version = \"1.0.0\"\n");
         own.git(&["init", "--quiet"]);
         own.commit("src/lib.rs", "");
         own
@@ -57,18 +63,32 @@ impl Repository {
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Returns whether the script succeeded, and the steps that it ran.
-    fn release(&self, steps: &[&str]) -> (bool, String) {
+    /// Returns whether the script succeeded, and what it printed.
+    fn output(&self, steps: &[&str]) -> (bool, String) {
         let output = Command::new("bash")
             .arg(".ci/release")
             .args(steps)
             .current_dir(&self.0)
             .env_remove("NUNCIO_RELEASE_RESULTS")
+            .env_remove("NUNCIO_CHAOS_SEED")
             .output()
             .unwrap();
         let printed = String::from_utf8(output.stdout).unwrap();
+        (output.status.success(), printed)
+    }
+
+    /// Returns whether the script succeeded, and the steps that it ran.
+    fn release(&self, steps: &[&str]) -> (bool, String) {
+        let (succeeded, printed) = self.output(steps);
         let ran = Vec::from_iter(printed.lines().filter_map(|line| line.strip_prefix("ran ")));
-        (output.status.success(), ran.join(" "))
+        (succeeded, ran.join(" "))
+    }
+
+    /// Finishes the release, and returns the steps that its summary attributes to earlier code.
+    fn steps_from_earlier_code(&self) -> String {
+        let (_, printed) = self.output(&[]);
+        let earlier = printed.lines().filter(|it| it.ends_with(", earlier code"));
+        Vec::from_iter(earlier.filter_map(|it| it.split_whitespace().next())).join(" ")
     }
 }
 
@@ -79,7 +99,7 @@ impl Drop for Repository {
 }
 
 #[test]
-fn a_step_that_passed_runs_again_only_if_it_is_named_or_the_code_has_changed() {
+fn a_step_that_passed_runs_again_only_if_it_is_named_or_the_version_has_changed() {
     let repository = Repository::new();
     repository.write("target/broken", "scripts/cluster");
     assert_eq!(repository.release(&[]), (false, STEPS.into()));
@@ -92,7 +112,16 @@ fn a_step_that_passed_runs_again_only_if_it_is_named_or_the_code_has_changed() {
         repository.release(&["recipes"]),
         (true, ".ci/recipes".into())
     );
+    assert_eq!(repository.steps_from_earlier_code(), "");
 
+    repository.commit("Cargo.toml", "version = \"1.1.0\"\n");
+    assert_eq!(repository.release(&[]), (true, STEPS.into()));
+}
+
+#[test]
+fn a_fix_repeats_the_tests_and_the_named_steps_and_marks_the_other_results() {
+    let repository = Repository::new();
+    assert_eq!(repository.release(&[]), (true, STEPS.into()));
     repository.write("src/lib.rs", "// A fix.");
     assert_eq!(
         repository.release(&[]),
@@ -100,11 +129,27 @@ fn a_step_that_passed_runs_again_only_if_it_is_named_or_the_code_has_changed() {
         "the fix is not committed"
     );
     repository.commit("src/lib.rs", "// A fix.");
-    assert_eq!(repository.release(&[]), (true, STEPS.into()));
+    assert_eq!(
+        repository.release(&["pairs", "cluster"]),
+        (true, "scripts/chaos scripts/cluster".into())
+    );
+    assert_eq!(repository.release(&[]), (true, ".ci/run".into()));
+    assert_eq!(
+        repository.steps_from_earlier_code(),
+        "chaos installed typescript recipes"
+    );
+
+    repository.write("target/broken", ".ci/recipes");
+    assert!(!repository.release(&["recipes"]).0);
+    assert_eq!(
+        repository.release(&[]),
+        (false, ".ci/recipes".into()),
+        "a failure replaces the earlier result"
+    );
 }
 
 #[test]
-fn a_failed_round_blocks_the_release_until_the_code_changes() {
+fn a_failed_round_blocks_the_release_until_a_fix_which_keeps_the_rounds_that_passed() {
     let repository = Repository::new();
     let release = || repository.release(&["chaos"]);
     repository.write("target/broken", "scripts/chaos");
@@ -113,6 +158,11 @@ fn a_failed_round_blocks_the_release_until_the_code_changes() {
     repository.commit("README.md", "A correction.");
     repository.write("release.log", "An untracked file.");
     assert_eq!(release(), (false, String::new()));
+
     repository.commit("src/lib.rs", "// A fix.");
+    let resumed = STEPS.replacen("scripts/chaos", "scripts/chaos (kept a round)", 1);
+    assert_eq!(repository.release(&[]), (true, resumed));
+    assert_eq!(repository.steps_from_earlier_code(), "chaos");
     assert_eq!(release(), (true, "scripts/chaos".into()));
+    assert_eq!(repository.steps_from_earlier_code(), "");
 }
