@@ -1,32 +1,43 @@
 //! The runbook, so that a next step can link to its task wherever nuncio is installed.
 
 use axum::extract::Path;
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse as _, Response};
 use minijinja::{Value, context};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 use serde_json::json;
 
-use super::render::page::{ConsoleError, ConsolePage};
+use super::render::page::{ConsoleError, ConsolePage, accepts, wants_json};
 
 const RUNBOOK: &str = include_str!("../../../runbook.md");
 
 /// Begins the line that gives the following heading a second anchor.
 const ALIAS: &str = "<a id=\"";
 
-pub(super) async fn whole() -> ConsolePage {
-    page(&without_aliases(RUNBOOK.lines()))
+pub(super) async fn whole(headers: HeaderMap) -> Response {
+    respond(&headers, without_aliases(RUNBOOK.lines()))
 }
 
-pub(super) async fn task(Path(anchor): Path<String>) -> Result<ConsolePage, ConsoleError> {
+pub(super) async fn task(
+    Path(anchor): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, ConsoleError> {
     let task = section(&anchor);
     let task = task.ok_or_else(|| ConsoleError::not_found("The runbook has no such task."))?;
-    // Its heading becomes the page's.
-    Ok(page(&task.replacen("## ", "# ", 1)))
+    Ok(respond(&headers, task))
 }
 
-fn page(markdown: &str) -> ConsolePage {
-    let html = Value::from_safe_string(to_html(markdown));
+/// A client that asks for neither HTML nor JSON gets the Markdown.
+fn respond(headers: &HeaderMap, markdown: String) -> Response {
+    if !(accepts(headers, "text/html") || wants_json(headers)) {
+        return markdown.into_response();
+    }
+    // A task's heading becomes the page's.
+    let source = markdown.strip_prefix('#').filter(|it| it.starts_with('#'));
+    let html = Value::from_safe_string(to_html(source.unwrap_or(&markdown)));
     ConsolePage::new("runbook", "Runbook", json!({ "markdown": markdown }))
         .with_context(context! { html })
+        .into_response()
 }
 
 /// Raw HTML is shown as text. The console does not serve the rest of the manual, so a link to it becomes the page's path.

@@ -155,8 +155,13 @@ impl IntoResponse for ConsolePage {
 
 /// Whether the client accepts JSON.
 pub fn wants_json(headers: &HeaderMap) -> bool {
+    accepts(headers, "application/json")
+}
+
+/// Whether the client names this media type in `Accept`.
+pub fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
     let accepted = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
-    accepted.is_some_and(|accept| accept.contains("application/json"))
+    accepted.is_some_and(|accept| accept.contains(media_type))
 }
 
 /// Redirects after a POST, so that reloading does not repeat the action.

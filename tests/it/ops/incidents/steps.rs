@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::shop::Shop;
-use crate::harness::HttpClient;
+use crate::harness::{HttpClient, reqwest_client};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_blocked_domain_asks_for_the_repair_and_then_for_the_resend_until_that_is_done() {
@@ -39,7 +39,11 @@ async fn a_blocked_domain_asks_for_the_repair_and_then_for_the_resend_until_that
             assert!(page.contains(expected), "{expected}: {page}");
         }
     }
-    let task = http.get(&format!("{console}{link}")).await.text;
+    let markdown = http.get(&format!("{console}{link}")).await.text;
+    assert!(markdown.starts_with("## Task: messages"), "{markdown}");
+    let request = reqwest_client().get(format!("{console}{link}"));
+    let response = request.header("accept", "text/html").send().await.unwrap();
+    let task = response.text().await.unwrap();
     for expected in [
         "<h1>Task: messages are not being delivered</h1>",
         "<a href=\"/runbook/task-",
