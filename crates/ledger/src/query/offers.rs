@@ -81,6 +81,15 @@ pub struct OfferedMessage {
     pub failed_at: DateTime<Utc>,
 }
 
+/// Which failed messages have the same recipient and text as a message under another key.
+#[derive(Default)]
+pub struct RepeatSearch {
+    /// The other message has since been sent or may still be, or is a later one among the searched, which is resent in their place.
+    pub repeated: HashSet<Uuid>,
+    /// A later message to their recipient has lost its text, or too many later messages exist to search them all.
+    pub unchecked: HashSet<Uuid>,
+}
+
 impl Ledger {
     /// The messages that one channel offers, or all channels, the latest to fail first. Each is offered for a day after it
     /// first failed, unless an operator has acknowledged it or an incident has it.
@@ -106,7 +115,7 @@ impl Ledger {
         }
         offered.retain(|it| kept_until.get(&it.id) < Some(&it.failed_at));
         let ids = Vec::from_iter(offered.iter().map(|it| it.id));
-        let repeated = self.repeated_failures(&ids).await?;
+        let repeated = self.find_repeats(&ids).await?.repeated;
         offered.retain(|it| !repeated.contains(&it.id));
         Ok(offered)
     }
@@ -171,11 +180,10 @@ impl Ledger {
         Ok(offered.collect())
     }
 
-    /// Those of these notifications that have failed, and whose recipient has the same text under another key. That message
-    /// has since been sent or may still be, or is a later one among `ids`, which is resent in their place.
-    pub async fn repeated_failures(&self, ids: &[Uuid]) -> Result<HashSet<Uuid>, LedgerError> {
+    /// Searches for repeats of those of these notifications that have failed.
+    pub async fn find_repeats(&self, ids: &[Uuid]) -> Result<RepeatSearch, LedgerError> {
         if ids.is_empty() {
-            return Ok(HashSet::new());
+            return Ok(RepeatSearch::default());
         }
         let query = named_query!(
             "find repeats of failed messages",
@@ -203,20 +211,32 @@ impl Ledger {
             ),
             -- Content is read only for recipients with several messages.
             compared as (
-                select id, is_failed, recipient, at,
-                    (select sha256(content_without_metadata(content)) from entry where id = m.id) as text
+                select id, is_failed, recipient, at, own.*
                 from (select *, count(*) over (partition by recipient) as messages
-                    from (select *, true as is_failed from failed union all select *, false from others) both_kinds) m
+                    from (select *, true as is_failed from failed union all select *, false from others) both_kinds) m,
+                    lateral (select sha256(content_without_metadata(content)) as text, is_erased(content)
+                        from entry where id = m.id offset 0) own
                 where messages > 1
             )
-            select id as "id!" from (
-                select id, is_failed,
+            select id as "id!", rank > 1 as "is_repeated!" from (
+                select id, is_failed, at, max(at) filter (where is_erased) over (partition by recipient) as last_erased,
                     row_number() over (partition by recipient, text order by at desc, is_failed, id) as rank
                 from compared) ranked
-            where is_failed and rank > 1"#
+            where is_failed and (rank > 1 or last_erased > at)
+            -- The search has not reached back to these.
+            union all select id, false from failed where at < (
+                select accepted_at from entry where accepted_at > (select min(at) from failed)
+                order by accepted_at desc offset (select max_searched from arg) limit 1)"#
         );
-        let rows = self.fetch_all(query).await?;
-        Ok(rows.into_iter().map(|row| row.id).collect())
+        let mut search = RepeatSearch::default();
+        for row in self.fetch_all(query).await? {
+            if row.is_repeated {
+                search.repeated.insert(row.id);
+            } else {
+                search.unchecked.insert(row.id);
+            }
+        }
+        Ok(search)
     }
 
     /// Ends a channel's offer of what has failed so far, together with the audit entry.

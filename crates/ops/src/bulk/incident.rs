@@ -43,7 +43,7 @@ impl BulkPlan {
         self.warning = route_warning(ledger, &incident).await?;
         let failed = messages.iter().filter(|it| it.has(Effect::Failed));
         let failed = Vec::from_iter(failed.map(|it| it.id));
-        let repeated = ledger.repeated_failures(&failed).await?;
+        let repeated = ledger.find_repeats(&failed).await?.repeated;
         for effect in Effect::ALL
             .into_iter()
             .filter(|effect| only.is_none_or(|only| only == *effect))

@@ -22,6 +22,7 @@ use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::filter::{Filter, Subset};
 use nuncio_ledger::query::row::Row;
+use nuncio_output::format::number;
 use nuncio_provider::guarantees::describe_evidence;
 
 /// The size limit of one decision.
@@ -117,6 +118,9 @@ pub async fn plan(
     }
     plan.skip_blocked(ledger, names, request).await?;
     if plan.count(Action::Resend) > 0 {
+        if incident.is_some() || request.filter.subset == Some(Subset::Offered) {
+            plan.warn_of_unchecked_repeats(ledger).await?;
+        }
         let pauses = ledger.availability_snapshot().await?.pauses;
         plan.has_paused_resends = plan.changes.iter().any(|change| {
             change.action == Action::Resend
@@ -196,6 +200,21 @@ impl BulkPlan {
             *self.refused.entry(why).or_default() += 1;
         }
         self.is_list_unread = check.is_list_unread;
+        Ok(())
+    }
+
+    /// An offer omits the failures whose text has since been sent, so it must say for which of them that is unknown.
+    async fn warn_of_unchecked_repeats(&mut self, ledger: &Ledger) -> Result<(), OpsError> {
+        let ids = Vec::from_iter(self.changes.iter().map(|it| it.row.id));
+        let count = ledger.find_repeats(&ids).await?.unchecked.len();
+        if count > 0 {
+            let earlier = self.warning.take().map(|it| it + " ").unwrap_or_default();
+            self.warning = Some(format!(
+                "{earlier}Warning: for {} of these, nuncio cannot tell whether the recipient has since been sent the same text, \
+                 because later messages are erased or too many to search. If your application has repeated them, the resend is a second copy.",
+                number(count)
+            ));
+        }
         Ok(())
     }
 

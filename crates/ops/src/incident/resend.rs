@@ -49,7 +49,7 @@ pub(super) async fn is_possible(
     incident: &Incident,
 ) -> Result<bool, LedgerError> {
     let mut failed = ledger.failed_messages(incident).await?;
-    let repeated = ledger.repeated_failures(&failed).await?;
+    let repeated = ledger.find_repeats(&failed).await?.repeated;
     failed.retain(|id| !repeated.contains(id));
     for page in failed[..failed.len().min(MAX_EXAMINED)].chunks(PAGE_SIZE) {
         if count_resendable(ledger, names, page).await? > 0 {

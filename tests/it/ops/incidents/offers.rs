@@ -89,9 +89,28 @@ async fn status_offers_only_what_a_repair_can_cure_and_its_command_resends_that(
         .await;
     let reasons = "Reasons: 21408 (2), 21612 (1). Countries: GB (3).";
     assert!(resent.contains(reasons), "{resent}");
+    assert!(!resent.contains("Warning"), "{resent}");
     shop.wait_for("select count(*) = 4 from notification where phase = 'sent'")
         .await;
     assert_eq!(shop.incidents("resend_offers").await, [] as [Value; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_preview_warns_of_a_failure_whose_later_message_can_no_longer_be_compared() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    for (key, person, code) in [
+        ("erased-earlier", "a", None),
+        ("after-erased", "a", Some(COUNTRY_DISABLED)),
+        ("before-erased", "b", Some(COUNTRY_DISABLED)),
+        ("erased-repeat", "b", None),
+    ] {
+        order(&mut shop, key, person, code).await;
+    }
+    let erase = r#"update entry set content = '{"erased":{}}' where key like 'erased%'"#;
+    execute(&shop.world, erase).await;
+    let preview = shop.nuncio(&format!("{RESEND} --by ann --dry-run")).await;
+    assert_eq!(offered_keys(&shop).await, ["after-erased", "before-erased"]);
+    assert!(preview.contains("Warning: for 1 of these"), "{preview}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
