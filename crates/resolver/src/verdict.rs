@@ -112,7 +112,7 @@ pub(super) fn as_move(
             )
             .with(row.provider.as_str().into()),
         // Replaces the provider's earlier message, which is not the reason.
-        Verdict::Suppressed => change.text(&describe_decision(case, verdict)),
+        Verdict::Suppressed => change.text(&describe_decision(row, case, verdict)),
         Verdict::Failed
         | Verdict::Expired
         | Verdict::Superseded
@@ -154,7 +154,7 @@ pub(super) fn describe(row: &StaleRow, case: &Case, verdict: &Verdict) -> String
     format!(
         "{replayed}{}: {}",
         describe_evidence(row, case),
-        describe_decision(case, verdict)
+        describe_decision(row, case, verdict)
     )
 }
 
@@ -258,7 +258,7 @@ fn describe_controls(case: &Case) -> String {
     .to_owned()
 }
 
-fn describe_decision(case: &Case, verdict: &Verdict) -> String {
+fn describe_decision(row: &StaleRow, case: &Case, verdict: &Verdict) -> String {
     let reason = case.next_resend().map(|next| next.reason);
     match verdict {
         Verdict::Replay => "the request can be repeated safely under the same key".into(),
@@ -342,9 +342,10 @@ fn describe_decision(case: &Case, verdict: &Verdict) -> String {
                 case.possible_duplicates, case.resends.max
             )
         }
-        Verdict::Park if case.in_gap => {
+        Verdict::Park if case.in_gap && row.notification.stream.is_some() => {
             "it, or a newer notification in its stream, may have been sent in the gap through any provider: parked".into()
         }
+        Verdict::Park if case.in_gap => "it may have been sent in the gap through any provider: parked".into(),
         Verdict::Park => format!(
             "cannot be settled, so {} parks it for an operator",
             case.policy
