@@ -117,29 +117,31 @@ impl Ledger {
     ) -> Result<bool, LedgerError> {
         let key = self.list_key().await?;
         let query = sqlx::query_scalar!(
-            r#"with newest as (
-                select waiting.id from (
-                    select notification_id as id from provider_request
-                    where due_at is not null and outcome = 'pending' and wait = 'credit'
-                    order by recorded_at desc offset 0) waiting
-                where (select provider = $1
-                        and not (channel = any($4) and is_overtaken(channel, suppression_hash(recipient, $2, $3), id, false))
-                    from entry where id = waiting.id)
-                limit 1
-             ), released as (
-                update account_refusal set probe = id from newest where provider = $1
-             )
-             select id as "id!" from newest"#,
+            r#"select waiting.id as "id!" from (
+                select notification_id as id from provider_request
+                where due_at is not null and outcome = 'pending' and wait = 'credit'
+                order by recorded_at desc offset 0) waiting
+             where (select provider = $1
+                    and not (channel = any($4) and is_overtaken(channel, suppression_hash(recipient, $2, $3), id, false))
+                from entry where id = waiting.id)
+             limit 1"#,
             provider,
             key.inner(),
             key.outer(),
             latest_only as &[&str],
         );
-        let released = self.fetch_all(query).await?;
-        if !released.is_empty() {
-            self.edit_requests(&released, &mut Requests::wake_resend)
-                .await?;
-        }
-        Ok(!released.is_empty())
+        let Some(id) = self.fetch_optional(query).await? else {
+            return Ok(false);
+        };
+        // Waking ends any lease. If it came second, it could end a lease whose holder has just taken the breaker's only probe.
+        self.edit_requests(&[id], &mut Requests::wake_resend)
+            .await?;
+        let query = sqlx::query!(
+            "update account_refusal set probe = $2 where provider = $1",
+            provider,
+            id
+        );
+        self.execute(query).await?;
+        Ok(true)
     }
 }

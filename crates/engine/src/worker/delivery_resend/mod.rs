@@ -172,7 +172,12 @@ impl Scheduler {
             limits[*index].1 -= 1;
         }
         let running: Vec<Uuid> = self.running.keys().copied().collect();
-        for (index, id) in self.ledger.due_resends(&limits, &running).await? {
+        let due = self.ledger.due_resends(&limits, &running).await?;
+        // The receipt or command that made a resend due may also have changed its provider's availability.
+        if let Some(lane) = self.lanes.first().filter(|_| !due.is_empty()) {
+            lane.breakers.poll().await?;
+        }
+        for (index, id) in due {
             let lane = self.resending[index].clone();
             self.running.insert(id, index);
             self.tasks.spawn(async move {
