@@ -249,11 +249,11 @@ impl Lane {
     }
 
     /// As [`Lane::take_slots`], for `max` waiting messages. If few slots are free the messages must wait anyway, so
-    /// linger briefly to make one claim instead of several.
+    /// linger briefly to make one claim instead of several. Behind a slow provider, no slot would come back in that time.
     pub async fn take_slots_for(&self, max: usize, stop: &CancellationToken) -> Option<Slots> {
         let mut slots = self.take_slots(max, stop).await?;
         let enough = max.min(self.channel.concurrency / 4);
-        if !slots.are_reserved() && slots.count() < enough {
+        if !slots.are_reserved() && slots.count() < enough && !self.settler.is_gathering() {
             let missing = enough - slots.count();
             let missing = u32::try_from(missing).unwrap_or(u32::MAX);
             let more = self.slots.clone().acquire_many_owned(missing);

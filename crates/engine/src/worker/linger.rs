@@ -4,7 +4,7 @@
 //! Slots that are released together are claimed together, which makes claims larger too. Their responses then tend to
 //! arrive together, and need no wait.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -12,12 +12,16 @@ use tokio::time::{Instant, timeout_at};
 
 use super::LINGER;
 
-/// An outcome waits for at most its response time divided by this. A smaller divisor saves more statements, and lowers
-/// the throughput of a channel whose slots are all in use.
+/// An outcome waits for at most its response time divided by this. A smaller divisor saves more statements, but a channel
+/// then needs more slots for the same rate.
 const RESPONSE_TIME_DIVISOR: u32 = 3;
 
 /// Bounds the wait behind a slow provider, and so the extra time in which a crash leaves an accepted message in doubt.
 const MAX_LINGER: Duration = Duration::from_millis(25);
+
+/// The bound while a channel has no free slot, because the wait then delays its next request. With responses of 100 ms and 64
+/// slots, this gives a tenth more messages a second than [`MAX_LINGER`], for twice the commits. Less gains almost nothing.
+const MAX_SATURATED_LINGER: Duration = Duration::from_millis(5);
 
 /// With fewer requests in flight, a longer wait would rarely add an outcome.
 const MIN_IN_FLIGHT: usize = 8;
@@ -27,6 +31,8 @@ pub struct ExpectedOutcomes {
     in_flight: AtomicUsize,
     /// The shortest response time since the last batch, in microseconds. `u64::MAX` if there was no response.
     fastest: AtomicU64,
+    /// The responses of the last batch were slow enough for a wait of [`MAX_SATURATED_LINGER`].
+    are_slow: AtomicBool,
 }
 
 /// Counts as a request in flight until dropped.
@@ -40,6 +46,7 @@ impl Default for ExpectedOutcomes {
         Self {
             in_flight: AtomicUsize::new(0),
             fastest: AtomicU64::new(u64::MAX),
+            are_slow: AtomicBool::new(false),
         }
     }
 }
@@ -53,20 +60,23 @@ impl ExpectedOutcomes {
         }
     }
 
-    /// Adds outcomes to `batch`, up to `max`, for as long as waiting for them pays.
+    /// Adds outcomes to `batch`, up to `max`, for as long as waiting for them pays. `is_saturated` says whether all slots of
+    /// an outcome's channel are taken.
     pub(super) async fn linger<T>(
         &self,
         inbox: &mut mpsc::Receiver<T>,
         batch: &mut Vec<T>,
         max: usize,
+        is_saturated: impl Fn(&T) -> bool,
     ) {
         let began = Instant::now();
         while batch.len() < max {
             let fastest = Some(self.fastest.load(Ordering::Relaxed));
             let fastest = fastest.filter(|micros| *micros < u64::MAX);
             let in_flight = self.in_flight.load(Ordering::Relaxed);
-            let Some(wait) = max_wait(batch.len(), in_flight, fastest.map(Duration::from_micros))
-            else {
+            let fastest = fastest.map(Duration::from_micros);
+            let is_saturated = batch.iter().any(&is_saturated);
+            let Some(wait) = max_wait(batch.len(), in_flight, fastest, is_saturated) else {
                 break;
             };
             let capacity = max - batch.len();
@@ -75,7 +85,14 @@ impl ExpectedOutcomes {
                 break;
             }
         }
-        self.fastest.store(u64::MAX, Ordering::Relaxed);
+        let fastest = self.fastest.swap(u64::MAX, Ordering::Relaxed);
+        let wait = Duration::from_micros(fastest) / RESPONSE_TIME_DIVISOR;
+        let are_slow = fastest < u64::MAX && wait >= MAX_SATURATED_LINGER;
+        self.are_slow.store(are_slow, Ordering::Relaxed);
+    }
+
+    pub(super) fn are_slow(&self) -> bool {
+        self.are_slow.load(Ordering::Relaxed)
     }
 }
 
@@ -88,10 +105,20 @@ impl Drop for ExpectedOutcome<'_> {
 }
 
 /// How long a batch of `gathered` outcomes may wait for more. A quarter of all requests is large enough.
-fn max_wait(gathered: usize, in_flight: usize, fastest: Option<Duration>) -> Option<Duration> {
+fn max_wait(
+    gathered: usize,
+    in_flight: usize,
+    fastest: Option<Duration>,
+    is_saturated: bool,
+) -> Option<Duration> {
+    let max = if is_saturated {
+        MAX_SATURATED_LINGER
+    } else {
+        MAX_LINGER
+    };
     match fastest {
         Some(fastest) if in_flight >= MIN_IN_FLIGHT && in_flight > 3 * gathered => {
-            Some((fastest / RESPONSE_TIME_DIVISOR).clamp(LINGER, MAX_LINGER))
+            Some((fastest / RESPONSE_TIME_DIVISOR).clamp(LINGER, max))
         }
         Some(_) | None => (in_flight > gathered).then_some(LINGER),
     }
@@ -118,8 +145,15 @@ mod tests {
             outcomes.try_send("second").expect("capacity");
         };
         let mut batch = vec!["first"];
-        join(later, expected.linger(&mut inbox, &mut batch, 64)).await;
+        join(
+            later,
+            expected.linger(&mut inbox, &mut batch, 64, |_| false),
+        )
+        .await;
         assert_eq!(batch, ["first", "second"]);
+        assert!(expected.are_slow());
+        expected.linger(&mut inbox, &mut batch, 2, |_| false).await;
+        assert!(!expected.are_slow(), "that batch had no response");
     }
 
     #[test]
@@ -136,8 +170,15 @@ mod tests {
             (32, 32, millis(80), None),
             (1, 0, millis(80), None),
         ] {
-            let found = max_wait(gathered, in_flight, fastest);
+            let found = max_wait(gathered, in_flight, fastest, false);
             assert_eq!(found, wait, "{gathered} of {in_flight}, {fastest:?}");
         }
+    }
+
+    #[test]
+    fn a_channel_without_a_free_slot_shortens_only_a_long_wait() {
+        let wait = |millis| max_wait(1, 63, Some(Duration::from_millis(millis)), true);
+        assert_eq!(wait(60), Some(MAX_SATURATED_LINGER));
+        assert_eq!(wait(2), Some(LINGER));
     }
 }

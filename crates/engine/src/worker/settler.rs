@@ -55,6 +55,13 @@ pub struct Settled {
     pub written: Option<DropGuard>,
 }
 
+impl Settled {
+    /// Whether all slots of its channel are taken.
+    fn is_saturated(&self) -> bool {
+        self.slot.semaphore().available_permits() == 0
+    }
+}
+
 /// A recipient who has opted out or does not exist, according to a provider's refusal.
 pub struct RefusedRecipient {
     /// The kind of the channel.
@@ -95,6 +102,12 @@ impl Settler {
     #[must_use]
     pub fn expect(&self) -> ExpectedOutcome<'_> {
         self.expected.add()
+    }
+
+    /// Whether the writer's batches, and so the slots that they free, are several milliseconds apart.
+    #[must_use]
+    pub fn is_gathering(&self) -> bool {
+        self.expected.are_slow()
     }
 
     /// Hands over one decision.
@@ -140,7 +153,7 @@ impl OutcomeWriter {
             tokio::select! {
                 received = inbox.recv_many(&mut batch, MAX_BATCH) => match received {
                     0 => break,
-                    _ => self.expected.linger(&mut inbox, &mut batch, MAX_BATCH).await,
+                    _ => self.expected.linger(&mut inbox, &mut batch, MAX_BATCH, Settled::is_saturated).await,
                 },
                 _ = retries.tick(), if !self.deferred.is_empty() => {
                     let count = self.deferred.len().min(MAX_DEFERRED_BATCH);
