@@ -118,7 +118,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: nuncio }
       containers:
         - name: nuncio
-          image: nuncio:0.9.0
+          image: nuncio:0.10.0
           args: [run, --config, /etc/nuncio/nuncio.toml]
           envFrom: [secretRef: { name: nuncio }]
           ports:
@@ -203,7 +203,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: prune
-              image: nuncio:0.9.0
+              image: nuncio:0.10.0
               args: [prune, --config, /etc/nuncio/nuncio.toml]
               envFrom: [secretRef: { name: nuncio }]
               resources:
