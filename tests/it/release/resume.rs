@@ -140,11 +140,12 @@ fn a_fix_repeats_the_tests_and_the_named_steps_and_marks_the_other_results() {
     );
 
     repository.write("target/broken", ".ci/recipes");
-    assert!(!repository.release(&["recipes"]).0);
+    assert!(!repository.release(&["recipes", "typescript"]).0);
+    repository.write("target/broken", "");
     assert_eq!(
         repository.release(&[]),
-        (false, ".ci/recipes".into()),
-        "a failure replaces the earlier result"
+        (true, ".ci/typescript-client .ci/recipes".into()),
+        "both named steps have lost their earlier results"
     );
 }
 
@@ -163,6 +164,12 @@ fn a_failed_round_blocks_the_release_until_a_fix_which_keeps_the_rounds_that_pas
     let resumed = STEPS.replacen("scripts/chaos", "scripts/chaos (kept a round)", 1);
     assert_eq!(repository.release(&[]), (true, resumed));
     assert_eq!(repository.steps_from_earlier_code(), "chaos");
+    // The fix is reverted, but some of the rounds ran with it.
+    repository.commit("src/lib.rs", "");
+    fs::remove_dir_all(repository.0.join("target/ci-release/1.0.0/failed-rounds")).unwrap();
+    let earlier = repository.steps_from_earlier_code();
+    assert!(earlier.starts_with("chaos pairs"), "{earlier}");
     assert_eq!(release(), (true, "scripts/chaos".into()));
-    assert_eq!(repository.steps_from_earlier_code(), "");
+    let earlier = repository.steps_from_earlier_code();
+    assert!(earlier.starts_with("pairs"), "{earlier}");
 }
