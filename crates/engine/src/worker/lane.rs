@@ -253,7 +253,7 @@ impl Lane {
     pub async fn take_slots_for(&self, max: usize, stop: &CancellationToken) -> Option<Slots> {
         let mut slots = self.take_slots(max, stop).await?;
         let enough = max.min(self.channel.concurrency / 4);
-        if !slots.are_reserved() && slots.count() < enough && !self.settler.is_gathering() {
+        if !slots.are_reserved() && slots.count() < enough && !self.settler.has_slow_responses() {
             let missing = enough - slots.count();
             let missing = u32::try_from(missing).unwrap_or(u32::MAX);
             let more = self.slots.clone().acquire_many_owned(missing);

@@ -19,8 +19,9 @@ const RESPONSE_TIME_DIVISOR: u32 = 3;
 /// Bounds the wait behind a slow provider, and so the extra time in which a crash leaves an accepted message in doubt.
 const MAX_LINGER: Duration = Duration::from_millis(25);
 
-/// The bound while a channel has no free slot, because the wait then delays its next request. With responses of 100 ms and 64
-/// slots, this gives a tenth more messages a second than [`MAX_LINGER`], for twice the commits. Less gains almost nothing.
+/// The bound for a batch with an outcome of a channel that has no free slot, because the wait delays that channel's next
+/// request. With responses of 100 ms and 64 slots, this gives 8 % more messages a second than [`MAX_LINGER`], and over
+/// twice the commits. A lower bound gains almost nothing.
 const MAX_SATURATED_LINGER: Duration = Duration::from_millis(5);
 
 /// With fewer requests in flight, a longer wait would rarely add an outcome.

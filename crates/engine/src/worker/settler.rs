@@ -104,9 +104,9 @@ impl Settler {
         self.expected.add()
     }
 
-    /// Whether the writer's batches, and so the slots that they free, are several milliseconds apart.
+    /// Whether responses are so slow that the writer waits several milliseconds for each batch.
     #[must_use]
-    pub fn is_gathering(&self) -> bool {
+    pub fn has_slow_responses(&self) -> bool {
         self.expected.are_slow()
     }
 

@@ -66,6 +66,8 @@ pub struct Breakers {
     blocks: RwLock<Vec<BlockedRange>>,
     avoidance: AvoidanceCache,
     pauses_read_at: Mutex<Option<Instant>>,
+    /// Held during a poll, so that an older result cannot replace a newer one.
+    polling: tokio::sync::Mutex<()>,
     /// The last poll failed.
     is_cut_off: AtomicBool,
     acceptances: AcceptanceBuffer,
@@ -84,6 +86,7 @@ impl Breakers {
             blocks: RwLock::default(),
             avoidance: AvoidanceCache::default(),
             pauses_read_at: Mutex::default(),
+            polling: tokio::sync::Mutex::default(),
             is_cut_off: false.into(),
             acceptances: AcceptanceBuffer::default(),
             withheld: Mutex::default(),
@@ -296,6 +299,7 @@ impl Breakers {
         channels: &[PolledChannel<'_>],
         destinations: &[Destination],
     ) -> Result<PendingWork, LedgerError> {
+        let _polling = self.polling.lock().await;
         let before: HashMap<Arc<str>, u64> = {
             let states = self.states.lock();
             let settled = states.iter().filter(|(_, state)| !state.is_writing);

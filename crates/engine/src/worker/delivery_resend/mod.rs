@@ -175,7 +175,8 @@ impl Scheduler {
         let due = self.ledger.due_resends(&limits, &running).await?;
         // The receipt or command that made a resend due may also have changed its provider's availability.
         if let Some(lane) = self.lanes.first().filter(|_| !due.is_empty()) {
-            lane.breakers.poll().await?;
+            // The periodic poll reports a failure, and the gate stops what must not be sent.
+            let _ = lane.breakers.poll().await;
         }
         for (index, id) in due {
             let lane = self.resending[index].clone();
