@@ -30,7 +30,7 @@ pub(super) async fn task(
 /// A client that asks for neither HTML nor JSON gets the Markdown.
 fn respond(headers: &HeaderMap, markdown: String) -> Response {
     if !(accepts(headers, "text/html") || wants_json(headers)) {
-        return markdown.into_response();
+        return markdown.replace("](#", "](/runbook/").into_response();
     }
     // A task's heading becomes the page's.
     let source = markdown.strip_prefix('#').filter(|it| it.starts_with('#'));

@@ -41,6 +41,7 @@ async fn a_blocked_domain_asks_for_the_repair_and_then_for_the_resend_until_that
     }
     let markdown = http.get(&format!("{console}{link}")).await.text;
     assert!(markdown.starts_with("## Task: messages"), "{markdown}");
+    assert!(markdown.contains("](/runbook/task-"), "{markdown}");
     let request = reqwest_client().get(format!("{console}{link}"));
     let response = request.header("accept", "text/html").send().await.unwrap();
     let task = response.text().await.unwrap();
