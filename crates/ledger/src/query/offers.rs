@@ -84,9 +84,9 @@ pub struct OfferedMessage {
 /// Which failed messages have the same recipient and text as a message under another key.
 #[derive(Default)]
 pub struct RepeatSearch {
-    /// The other message has since been sent or may still be, or is a later one among the searched, which is resent in their place.
+    /// The other message has since been sent or may still be, or is a later one among the given ids, which is resent in their place.
     pub repeated: HashSet<Uuid>,
-    /// A later message to their recipient has lost its text, or too many later messages exist to search them all.
+    /// A later message to their recipient has lost its text, or there are too many recent messages to search them all.
     pub unchecked: HashSet<Uuid>,
 }
 
@@ -180,7 +180,7 @@ impl Ledger {
         Ok(offered.collect())
     }
 
-    /// Searches for repeats of those of these notifications that have failed.
+    /// Searches for repeats of the failed notifications among `ids`.
     pub async fn find_repeats(&self, ids: &[Uuid]) -> Result<RepeatSearch, LedgerError> {
         if ids.is_empty() {
             return Ok(RepeatSearch::default());
@@ -224,8 +224,8 @@ impl Ledger {
                 from compared) ranked
             where is_failed and (rank > 1 or last_erased > at)
             -- The search has not reached back to these.
-            union all select id, false from failed where at < (
-                select accepted_at from entry where accepted_at > (select min(at) from failed)
+            union all select id, false from failed where at - interval '1 hour' < (
+                select accepted_at from entry where accepted_at >= (select min(at) - interval '1 hour' from failed)
                 order by accepted_at desc offset (select max_searched from arg) limit 1)"#
         );
         let mut search = RepeatSearch::default();

@@ -211,7 +211,7 @@ impl BulkPlan {
             let earlier = self.warning.take().map(|it| it + " ").unwrap_or_default();
             self.warning = Some(format!(
                 "{earlier}Warning: for {} of these, nuncio cannot tell whether the recipient has since been sent the same text, \
-                 because later messages are erased or too many to search. If your application has repeated them, the resend is a second copy.",
+                 because `keep_content` has erased a later message, or there are too many to search. If your application has already sent the text again, the resend is a duplicate.",
                 number(count)
             ));
         }
