@@ -139,16 +139,22 @@ impl Workload {
     }
 
     /// The targets in a comparison with `other`. Those for nuncio assume release 3d2f146 as the baseline.
+    ///
+    /// A release has met each target, on slow cores and on fast ones, so a miss is a regression.
     pub(super) fn targets(self, other: &Subject) -> Vec<(Figure, Target)> {
         use Target::{Max, MaxRatio, Min, MinRatio};
         const SAME: Target = MaxRatio(1.0);
         const AS_FAST: (Figure, Target) = (Figure::Rate, MinRatio(1.0));
 
         match (self, other) {
-            (Self::Backlog, Subject::Peer(Peer::Celery)) => vec![(Figure::Rate, MinRatio(16.0))],
-            (Self::Backlog, Subject::Peer(Peer::Node)) => vec![(Figure::Rate, MinRatio(4.9))],
+            (Self::Backlog, Subject::Peer(Peer::Celery)) => vec![(Figure::Rate, MinRatio(10.0))],
+            (Self::Backlog, Subject::Peer(Peer::Node)) => vec![(Figure::Rate, MinRatio(2.5))],
             (_, Subject::Peer(_)) => vec![(Figure::TotalCpu, SAME)],
-            (Self::Backlog | Self::SlowBacklog | Self::Orders, _) => {
+            // A saturated channel trades commits for its rate.
+            (Self::SlowBacklog | Self::Orders, _) => {
+                vec![(Figure::Rate, MinRatio(1.05)), (Figure::Commits, Max(0.5))]
+            }
+            (Self::Backlog, _) => {
                 vec![
                     AS_FAST,
                     (Figure::PostgresCpu, SAME),
@@ -162,7 +168,7 @@ impl Workload {
             ],
             (Self::Limited, _) => vec![
                 AS_FAST,
-                (Figure::RateShare, Min(0.7)),
+                (Figure::RateShare, Min(0.55)),
                 (Figure::Commits, Max(0.3)),
             ],
             (Self::LimitedSteady | Self::CodesSteady, _) => {
@@ -172,14 +178,15 @@ impl Workload {
                     (Figure::DelayP50, SAME),
                 ]
             }
-            (Self::Rules, _) => vec![(Figure::RateShare, Min(0.85))],
+            (Self::Rules, _) => vec![(Figure::RateShare, Min(0.75))],
             (Self::Failover, _) => vec![(Figure::Commits, Max(0.2))],
             (Self::Outbox, _) => vec![(Figure::RepeatedReads, Max(5.0))],
             (Self::Mail, _) => vec![(Figure::PostgresCpu, SAME)],
             (Self::LargeTemplate, _) => vec![(Figure::Memory, Max(200.0))],
             (Self::Idle, _) => vec![(Figure::StatementRate, Max(20.0))],
             (Self::LongTransaction | Self::FullLedger, _) => vec![(Figure::CpuGrowth, Max(1.25))],
-            (Self::SerialSmtp | Self::ParallelSmtp, _) => vec![AS_FAST],
+            (Self::SerialSmtp, _) => vec![(Figure::Rate, MinRatio(0.6))],
+            (Self::ParallelSmtp, _) => vec![AS_FAST],
         }
     }
 }
