@@ -205,7 +205,7 @@ catalogue! {
     LogDiscrepancies = "log_discrepancies" =>
         define(Warning, "A log differs from the ledger", "runbook.md#task-the-log-or-the-bill-differs-from-the-ledger")
         .acknowledgeable().alert("NuncioLogDiscrepancies", 0)
-        .remedy("Find the cause of each difference. If messages are only in the log, add your other applications' senders to `other_senders` of {provider}, or else replace its key."),
+        .remedy("Find the cause of each difference; if messages are only in the log, add your other applications' senders to `other_senders` of {provider}, or else replace its key."),
     /// Continuous reconciliation has not finished a run for too long.
     ReconcileStale = "reconcile_stale" =>
         define(Warning, "Reconciliation is overdue", "runbook.md#task-continuous-reconciliation-is-failing")
