@@ -111,12 +111,9 @@ pub async fn compare(nuncio: &Path, baseline: &Path) -> Report {
     let mut comparisons = Vec::new();
     for (outage, [nuncio, baseline]) in OUTAGES.into_iter().zip(runs) {
         let runs = [nuncio.await, baseline.await].map(|run| run.expect("the run completes"));
-        // The channels share a provider, and chance decides how its outage divides the losses between them.
-        let [lost, baseline_lost] = runs.map(|run| run.iter().map(|it| it.lost).sum::<u32>());
         for (index, policy) in Policy::ALL.into_iter().enumerate() {
             let [nuncio, baseline] = runs.map(|run| run[index]);
-            let holds =
-                outage.meets_requirement(policy, nuncio, lost.saturating_sub(baseline_lost));
+            let holds = outage.meets_requirement(policy, nuncio, baseline);
             comparisons.push(Comparison {
                 outage,
                 policy,
@@ -229,13 +226,12 @@ impl Outage {
         faults
     }
 
-    /// `extra_lost` is how many more messages both channels together lost than with the baseline.
-    fn meets_requirement(self, policy: Policy, own: Deliveries, extra_lost: u32) -> bool {
+    fn meets_requirement(self, policy: Policy, own: Deliveries, baseline: Deliveries) -> bool {
         let late = MESSAGES - own.on_time;
         let gets_through = match policy {
-            _ if !self.has_spare && self.sent_percent == 0 => extra_lost <= NOISE,
+            _ if !self.has_spare && self.sent_percent == 0 => own.lost <= baseline.lost + NOISE,
             // Chance decides which failing requests are sent.
-            _ if !self.has_spare => extra_lost <= TOLERANCE,
+            _ if !self.has_spare => own.lost <= baseline.lost + TOLERANCE,
             // It follows after three rescues, which workers notice within six seconds.
             Policy::AtMostOnce if self.fails_delivery => late <= 2 * TOLERANCE,
             Policy::AtMostOnce => late <= TOLERANCE,
