@@ -140,7 +140,7 @@ impl Workload {
 
     /// The targets in a comparison with `other`. Those for nuncio assume release 3d2f146 as the baseline.
     ///
-    /// A release has met each target, on slow cores and on fast ones, so a miss is a regression.
+    /// A release has met each target, so a miss is a regression.
     pub(super) fn targets(self, other: &Subject) -> Vec<(Figure, Target)> {
         use Target::{Max, MaxRatio, Min, MinRatio};
         const SAME: Target = MaxRatio(1.0);
