@@ -19,7 +19,7 @@ use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::stats::Count;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::doubt::backlog::Backlog;
-use nuncio_ledger::query::filter::Filter;
+use nuncio_ledger::query::filter::{Filter, Subset};
 use nuncio_ledger::unsent::missing_template::MissingTemplate;
 use nuncio_ledger::unsent::orphans::Orphans;
 use nuncio_ops::incident::{IncidentView, for_display};
@@ -130,14 +130,14 @@ pub async fn run(
                 &listing,
                 health_problem(&listing, names, filter.channel.as_ref()),
             );
-            let details = render(&listing, true);
+            let details = render(&listing, &filter);
             if details.trim_end() == NOTHING_STUCK {
                 first
             } else {
                 format!("{first}\n{details}")
             }
         }
-        false => render(&listing, args.stuck),
+        false => render(&listing, &filter),
     })?;
     if args.exit_code
         && let Some(problem) = health_problem(&listing, names, filter.channel.as_ref())
@@ -171,8 +171,9 @@ fn health_problem(
 }
 
 /// Renders the list as paragraphs: findings first, then the notifications.
-fn render(listing: &Listing, stuck: bool) -> String {
+fn render(listing: &Listing, filter: &Filter) -> String {
     let Listing { rows, status, .. } = listing;
+    let (stuck, lists_offers) = (filter.stuck, filter.subset == Some(Subset::Offered));
     let mut out: Vec<_> = if stuck {
         for_display(&listing.incidents)
             .iter()
@@ -181,7 +182,12 @@ fn render(listing: &Listing, stuck: bool) -> String {
     } else {
         render_findings(listing)
     };
-    out.extend(status.resend_offers.iter().map(ResendOffer::render));
+    out.extend(
+        status
+            .resend_offers
+            .iter()
+            .map(|offer| offer.render(lists_offers)),
+    );
     out.extend(render_balances(&listing.balances).filter(|_| !listing.findings.is_empty()));
     out.extend(listing.paced.iter().map(|it| format!("{}\n", it.text)));
     out.extend(status.health.acknowledgements.iter().map(ack::render));

@@ -27,12 +27,16 @@ pub struct ResendOffer {
 }
 
 impl ResendOffer {
-    /// The lines that a command prints.
-    pub fn render(&self) -> String {
+    /// The lines that a command prints. `is_listed`: the command is the one that lists the offered messages.
+    pub fn render(&self, is_listed: bool) -> String {
         let (channel, headline, command) = (&self.channel, &self.headline, &self.command);
+        let why = if is_listed {
+            String::new()
+        } else {
+            format!("  To see why: nuncio list --channel {channel} --phase {OFFER_CODE}\n")
+        };
         format!(
-            "{headline}.\n  To see why: nuncio list --channel {channel} --phase {OFFER_CODE}\n  \
-             After the repair: {command}\n  \
+            "{headline}.\n{why}  After the repair: {command}\n  \
              To leave them unsent: nuncio ack {OFFER_CODE} --channel {channel} --reason TEXT\n"
         )
     }

@@ -74,8 +74,10 @@ async fn status_offers_only_what_a_repair_can_cure_and_its_command_resends_that(
         offered_keys(&shop).await,
         ["country", "route", "second-try"]
     );
-    for command in ["status", "list --phase failed"] {
+    for command in ["status", "list --phase failed", "list --phase offered"] {
         let text = shop.nuncio(command).await;
+        let suggests_list = text.contains("nuncio list --channel orders --phase offered\n");
+        assert_eq!(suggests_list, !command.ends_with("offered"), "{text}");
         for line in ["3 failed messages on orders can be resent.", RESEND, ACK] {
             assert!(text.contains(&format!("{line}\n")), "{text}");
         }
