@@ -552,6 +552,14 @@ mod tests {
     }
 
     #[test]
+    fn a_listing_without_a_reason_does_not_ask_for_a_file() {
+        let line = "nuncio resolve --channel sms --proof-listing --proof-complete --rest resend";
+        let error = program().try_get_matches_from(line.split(' '));
+        let error = error.expect_err("the reason is missing").to_string();
+        assert!(error.contains(":\n  --reason <TEXT>\n\n"), "{error}");
+    }
+
+    #[test]
     fn the_help_has_each_command_in_one_of_its_groups() {
         let cli = program();
         cli.clone().debug_assert();

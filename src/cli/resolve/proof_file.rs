@@ -28,13 +28,14 @@ use nuncio_runtime::lock::Mutex;
 /// Standard input is read into memory, and no list of messages in doubt is larger.
 const MAX_FILE_BYTES: usize = 256 << 20;
 
-// Clap waives `requires` for an argument that another excludes, so --proof-listing takes these flags too.
+// Clap waives `requires` for an argument that another excludes, but still names it if any other argument is missing. The flags
+// that are meant for --proof-listing too therefore do not have it.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "With --proof-file or --proof-listing")]
 pub(super) struct ProofFileArgs {
     /// What to do with notifications that are not in the file or the listing. Those that are too new for it are always left.
     /// [default: leave]
-    #[arg(long, value_name = "WHAT", requires = "proof_file")]
+    #[arg(long, value_name = "WHAT")]
     #[arg(value_parser = PossibleValuesParser::new(["resend", "close", "leave"]).try_map(|text| RestAction::parse(&text)))]
     rest: Option<RestAction>,
     /// When the provider created the file, if that was later than its last line.
@@ -50,7 +51,7 @@ pub(super) struct ProofFileArgs {
     proof_lines: Option<usize>,
     /// Confirm that the file or the listing has every message of its period. Needed for --rest if the provider confirmed no notification
     /// in that period to check it against, and for --rest resend with a Postfix log.
-    #[arg(long, requires = "proof_file")]
+    #[arg(long)]
     proof_complete: bool,
     #[command(flatten)]
     format: ExportFormatArgs,
