@@ -1,14 +1,19 @@
 //! What the poll reports about pauses, circuit breakers and events.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{join, maybe_done};
 use nuncio::domain::event::Destination;
 use nuncio::domain::send::breaker::TripCause::{Account, Throttled};
 use nuncio::ledger::Ledger;
-use nuncio::ledger::operator::pauses::PauseTarget::Provider;
+use nuncio::ledger::operator::pauses::PauseTarget::{Channel, Provider};
+use nuncio::telemetry::metrics::Metrics;
+use nuncio::worker::breakers::Breakers;
+use sqlx::Connection as _;
 
 use super::open;
-use crate::harness::{World, execute};
+use crate::harness::{World, execute, wait_until};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -121,4 +126,39 @@ async fn the_poll_reports_the_destinations_with_new_or_due_events() {
         let (_, work) = ledger.poll(&[], &all).await.unwrap();
         assert_eq!(work.events, expected, "{change}");
     }
+}
+
+#[tokio::test]
+async fn a_slow_poll_does_not_replace_the_result_of_a_later_one() {
+    let world = World::new().await;
+    let ledger = open(&world, 2);
+    let breakers = Breakers::new(ledger.clone(), Metrics::new().into());
+    // Prepares the statement, so that the next poll needs only one round trip.
+    breakers.poll().await.unwrap();
+
+    // The slow poll reads the ledger, and is then suspended before it receives its result.
+    let mut session = world.database.session().await;
+    let mut transaction = session.begin().await.unwrap();
+    let lock = sqlx::query("lock table pause").execute(&mut *transaction);
+    lock.await.unwrap();
+    let mut slow = pin!(breakers.poll());
+    let pid = tokio::select! {
+        pid = world.database.wait_for_blocked_session("the poll waits for the lock") => pid,
+        result = &mut slow => panic!("the poll ended with {result:?}"),
+    };
+    transaction.rollback().await.unwrap();
+    wait_until("Postgres has run the poll", async || {
+        let idle = sqlx::query("select from pg_stat_activity where pid = $1 and state = 'idle'");
+        let idle = idle.bind(pid).fetch_optional(&world.database.pool);
+        idle.await.unwrap()
+    })
+    .await;
+
+    let pause = ledger.pause(Channel, "sms", None, "ann", "a test");
+    pause.await.unwrap();
+    // The timeout gives the later poll a chance to overtake.
+    let mut later = pin!(maybe_done(async { breakers.poll().await.unwrap() }));
+    let _ = tokio::time::timeout(Duration::from_millis(500), &mut later).await;
+    join(slow, later).await.0.unwrap();
+    assert!(breakers.channel_paused("sms").is_some());
 }

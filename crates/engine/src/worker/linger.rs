@@ -157,6 +157,23 @@ mod tests {
         assert!(!expected.are_slow(), "that batch had no response");
     }
 
+    #[tokio::test]
+    async fn an_outcome_of_a_channel_without_a_free_slot_does_not_wait_for_a_late_one() {
+        let expected = ExpectedOutcomes::default();
+        let _in_flight: Vec<_> = (0..63).map(|_| expected.add()).collect();
+        expected.fastest.store(1_000_000, Ordering::Relaxed);
+        let (outcomes, mut inbox) = mpsc::channel(1);
+        let later = async {
+            sleep(2 * MAX_SATURATED_LINGER).await;
+            outcomes.try_send("late").expect("capacity");
+        };
+        let mut batch = vec!["idle", "saturated"];
+        // The wait starts first and is polled first, so the order does not depend on the machine's speed.
+        let linger = expected.linger(&mut inbox, &mut batch, 64, |it| *it == "saturated");
+        join(linger, later).await;
+        assert_eq!(batch, ["idle", "saturated"]);
+    }
+
     #[test]
     fn an_outcome_waits_long_only_for_a_small_batch_of_slow_responses() {
         let millis = |count| Some(Duration::from_millis(count));

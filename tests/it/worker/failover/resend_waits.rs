@@ -1,12 +1,23 @@
 //! Delivery resends that wait: for a dead spare, a pause or credit. And the timer, when receipts are lost.
 
+use std::sync::Arc;
+
 use chrono::{DateTime, Utc};
 use nuncio::domain::evidence::receipt::Delivery::{self, Delivered, Undelivered};
 use nuncio::domain::evidence::receipt::ReceiptScope;
 use nuncio::domain::request::RequestOutcome::{Accepted, NotSent, Pending};
+use nuncio::ledger::{Ledger, LedgerSettings};
+use nuncio::provider::client::Client;
 use nuncio::simulation::sandbox::Fault;
+use nuncio::telemetry::metrics::Metrics;
+use nuncio::worker::breakers::Breakers;
+use nuncio::worker::delivery_resend::resend_undelivered;
+use nuncio::worker::lane::{Lane, LaneContext};
+use nuncio::worker::limiter::Limiters;
+use nuncio::worker::settler::Settler;
 use reqwest::Method;
 use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
 
 use super::breaker::always;
 use super::delivery_resends::Shop;
@@ -171,6 +182,38 @@ async fn without_credit_resends_wait_until_the_provider_delivers_a_later_message
     let probe = World::reference("sms", "probe");
     let progress = ledger(&shop.world).request_progress("sms", &[probe]).await;
     assert_eq!(progress.unwrap()[&probe].resent_by, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_obeys_a_trip_that_no_periodic_poll_has_seen() {
+    let mut shop = Shop::start("").await;
+    shop.send("k", &american(0)).await;
+    shop.worker.kill().await;
+
+    // Only the scheduler of delivery resends runs, in this process.
+    let config = nuncio::config::load(&shop.world.file(&shop.config), &|_| None).unwrap();
+    let ledger = Ledger::open(LedgerSettings::with_pool(&config, 1)).unwrap();
+    let (metrics, stop) = (Arc::new(Metrics::new()), CancellationToken::new());
+    let breakers = Arc::new(Breakers::new(ledger.clone(), metrics.clone()));
+    breakers.poll().await.unwrap();
+    let context = LaneContext {
+        settler: Settler::new(ledger.clone(), metrics.clone(), stop.clone()).0,
+        ledger: ledger.clone(),
+        client: Client::new().unwrap(),
+        breakers,
+        limiters: Limiters::new(&config, &ledger, &metrics),
+        metrics,
+    };
+    let lane = Lane::new(config.channels[0].clone(), context, config.retention);
+
+    let trip = "insert into closed_provider (provider, cause, detail, opens_at, times)
+        values ('spare', 'throttled', 'throttled', now() + interval '1 hour', 1)";
+    execute(&shop.world, trip).await;
+    shop.report("k", 0, Undelivered).await;
+    tokio::select! {
+        () = resend_undelivered(vec![lane.into()], ledger, Arc::default(), stop) => panic!("the scheduler ended"),
+        _ = shop.wait_for_resend("k", Pending) => assert_eq!(sent(&shop.spare).await, 0),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
