@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::runtime::Handle;
 
 use crate::Report;
-use crate::harness::{HttpClient, Sandbox, recipient};
+use crate::harness::{HttpClient, Sandbox, body, recipient};
 use crate::setup::{Setup, plan, sandbox_provider};
 
 /// Per policy, one a second.
@@ -160,8 +160,12 @@ impl Outage {
             }
             for (index, policy) in Policy::ALL.into_iter().enumerate() {
                 let key = format!("{index}{second}");
-                publisher.send(policy.as_str(), &key).await;
-                published.push((index, key, Utc::now()));
+                let (mut message, now) = (body(policy.as_str(), &key), Utc::now());
+                // Otherwise its lifetime starts when a worker reads it. During an outage, workers read about eight messages at
+                // each probe. Those would expire together, so that a second's delay in the recovery could lose all eight.
+                message["occurred_at"] = serde_json::json!(now);
+                publisher.json(policy.as_str(), &message).await;
+                published.push((index, key, now));
             }
         }
         tokio::time::sleep(LIFETIME).await;
