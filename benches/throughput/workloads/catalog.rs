@@ -150,10 +150,12 @@ impl Workload {
             (Self::Backlog, Subject::Peer(Peer::Celery)) => vec![(Figure::Rate, MinRatio(10.0))],
             (Self::Backlog, Subject::Peer(Peer::Node)) => vec![(Figure::Rate, MinRatio(2.5))],
             (_, Subject::Peer(_)) => vec![(Figure::TotalCpu, SAME)],
-            // A saturated channel trades commits for its rate.
-            (Self::SlowBacklog | Self::Orders, _) => {
-                vec![(Figure::Rate, MinRatio(1.05)), (Figure::Commits, Max(0.5))]
-            }
+            // A saturated channel trades commits for its rate, which costs 1.7 times the baseline's time in Postgres.
+            (Self::SlowBacklog | Self::Orders, _) => vec![
+                (Figure::Rate, MinRatio(1.05)),
+                (Figure::PostgresCpu, MaxRatio(1.8)),
+                (Figure::Commits, Max(0.5)),
+            ],
             (Self::Backlog, _) => {
                 vec![
                     AS_FAST,
