@@ -175,7 +175,7 @@ impl Scheduler {
         let due = self.ledger.due_resends(&limits, &running).await?;
         // The receipt or command that made a resend due may also have changed its provider's availability.
         if let Some(lane) = self.lanes.first().filter(|_| !due.is_empty()) {
-            // The periodic poll reports a failure, and the gate stops what must not be sent.
+            // If this fails, the gate still enforces pauses, but a trip is missed until the periodic poll succeeds.
             let _ = lane.breakers.poll().await;
         }
         for (index, id) in due {
