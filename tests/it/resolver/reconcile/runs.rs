@@ -69,6 +69,32 @@ async fn a_killed_run_resumes_at_its_page_and_forget_erases_its_records() {
     assert!(pages <= 42, "{pages}");
 }
 
+#[tokio::test]
+async fn a_run_after_forget_keeps_its_copy_of_the_recipients_records_only_until_it_ends() {
+    let world = World::new().await;
+    let mut channel = sms();
+    channel.page_size = 5;
+    let config = world.config().channel(channel);
+    let rows = send(&world, &config, "worker", &["a"]).await;
+    let to = &*rows[0].recipient;
+    let unmatched = json!({"count": 199, "to": to});
+    world.sandbox.add_foreign_records(unmatched).await;
+    let forget = ["forget", to, "--reason", "ticket 7", "--by", "ann", "--yes"];
+    assert_eq!(world.nuncio(&config, &forget).await.code, Some(0));
+
+    plan(&world, json!({"log_latency": "300ms"})).await;
+    let mut killed = world.spawn_command(&config, &FULL);
+    let of_recipient = "reconcile_record where recipient is not null";
+    let staged = async || (count(&world, of_recipient).await > 0).then_some(());
+    wait_until("a page is staged", staged).await;
+    killed.kill().await;
+
+    world.sandbox.plan(FaultPlan::default()).await;
+    let (_, report) = reconcile(&world, &config, &[]).await;
+    assert_eq!(report["resumed"], true);
+    assert_eq!(count(&world, "reconcile_record").await, 0);
+}
+
 /// Forgets the recipients of eight notifications in the middle of a listing, and checks that each counts once. The
 /// other records fill several pages of the comparison, and are spread over the last `foreign_over`.
 async fn assert_forget_changes_no_count(foreign_over: &str, own_records_staged: i64) {
