@@ -8,8 +8,9 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 use uuid::Uuid;
 
-use super::journal::Fact;
+use super::journal::{Fact, Millis};
 use super::stage::Stage;
+use super::workload::Workload;
 use crate::fleet::Fleet;
 use crate::harness::{Flow, wait_until};
 
@@ -133,7 +134,14 @@ impl Fault {
         for workload in stage.workloads {
             for index in 0..workload.messages.len() {
                 let id = workload.id(index);
-                if before.contains_key(&id) && !after.contains_key(&id) {
+                // A message that was cancelled before it arrived has one row for all its copies.
+                let has_own_row = before.contains_key(&id) || workload.case.has("smtp");
+                let row = if has_own_row {
+                    id
+                } else {
+                    workload.id(workload.copies(index)[0])
+                };
+                if before.contains_key(&row) && !after.contains_key(&row) {
                     workload.journal.record(index, Fact::RowLost);
                 }
                 let [before, after] = [&before, &after].map(|counts| counts.get(&id).unwrap_or(&0));
@@ -143,6 +151,14 @@ impl Fault {
                         .record(index, Fact::LostCount(before - after));
                 }
             }
+        }
+        // `same_text_within` ignores what was sent in a gap, so a repeat of that must date from the gap to be counted.
+        let repeats = stage
+            .workloads
+            .iter()
+            .filter_map(|it| last_repeat(it, backup));
+        if let Some(at) = repeats.max() {
+            clock.sleep_until(at).await;
         }
         stage.record(&Fact::Restored { backup });
         stage.database.set_flow(Flow::Pass);
@@ -164,6 +180,19 @@ impl Fault {
         .await;
         stage.record(&Fact::Stalled { since });
     }
+}
+
+/// The latest `occurred_at` of the messages that repeat a text which was requested since `backup` under another key.
+fn last_repeat(workload: &Workload, backup: Millis) -> Option<Millis> {
+    let was_requested = |index| {
+        let requests = workload.journal.timeline(index).requests(None);
+        requests.iter().any(|at| *at >= backup)
+    };
+    let repeats = workload.messages.iter().filter(|repeat| {
+        let twins = workload.select(|it| it.text == repeat.text && it.seq != repeat.seq);
+        workload.case.has("same-text") && twins.into_iter().any(was_requested)
+    });
+    repeats.map(|it| it.occurred_at).max()
 }
 
 async fn possible_duplicates(stage: &Stage<'_>) -> HashMap<Uuid, i32> {
