@@ -414,7 +414,11 @@ async fn nothing_is_acked_before_its_row_is_committed() {
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     // Before the outage, in which the worker unsubscribes.
-    assert!(uses_manual_acks(&world).await, "consumes without acks");
+    assert_eq!(
+        ack_required(&world).await,
+        ["true"],
+        "one consumer with acks"
+    );
     proxy.set_flow(Flow::Hold);
     for i in 0..20 {
         publisher.send("sms", &format!("order-{i}")).await;
@@ -538,12 +542,17 @@ async fn depth(world: &World, config: &Config) -> Depth {
     depths[&config.queue("sms")]
 }
 
-async fn uses_manual_acks(world: &World) -> bool {
-    let listed =
-        crate::harness::rabbitmqctl::ctl(world, &["list_consumers", "queue_name", "ack_required"])
-            .await;
-    let mut ours = listed
-        .lines()
-        .filter(|line| line.starts_with(&world.broker.prefix));
-    ours.clone().count() == 1 && ours.all(|line| line.ends_with("true"))
+/// The column `ack_required` of this test's consumers, once the broker lists any.
+async fn ack_required(world: &World) -> Vec<String> {
+    wait_until("the broker lists a consumer", async || {
+        let command = ["list_consumers", "queue_name", "ack_required"];
+        let listed = crate::harness::rabbitmqctl::ctl(world, &command).await;
+        let ours = listed
+            .lines()
+            .filter(|line| line.starts_with(&world.broker.prefix));
+        let values = ours.filter_map(|line| line.split_whitespace().last());
+        let values = Vec::from_iter(values.map(str::to_owned));
+        (!values.is_empty()).then_some(values)
+    })
+    .await
 }
