@@ -8,9 +8,8 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 use uuid::Uuid;
 
-use super::journal::{Fact, Millis};
+use super::journal::Fact;
 use super::stage::Stage;
-use super::workload::Workload;
 use crate::fleet::Fleet;
 use crate::harness::{Flow, wait_until};
 
@@ -152,14 +151,6 @@ impl Fault {
                 }
             }
         }
-        // `same_text_within` ignores what was sent in a gap, so a repeat of that must date from the gap to be counted.
-        let repeats = stage
-            .workloads
-            .iter()
-            .filter_map(|it| last_repeat(it, backup));
-        if let Some(at) = repeats.max() {
-            clock.sleep_until(at).await;
-        }
         stage.record(&Fact::Restored { backup });
         stage.database.set_flow(Flow::Pass);
         if self == Self::RestoreAlone {
@@ -180,19 +171,6 @@ impl Fault {
         .await;
         stage.record(&Fact::Stalled { since });
     }
-}
-
-/// The latest `occurred_at` of the messages that repeat a text which was requested since `backup` under another key.
-fn last_repeat(workload: &Workload, backup: Millis) -> Option<Millis> {
-    let was_requested = |index| {
-        let requests = workload.journal.timeline(index).requests(None);
-        requests.iter().any(|at| *at >= backup)
-    };
-    let repeats = workload.messages.iter().filter(|repeat| {
-        let twins = workload.select(|it| it.text == repeat.text && it.seq != repeat.seq);
-        workload.case.has("same-text") && twins.into_iter().any(was_requested)
-    });
-    repeats.map(|it| it.occurred_at).max()
 }
 
 async fn possible_duplicates(stage: &Stage<'_>) -> HashMap<Uuid, i32> {

@@ -6,7 +6,6 @@ use chrono::{DateTime, Utc};
 use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::message::identity::notification_of;
 use nuncio::domain::phase::Phase;
-use nuncio::ledger::Ledger;
 use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow};
 use uuid::Uuid;
@@ -99,11 +98,10 @@ impl LedgerDump {
                 recipient = '' as is_forgotten, recipient = '' or is_content_erased(content) as is_erased
              from notification n",
         );
-        let rows: Vec<Row> = rows
+        let rows = rows
             .fetch_all(&mut session)
             .await
             .expect("the ledger can be read");
-        forget_staged_records_again(stage, &rows).await;
         let requests = sqlx::query_as(
             "select r.provider <> e.channel as is_at_spare, send_key, outcome = 'accepted' as is_accepted
              from entry e, notification_requests(e.id) r where outcome in ('accepted', 'unknown')",
@@ -254,25 +252,6 @@ impl LedgerDump {
         let same_recipient = workload.select(|other| other.recipient == message.recipient);
         search(&address, same_recipient, |row| row.is_forgotten);
         tables.into_iter().collect()
-    }
-}
-
-/// A reconciliation that began after `forget` copies the provider's log again, and keeps the copy if it is interrupted. The
-/// runbook's remedy is another `forget`. Only its erasure of these copies is repeated: the rest would hide what the first one missed.
-async fn forget_staged_records_again(stage: &Stage<'_>, rows: &[Row]) {
-    let ledger = Ledger::open(stage.world.database.url.as_str()).expect("the URL is valid");
-    let forgotten = BTreeSet::from_iter(rows.iter().filter(|it| it.is_forgotten).map(|it| it.id));
-    let mut addresses = BTreeSet::new();
-    for workload in stage.workloads {
-        for (index, message) in workload.messages.iter().enumerate() {
-            if forgotten.contains(&workload.id(index)) {
-                addresses.insert(workload.address(message.recipient));
-            }
-        }
-    }
-    for address in addresses {
-        let erased = ledger.staged_records_of(&address, true).await;
-        erased.expect("the ledger can be written");
     }
 }
 
