@@ -169,7 +169,6 @@ pub async fn apply(
         counts.dropped_from_quarantine += ledger.erase_quarantined(page, &action).await?;
     }
     ledger.erase_receipts(&pattern(request.recipient)).await?;
-    ledger.staged_records_of(request.recipient, true).await?;
     ledger.erase_recipient_events(request.recipient).await?;
     counts.left = (ids.len() as u64).saturating_sub(counts.erased);
     ledger
@@ -180,6 +179,8 @@ pub async fn apply(
             counts.dropped_from_quarantine,
         )
         .await?;
+    // Last, because reconciliations stage such records until the erasure is recorded.
+    ledger.staged_records_of(request.recipient, true).await?;
     Ok(counts)
 }
 

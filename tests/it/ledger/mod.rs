@@ -29,6 +29,7 @@ mod round_trips;
 mod same_text;
 mod search_path;
 mod sequences;
+mod staging;
 mod tls;
 
 use std::sync::Arc;

@@ -121,6 +121,8 @@ impl ComparedRow {
 /// All records of one message, merged.
 #[derive(Clone, Debug, Default)]
 pub struct StagedRecord {
+    /// Unique in its run. Empty outside a run.
+    pub identity: String,
     pub provider_id: Option<String>,
     /// See [`LogRecord::rejected`].
     pub is_rejected: bool,
@@ -154,6 +156,7 @@ pub struct StagedRecord {
 impl From<LogRecord> for StagedRecord {
     fn from(record: LogRecord) -> Self {
         Self {
+            identity: String::new(),
             provider_id: record.provider_id,
             is_rejected: record.rejected,
             reference: record.reference,
@@ -265,7 +268,7 @@ impl Ledger {
     ) -> Result<Vec<StagedRecord>, LedgerError> {
         let query = sqlx::query_as!(
             StagedRecord,
-            r#"select case when has_id then split_part(identity, chr(10), 1) end as "provider_id?",
+            r#"select identity, case when has_id then split_part(identity, chr(10), 1) end as "provider_id?",
                 is_rejected, reference, owner, recipient,
                 content, sender, at, delivery::delivery as "delivery?: Delivery", delivery_at, error_code,
                 opted_out_at, segments, cost_micros, currency,

@@ -4,6 +4,7 @@
 //! one that has been erased keeps the position at which it was already staged: see
 //! `migrations/long/reconcile_row_notification.sql`.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
 use chrono::{DateTime, Utc};
@@ -12,7 +13,7 @@ use uuid::Uuid;
 
 use super::pages::END_POSITION;
 use super::runs::RunClaim;
-use crate::{Ledger, LedgerError};
+use crate::{Ledger, LedgerError, to_usize};
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::stored_text::LINE_IDENTITY;
 
@@ -181,27 +182,40 @@ impl Ledger {
 
     /// Stages records with distinct identities, and the notifications that they name. A record is merged with an
     /// earlier one of the same identity.
+    ///
+    /// Returns the records that it has staged without their recipient and text, because `forget` has erased those: for
+    /// each its identity in the run, and its index.
     pub async fn stage_records(
         &self,
         claim: RunClaim,
         provider: &str,
         records: &[NewRecord],
-    ) -> Result<(), LedgerError> {
+    ) -> Result<Vec<(String, usize)>, LedgerError> {
+        let erasures = self.erasures_covering(records).await?;
+        let (erased, erased_until): (Vec<_>, Vec<_>) = erasures.clone().into_iter().unzip();
+        let key = if erased.is_empty() {
+            None
+        } else {
+            Some(self.list_key().await?)
+        };
         // Serializing strings and numbers cannot fail.
-        let records = serde_json::to_string(records).unwrap_or_default();
+        let json = serde_json::to_string(records).unwrap_or_default();
         let query = sqlx::query!(
             r#"
             with linked as (
-                select u.*, o.id as owner,
+                select u.*, o.id as owner, erased.until is not null as is_withheld,
+                    -- Without an id or a reference, it is a hash of recipient and text.
+                    case when erased.until is not null and not (u.has_id or u.reference is not null or starts_with(u.identity, $10))
+                        then encode(suppression_hash(u.identity, $6, $7), 'hex') else u.identity end as staged_identity,
                     coalesce(
                         (select position from reconcile_row
                          where o.is_erased and uuid_send(notification_id) = uuid_send(o.id) and (run = $1) is true
                             and ctid is not null limit 1),
                         o.position, reconcile_position(u.recipient, u.identity)) as position
-                from json_to_recordset($4::text::json) as u(
+                from rows from (json_to_recordset($4::text::json) as (
                     identity text, has_id bool, is_rejected bool, reference uuid, named uuid, recipient text,
                     content text, sender text, at timestamptz, delivery text, error_code text, opted_out bool,
-                    segments int, cost_micros bigint, currency text, is_relayed bool, cause text)
+                    segments int, cost_micros bigint, currency text, is_relayed bool, cause text)) with ordinality u
                 cross join lateral (select u.has_id and (not u.is_relayed or u.recipient is null) as by_id) search
                 left join lateral (
                     select id, reconcile_position(recipient, id::text) as position,
@@ -216,6 +230,11 @@ impl Ledger {
                     from message_owners($3, split_part(u.identity, chr(10), 1), u.recipient) e where by_id
                     limit 1
                 ) o on true
+                cross join lateral (
+                    select case when o.id is null or u.is_relayed then suppression_hash(u.recipient, $6, $7) end as hash
+                    offset 0) stored
+                left join unnest($8::bytea[], $9::timestamptz[]) erased(recipient, until)
+                    on erased.recipient = stored.hash and u.at <= erased.until
                 where exists (select from reconcile_run where id = $1 and owner = $2)
             ), named as (
                 insert into reconcile_row (run, notification_id, position)
@@ -223,48 +242,83 @@ impl Ledger {
                 on conflict do nothing
             ), caused as (
                 insert into reconcile_cause (run, identity, cause)
-                select $1, identity, cause from linked where cause is not null and delivery = 'undelivered'
+                select $1, staged_identity, cause from linked where cause is not null and delivery = 'undelivered'
                 on conflict do nothing
+            ), staged as (
+                insert into reconcile_record as r (run, identity, position, has_id, is_rejected, reference, owner,
+                    recipient, content, sender, at, delivery, delivery_at, error_code, opted_out_at, segments,
+                    cost_micros, currency)
+                select $1, staged_identity, position, has_id, is_rejected, reference, owner,
+                    case when not is_withheld and (owner is null or is_relayed) then recipient end,
+                    case when not is_withheld and (owner is null and recipient is not null or is_relayed) then content end,
+                    sender, at, delivery, at, error_code, case when opted_out then at end, segments, cost_micros, currency
+                from linked
+                on conflict (identity, run) do update set
+                    position = case when r.owner is null and (excluded.owner is not null
+                            or r.recipient is null and excluded.position <> reconcile_position(null, r.identity))
+                        then excluded.position else r.position end,
+                    is_rejected = r.is_rejected and excluded.is_rejected,
+                    reference = coalesce(r.reference, excluded.reference),
+                    owner = coalesce(r.owner, excluded.owner),
+                    recipient = case when coalesce(r.owner, excluded.owner) is null
+                        then coalesce(r.recipient, excluded.recipient) end,
+                    content = case when coalesce(r.owner, excluded.owner) is null
+                        then coalesce(r.content, excluded.content) end,
+                    sender = coalesce(r.sender, excluded.sender),
+                    at = least(r.at, excluded.at),
+                    -- The highest status, and its latest event. The type has another order.
+                    (delivery, delivery_at, error_code) = (
+                        select * from (values
+                            (r.delivery, r.delivery_at, r.error_code),
+                            (excluded.delivery, excluded.delivery_at, excluded.error_code)) as v(delivery, at, code)
+                        order by array_position($5, v.delivery::delivery) desc nulls last, v.at desc limit 1),
+                    opted_out_at = greatest(r.opted_out_at, excluded.opted_out_at),
+                    segments = coalesce(excluded.segments, r.segments),
+                    cost_micros = coalesce(excluded.cost_micros, r.cost_micros),
+                    currency = coalesce(excluded.currency, r.currency)
             )
-            insert into reconcile_record as r (run, identity, position, has_id, is_rejected, reference, owner,
-                recipient, content, sender, at, delivery, delivery_at, error_code, opted_out_at, segments,
-                cost_micros, currency)
-            select $1, identity, position, has_id, is_rejected, reference, owner,
-                case when owner is null or is_relayed then recipient end,
-                case when owner is null and recipient is not null or is_relayed then content end,
-                sender, at, delivery, at, error_code, case when opted_out then at end, segments, cost_micros, currency
-            from linked
-            on conflict (identity, run) do update set
-                position = case when r.owner is null and (excluded.owner is not null or r.recipient is null)
-                    then excluded.position else r.position end,
-                is_rejected = r.is_rejected and excluded.is_rejected,
-                reference = coalesce(r.reference, excluded.reference),
-                owner = coalesce(r.owner, excluded.owner),
-                recipient = case when coalesce(r.owner, excluded.owner) is null
-                    then coalesce(r.recipient, excluded.recipient) end,
-                content = case when coalesce(r.owner, excluded.owner) is null
-                    then coalesce(r.content, excluded.content) end,
-                sender = coalesce(r.sender, excluded.sender),
-                at = least(r.at, excluded.at),
-                -- The highest status, and its latest event. The type has another order.
-                (delivery, delivery_at, error_code) = (
-                    select * from (values
-                        (r.delivery, r.delivery_at, r.error_code),
-                        (excluded.delivery, excluded.delivery_at, excluded.error_code)) as v(delivery, at, code)
-                    order by array_position($5, v.delivery::delivery) desc nulls last, v.at desc limit 1),
-                opted_out_at = greatest(r.opted_out_at, excluded.opted_out_at),
-                segments = coalesce(excluded.segments, r.segments),
-                cost_micros = coalesce(excluded.cost_micros, r.cost_micros),
-                currency = coalesce(excluded.currency, r.currency)
+            select staged_identity as "identity!", ordinality - 1 as "index!" from linked where is_withheld
             "#,
-            claim.id,
-            claim.owner,
-            provider,
-            records,
-            &Delivery::ALL as &[Delivery],
+            claim.id,                          // $1
+            claim.owner,                       // $2
+            provider,                          // $3
+            json,                              // $4
+            &Delivery::ALL as &[Delivery],     // $5
+            key.as_ref().map(|it| it.inner()), // $6
+            key.as_ref().map(|it| it.outer()), // $7
+            &erased,                           // $8
+            &erased_until,                     // $9
+            LINE_IDENTITY,                     // $10
         );
-        self.execute(query).await?;
-        Ok(())
+        let withheld = query.map(|row| (row.identity, to_usize(row.index)));
+        let withheld = self.fetch_all(withheld).await?;
+        // A `forget` during the insert has not seen these records.
+        let mut latest = self.erasures_covering(records).await?;
+        latest.retain(|hash, _| !erasures.contains_key(hash));
+        if !latest.is_empty() {
+            let key = self.list_key().await?;
+            for to in records.iter().filter_map(|it| it.recipient.as_deref()) {
+                if latest.remove(&key.hash(to)).is_some() {
+                    self.staged_records_of(to, true).await?;
+                }
+            }
+        }
+        Ok(withheld)
+    }
+
+    /// The hashes of the forgotten recipients whose records can be among these, each with the time of its last possible
+    /// record. That is a day after the erasure, because a record may be dated when it left the provider's queue.
+    async fn erasures_covering(
+        &self,
+        records: &[NewRecord],
+    ) -> Result<HashMap<Vec<u8>, DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select recipient, max(at) + interval '1 day' as "until!" from erasure
+               where at + interval '1 day' >= $1 group by 1"#,
+            records.iter().map(|it| it.at).min(),
+        );
+        let erasures = self.fetch_all(query.map(|row| (row.recipient, row.until)));
+        Ok(HashMap::from_iter(erasures.await?))
     }
 
     /// Counts a recipient's records in the working state of all runs, and optionally erases their recipient and text.

@@ -8,6 +8,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 
 use super::scope::{LISTING_MARGIN, Scope, before};
+use super::withheld::WithheldRecords;
 use super::{Purpose, ReconcileRequest, RecordSource};
 use nuncio_domain::evidence::export_summary::ExportSummary;
 use nuncio_domain::evidence::matching::{MAX_CLOCK_SKEW, Period};
@@ -45,6 +46,11 @@ pub(super) struct Checkpoint {
     /// Keywords that were not applied, by the number that they were sent to.
     #[serde(default)]
     pub(super) skipped_keywords: BTreeMap<String, u64>,
+    /// Parts of its records were kept only in memory, so it cannot be resumed.
+    #[serde(default)]
+    pub(super) has_withheld: bool,
+    #[serde(skip)]
+    pub(super) withheld: WithheldRecords,
     /// The counts of an export that has been read.
     #[serde(skip)]
     pub(super) summary: Option<ExportSummary>,

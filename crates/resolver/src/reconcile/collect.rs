@@ -183,7 +183,10 @@ impl Run<'_> {
         }
         let (ledger, provider) = (&self.reconciler.ledger, &self.provider.name);
         for records in rounds.iter().flat_map(|round| round.chunks(STAGE_BATCH)) {
-            ledger.stage_records(self.claim, provider, records).await?;
+            for (identity, index) in ledger.stage_records(self.claim, provider, records).await? {
+                state.has_withheld = true;
+                state.withheld.add(identity, &records[index]);
+            }
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! | step | module | |
 //! |---|---|---|
-//! | stage | `collect`, `pager`, `export` | the period's notifications and the log go into working tables, with a checkpoint after each page |
+//! | stage | `collect`, `pager`, `export`, `withheld` | the period's notifications and the log go into working tables, with a checkpoint after each page |
 //! | opt out | `keywords` | inbound STOP and START texts to our numbers apply like pushed ones |
 //! | match | `segments`, `assign`, `relay` | records are assigned to notifications by [`nuncio_domain::evidence::matching`] |
 //! | decide | `judge`, `requests`, `scope`, `queued`, `sender_queues` | what each notification's records prove, and what their absence means |
@@ -36,6 +36,7 @@ mod sender_queues;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod withheld;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -305,12 +306,13 @@ impl Reconciler {
                 return Ok(None);
             };
             let stored = stored.and_then(|json| serde_json::from_str::<Checkpoint>(&json).ok());
-            match request.gap.as_ref().zip(stored.as_ref()) {
-                Some((gap, kept)) if !gap.can_reuse(kept) => {
-                    self.ledger.finish_run(claim, None).await?;
-                }
-                Some(_) | None => break (claim, stored),
+            let can_resume = |kept: &Checkpoint| {
+                !kept.has_withheld && request.gap.as_ref().is_none_or(|gap| gap.can_reuse(kept))
+            };
+            if stored.as_ref().is_none_or(can_resume) {
+                break (claim, stored);
             }
+            self.ledger.finish_run(claim, None).await?;
         };
         report.resumed = stored.is_some();
         let run = Run {
@@ -426,6 +428,9 @@ impl Run<'_> {
             progress(ReconcileProgress::Compared(position * 100 / END_POSITION));
             let mut page = ledger.staged_page(self.claim, position).await?;
             position = page.next;
+            state
+                .withheld
+                .restore(&mut page.records, scope.is_relay_log);
             let unconfirmed = self
                 .fetch_queued(&mut page, &scope, &mut fetches_left)
                 .await;

@@ -1,11 +1,13 @@
 //! Throttling, crashes, large logs and continuous runs.
 
 use nuncio::domain::evidence::receipt::Delivery;
-use nuncio::simulation::sandbox::FaultPlan;
+use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::simulation::sandbox::{Fault, FaultPlan};
 use serde_json::{Value, json};
 
 use super::{FULL, age_requests, count, reconcile, send, sms};
-use crate::harness::{World, wait_until};
+use crate::harness::{Channel, Supports, World, wait_until};
 
 async fn plan(world: &World, plan: Value) {
     world
@@ -70,7 +72,7 @@ async fn a_killed_run_resumes_at_its_page_and_forget_erases_its_records() {
 }
 
 #[tokio::test]
-async fn a_run_after_forget_keeps_its_copy_of_the_recipients_records_only_until_it_ends() {
+async fn a_run_after_forget_stores_none_of_the_recipients_records_and_starts_again_if_killed() {
     let world = World::new().await;
     let mut channel = sms();
     channel.page_size = 5;
@@ -84,15 +86,38 @@ async fn a_run_after_forget_keeps_its_copy_of_the_recipients_records_only_until_
 
     plan(&world, json!({"log_latency": "300ms"})).await;
     let mut killed = world.spawn_command(&config, &FULL);
-    let of_recipient = "reconcile_record where recipient is not null";
-    let staged = async || (count(&world, of_recipient).await > 0).then_some(());
-    wait_until("a page is staged", staged).await;
+    let staged = async || (count(&world, "reconcile_record").await >= 20).then_some(());
+    wait_until("four pages are staged", staged).await;
     killed.kill().await;
+    let personal = "reconcile_record where recipient is not null or content is not null";
+    assert_eq!(count(&world, personal).await, 0);
 
     world.sandbox.plan(FaultPlan::default()).await;
     let (_, report) = reconcile(&world, &config, &[]).await;
-    assert_eq!(report["resumed"], true);
+    assert_eq!(report["resumed"], false);
+    assert_eq!(report["counts"]["log_messages"], 200);
     assert_eq!(count(&world, "reconcile_record").await, 0);
+}
+
+#[tokio::test]
+async fn a_forgotten_recipients_record_still_settles_their_message_in_doubt() {
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    let faults = [(World::reference("sms", "a"), vec![Fault::AcceptThen502])];
+    world.sandbox.script(faults).await;
+    let rows = send(&world, &config, "worker,resolver", &["a"]).await;
+    assert_eq!(rows[0].phase, Phase::Parked);
+    let to = &*rows[0].recipient;
+    let forget = ["forget", to, "--reason", "ticket 7", "--by", "ann", "--yes"];
+    let forget = [&forget[..], &["--open", "leave"]].concat();
+    world.nuncio(&config, &forget).await;
+    assert_eq!(count(&world, "erasure").await, 1);
+
+    let fuzzy = Channel::new("sms", AtMostOnce, Supports::FuzzyLookup);
+    let (code, report) = reconcile(&world, &world.config().channel(fuzzy), &[]).await;
+    assert_eq!((code, &report["counts"]["matched"]), (0, &json!(1)));
+    let row = world.row("sms", "a").await;
+    assert_eq!(row.settled_by.as_deref(), Some("inferred"));
 }
 
 /// Forgets the recipients of eight notifications in the middle of a listing, and checks that each counts once. The
