@@ -9,7 +9,7 @@
 //! | `latest_only` | the SQL function `is_overtaken` | `recipient_message` |
 //! | `resend.latest_only`, only without `latest_only` | `Ledger::has_newer_sent` | none |
 //! | `resend_absent` under at-most-once | `Ledger::hold_replaced` | how far it has searched, in `request_scope` |
-//! | `same_text_within` | `same_text.rs` | `recent_text`; due times in `recipient_message` |
+//! | `same_text_within` | `same_text/` | `recent_text`; due times in `recipient_message` |
 //!
 //! Two messages must never stop each other. So a repeat is suppressed only once its original's result is known, and a
 //! suppressed repeat overtakes nothing. Nor may they wait for each other, so nobody waits for an original that was
@@ -241,10 +241,11 @@ pub const GUARDS: &[Guard] = &[
         paths: ALL,
         ends_as: None,
         blocks: |facts| {
-            when(
-                facts.same_text_pending,
-                "the same text is being sent to the recipient under another key, or is in doubt",
-            )
+            let after_gap = "a gap in the ledger has just ended, and a lost message with the same text may still be published again";
+            let pending =
+                "the same text is being sent to the recipient under another key, or is in doubt";
+            when(facts.gap_wait.is_some(), after_gap)
+                .or_else(|| when(facts.same_text_pending, pending))
         },
     },
     Guard {
@@ -301,6 +302,8 @@ pub struct Facts<'a> {
     pub same_text_in_doubt: bool,
     /// Another notification may still send the same text.
     pub same_text_pending: bool,
+    /// A gap may have lost such a notification: how long to wait for it.
+    pub gap_wait: Option<Duration>,
     /// The process is shutting down.
     pub stopping: bool,
     /// The lease would end before the request timeout.
@@ -339,10 +342,16 @@ impl From<Blocked> for Outcome {
 pub fn evaluate(path: Path, facts: &Facts<'_>) -> Result<(), Blocked> {
     for guard in GUARDS.iter().filter(|guard| guard.paths.contains(&path)) {
         if let Some(detail) = (guard.blocks)(facts) {
+            let window_wait = facts
+                .window_wait
+                .filter(|_| guard.cause == NotSent::OutsideWindow);
+            let gap_wait = facts
+                .gap_wait
+                .filter(|_| guard.cause == NotSent::SameTextInFlight);
             return Err(Blocked {
                 cause: guard.cause,
                 detail,
-                retry_after: (facts.window_wait).filter(|_| guard.cause == NotSent::OutsideWindow),
+                retry_after: window_wait.or(gap_wait),
             });
         }
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
+use crate::evidence::matching::Period;
 use crate::evidence::receipt::{Delivery, FailureCause};
 use crate::phase::Phase;
 use crate::request::{ProviderRequest, RequestOutcome, ResendReason};
@@ -117,6 +118,24 @@ pub fn reservation_applies(
         return !has_expired;
     };
     (one - other).abs().to_std().is_ok_and(|gap| gap <= window)
+}
+
+/// [`reservation_applies`] for an original that may have been sent in a `gap`, and a repeat that was `ready_at` this time.
+/// `due_times` has the original's first. The original counts as sent when it was due, or if that is unknown, at the gap's end.
+#[must_use]
+pub fn repeats_across_gap(
+    due_times: [Option<DateTime<Utc>>; 2],
+    ready_at: DateTime<Utc>,
+    (since, end): Period,
+    window: Duration,
+) -> bool {
+    let sent_at = due_times[0].map_or(end, |due| due.max(since).min(end));
+    let age = due_times[1].unwrap_or(ready_at) - sent_at;
+    reservation_applies(
+        due_times,
+        window,
+        age.to_std().is_ok_and(|age| age > window),
+    )
 }
 
 #[cfg(test)]
@@ -232,6 +251,27 @@ mod tests {
             let applies = [false, true]
                 .map(|has_expired| reservation_applies(times, Duration::from_secs(5), has_expired));
             assert_eq!(applies, before_and_after_expiry, "{seconds:?}");
+        }
+    }
+
+    #[test]
+    fn an_original_from_a_gap_counts_as_sent_when_it_was_due_or_else_at_the_gaps_end() {
+        let at = |seconds| DateTime::from_timestamp(seconds, 0).unwrap();
+        // The due times, when the repeat was ready, and the result. The gap is from 100 to 200.
+        for (due_times, ready_at, expected) in [
+            ([Some(190), Some(210)], 900, true),
+            ([Some(150), Some(210)], 210, false),
+            ([Some(190), None], 210, true),
+            ([Some(150), None], 210, false),
+            ([Some(0), None], 120, true),
+            ([None, None], 220, true),
+            ([None, None], 221, false),
+            ([None, Some(210)], 900, true),
+        ] {
+            let (gap, window) = ((at(100), at(200)), Duration::from_secs(20));
+            let found =
+                repeats_across_gap(due_times.map(|it| it.map(at)), at(ready_at), gap, window);
+            assert_eq!(found, expected, "{due_times:?} {ready_at}");
         }
     }
 }

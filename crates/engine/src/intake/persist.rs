@@ -107,9 +107,11 @@ impl<'a> Writer<'a> {
         let claim = || async {
             let ledger = self.ledger.pin().await?;
             ledger.store_attachments(&copies).await?;
-            ledger
+            let claimed = ledger
                 .claim_copies(terms, messages, key, &may_have_committed)
-                .await
+                .await?;
+            self.count_repeats(&ledger, &copies).await?;
+            Ok(claimed)
         };
         let should_retry = |error: &LedgerError| {
             let gives_up = self.fails_fast
@@ -178,7 +180,9 @@ impl<'a> Writer<'a> {
         let (old, new): (Vec<usize>, Vec<usize>) =
             (0..claims.len()).partition(|&index| is_in_doubt(&claims[index]));
         if old.is_empty() {
-            return claim_new(&ledger, lane, terms, claims, token).await;
+            let results = claim_new(&ledger, lane, terms, claims, token).await?;
+            self.count_repeats(&ledger, claims).await?;
+            return Ok(results);
         }
         let select = |indexes: &[usize]| -> Vec<NewClaim> {
             indexes.iter().map(|&index| claims[index].clone()).collect()
@@ -190,9 +194,26 @@ impl<'a> Writer<'a> {
         if !new.is_empty() {
             results.extend(claim_new(&ledger, lane, terms, &select(&new), token).await?);
         }
+        self.count_repeats(&ledger, claims).await?;
         let mut in_order: Vec<_> = old.into_iter().chain(new).zip(results).collect();
         in_order.sort_by_key(|(index, _)| *index);
         Ok(in_order.into_iter().map(|(_, result)| result).collect())
+    }
+
+    /// See [`Ledger::count_repeats_of_lost`].
+    async fn count_repeats(&self, pinned: &Ledger, claims: &[NewClaim]) -> Result<(), LedgerError> {
+        let Lane {
+            channel, metrics, ..
+        } = self.lane;
+        let counted = Box::pin(pinned.count_repeats_of_lost(claims, channel)).await?;
+        if counted > 0 {
+            let label = metrics::channel(&channel.name);
+            metrics
+                .possible_duplicates
+                .get_or_create(&label)
+                .inc_by(counted);
+        }
+        Ok(())
     }
 
     /// Applies or records the times of repeated messages.

@@ -131,10 +131,16 @@ impl Gate<'_> {
                 SameText::Unreserved
                 | SameText::Reserved
                 | SameText::Replacing
-                | SameText::Pending => None,
+                | SameText::Pending
+                | SameText::AwaitsOriginals(_) => None,
             },
             same_text_in_doubt: matches!(snapshot.same_text, SameText::Sent { in_doubt: true, .. }),
             same_text_pending: snapshot.same_text == SameText::Pending,
+            gap_wait: if let SameText::AwaitsOriginals(wait) = snapshot.same_text {
+                Some(wait)
+            } else {
+                None
+            },
             stopping: self.stop.is_cancelled(),
             lease_too_short: self.lease_ends <= now + timeout,
             channel_paused: snapshot.channel_paused

@@ -6,6 +6,7 @@ mod early_worker;
 mod logs;
 mod lost_changes;
 mod release;
+mod same_text;
 mod short_gap;
 mod strict_order;
 mod switchover;

@@ -1,5 +1,7 @@
 //! The reservations of `same_text_within`. The decision's cases are in `domain::gate::same_text`.
 
+mod gap;
+
 use std::sync::Arc;
 
 use nuncio::config::ChannelSettings;

@@ -12,6 +12,8 @@
 //! due times are known, it is remembered until the channel has finished the messages that were in the ledger and due by
 //! the end of that period.
 
+mod gap;
+
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -48,11 +50,16 @@ pub enum SameText {
     },
     /// Another notification may still send it.
     Pending,
+    /// A gap has just ended, and may have lost an original. It waits this long for one to be published again.
+    AwaitsOriginals(Duration),
 }
 
 impl SameText {
     const fn is_blocked(&self) -> bool {
-        matches!(self, Self::Pending | Self::Sent { .. })
+        matches!(
+            self,
+            Self::Pending | Self::AwaitsOriginals(_) | Self::Sent { .. }
+        )
     }
 }
 
@@ -99,8 +106,21 @@ impl Reservations {
 
 impl Ledger {
     /// Reserves a text for this notification, unless an original stops it. A text without other reservations costs one
-    /// statement.
+    /// statement, except after a gap.
     pub async fn reserve_text(
+        &self,
+        own: &Notification,
+        channel: &ChannelSettings,
+    ) -> Result<SameText, LedgerError> {
+        // Pinned, so that its gaps stay known if a connection is lost meanwhile.
+        let ledger = self.pin().await?;
+        match ledger.check_gap_originals(own, channel).await? {
+            Some(found) => ledger.reserve_near_gap(own, channel, found).await,
+            None => self.reserve_hashes(own, channel).await,
+        }
+    }
+
+    async fn reserve_hashes(
         &self,
         own: &Notification,
         channel: &ChannelSettings,
@@ -112,7 +132,7 @@ impl Ledger {
         // A repeat that waits must hold neither hash, or its original's resend would wait for it in turn.
         let mut decision = SameText::Pending;
         if !self
-            .read_reservations(own, &with_ids, channel)
+            .read_reservations(own, &with_ids, channel, &[])
             .await?
             .decide()
             .is_blocked()
@@ -142,7 +162,7 @@ impl Ledger {
             return Ok(SameText::Reserved);
         }
         for _ in 0..MAX_RACES {
-            let found = self.read_reservations(own, &hashes, channel).await?;
+            let found = self.read_reservations(own, &hashes, channel, &[]).await?;
             let decision = found.decide();
             if decision == SameText::Pending {
                 self.record_awaited(own, &hashes, &found.ids_with(RepeatAction::AwaitResult))
@@ -168,18 +188,26 @@ impl Ledger {
         let (hashes, with_ids) = self.same_text_hashes(own).await?;
         for hashes in std::iter::once(hashes).chain(with_ids) {
             let decision = self
-                .read_reservations(own, &hashes, channel)
+                .read_reservations(own, &hashes, channel, &[])
                 .await?
                 .decide();
             if matches!(decision, SameText::Sent { .. }) {
                 return Ok(Some(decision));
             }
         }
-        Ok(None)
+        let found = self.check_gap_originals(own, channel).await?;
+        Ok(found
+            .map(|it| it.decision)
+            .filter(|it| matches!(it, SameText::Sent { .. })))
     }
 
     /// Counts a repeat as a possible duplicate of its originals. Returns `false` if it was already counted.
     pub async fn count_replacement(&self, id: Uuid) -> Result<bool, LedgerError> {
+        let detail = "another key with the same text may not have arrived, so this one goes out as a possible duplicate";
+        Ok(self.count_repeat(id, detail).await? > 0)
+    }
+
+    async fn count_repeat(&self, id: Uuid, detail: &str) -> Result<u64, LedgerError> {
         let query = sqlx::query!(
             "with counted as (
                 update entry set possible_duplicates = possible_duplicates + 1
@@ -189,16 +217,18 @@ impl Ledger {
              select id, attempt, 'worker', $2, $3 from counted",
             id,
             REPLACE_EVENT,
-            "another key with the same text may not have arrived, so this one goes out as a possible duplicate",
+            detail,
         );
-        Ok(self.execute(query).await? > 0)
+        self.execute(query).await
     }
 
+    /// The `unreserved` notifications count as if they had a reservation that does not expire.
     async fn read_reservations(
         &self,
         own: &Notification,
         hashes: &TextHashes,
         channel: &ChannelSettings,
+        unreserved: &[Uuid],
     ) -> Result<Reservations, LedgerError> {
         let query = sqlx::query!(
             r#"select r.notification_id as "id!", case when r.hash = $3 then r.until end as version,
@@ -212,8 +242,10 @@ impl Ledger {
                         where s.channel = $1 and s.name = n.stream)) is true as "is_outdated!",
                 (select true from provider_request where notification_id = n.id limit 1) is true as "has_records!"
              from (
-                select * from recent_text where channel = $1 and hash = $3
-                union all select * from recent_text where channel = $1 and hash between $4 and $5
+                select hash, notification_id, until, due_at, is_replaced, awaited_by from (
+                    select * from recent_text where channel = $1 and hash = $3
+                    union all select * from recent_text where channel = $1 and hash between $4 and $5) stored
+                union all select null, unnest($9::uuid[]), 'infinity', null, null, null
                 offset 0) r
              left join lateral (select * from notification where id = r.notification_id offset 0) n on true
              where r.notification_id <> $2 and (r.awaited_by is null or r.awaited_by = $2 and n.id is not null)"#,
@@ -225,6 +257,7 @@ impl Ledger {
             hashes.recipient,           // $6
             channel.latest_only,        // $7
             channel.ordering.is_some(), // $8
+            unreserved,                 // $9
         );
         let mut rows = self.fetch_all(query).await?;
         let version = rows.iter().find_map(|row| row.version);
