@@ -142,6 +142,9 @@ pub async fn run(
         .await?;
         progress.finish();
         text = format_counts(&counts, &args.operator.by);
+    } else if !args.dry_run && forget::needs_record(ledger, &plan).await? {
+        forget::apply(ledger, request, &plan, false, |_, _| {}).await?;
+        text += "Recorded the request, so that no reconciliation copies the recipient from a provider's log.\n";
     }
     text += &unsearched.render(&Filter::for_recipient(&to));
     if args.json {
@@ -240,10 +243,7 @@ fn format_plan(plan: &ErasurePlan, to: &str) -> String {
         let _ = writeln!(text, "\nIn quarantine: {}.", plan.quarantined.len());
     }
     if let records @ 1.. = plan.log_records {
-        let _ = writeln!(
-            text,
-            "\nLog records in an unfinished reconciliation: {records}."
-        );
+        let _ = writeln!(text, "\nRecords copied from a provider's log: {records}.");
     }
     if let others @ 1.. = plan.quarantined_for_others {
         let _ = writeln!(

@@ -107,6 +107,16 @@ pub async fn plan<'a>(
     Ok(plan)
 }
 
+/// Whether to record an erasure although its plan is empty. A provider's log can have messages that the ledger lacks,
+/// above all those of a gap, and only that record keeps a reconciliation from staging them.
+pub async fn needs_record(ledger: &Ledger, plan: &ErasurePlan) -> Result<bool, LedgerError> {
+    let Some(last) = plan.earlier.first() else {
+        return Ok(true);
+    };
+    let gaps = ledger.gaps().await?;
+    Ok(gaps.iter().any(|it| it.noticed_at > last.at))
+}
+
 /// The quarantined messages in any state that mention an address, each with its readable recipients.
 pub(super) async fn quarantined_mentions(
     ledger: &Ledger,

@@ -63,7 +63,7 @@ pub fn details(
         let is_replacement = history.iter().any(|it| it.event == REPLACE_EVENT);
         let mut causes = Vec::new();
         if is_replacement {
-            causes.push("sent in place of another key with the same text".to_owned());
+            causes.push("another key with the same text may have been sent too".to_owned());
         }
         if times > u32::from(is_replacement) {
             causes.push(format!("sent again {}", requests.resend_reason()));

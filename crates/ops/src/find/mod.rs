@@ -19,6 +19,7 @@ use super::suppress::blocks;
 use super::unsearched::Unsearched;
 use nuncio_config::ConfiguredNames;
 use nuncio_config::visibility::ContentSource;
+use nuncio_domain::evidence::gap::Gap;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::sanitize::sanitize;
 use nuncio_ledger::query::filter::{Filter, Moment};
@@ -64,6 +65,9 @@ pub struct RecipientReport {
     /// Held messages that are or may be for this recipient, newest first. `None` if the search took too long.
     pub quarantined: Option<Vec<FoundInQuarantine>>,
     pub(crate) unsearched: Unsearched,
+    /// The last gap in the searched period.
+    #[serde(skip)]
+    gap: Option<Gap>,
 }
 
 #[derive(Serialize)]
@@ -159,6 +163,7 @@ pub async fn find(
 ) -> Result<RecipientReport, LedgerError> {
     let quarantined =
         tokio::time::timeout(QUARANTINE_TIMEOUT, find_quarantined(ledger, &request)).await;
+    let gap = find_gap(ledger, &request).await?;
     let FindRequest {
         to,
         limit,
@@ -217,7 +222,17 @@ pub async fn find(
         more,
         quarantined: quarantined.ok().transpose()?,
         unsearched,
+        gap,
     })
+}
+
+async fn find_gap(ledger: &Ledger, request: &FindRequest) -> Result<Option<Gap>, LedgerError> {
+    let (gaps, now) = (ledger.gaps().await?, ledger.now().await?);
+    let mut lossy = gaps.iter().filter(|it| !it.nothing_lost).map(|it| it.gap);
+    Ok(lossy.find(|gap| {
+        request.since.is_none_or(|since| since.at(now) <= gap.until)
+            && request.until.is_none_or(|until| gap.since < until.at(now))
+    }))
 }
 
 async fn find_quarantined(
@@ -268,6 +283,10 @@ impl RecipientReport {
         if self.quarantined.is_none() {
             lines.push("Not searched: the quarantine, which is too large. Run `nuncio quarantine list --to RECIPIENT`.".to_owned());
         }
+        lines.extend(self.gap.map(|gap| {
+            let [since, until] = [gap.since, gap.until].map(|at| at.format("%F %T"));
+            format!("Not searched: the messages that a restore or failover lost from {since} to {until} UTC. The provider's log has those that were sent.")
+        }));
         lines
     }
 

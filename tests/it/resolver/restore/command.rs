@@ -109,3 +109,35 @@ async fn rows_due_after_the_last_worker_stopped_are_not_in_doubt() {
     worker.stop().await;
     world.audit(&config).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn find_names_a_gap_and_forget_records_a_request_for_a_recipient_whose_rows_are_lost() {
+    let world = World::new().await;
+    let config = config(&world);
+    world.start(&config).await.stop().await;
+    let run = async |line: &str| {
+        let output = world
+            .nuncio(&config, &Vec::from_iter(line.split(' ')))
+            .await;
+        output.stdout + &output.stderr
+    };
+    let forget = async |flag: &str| {
+        run(&format!(
+            "forget +442079460018 --reason ticket --by ann {flag}"
+        ))
+        .await;
+        let erasures = sqlx::query_scalar::<_, i64>("select count(*) from erasure");
+        erasures.fetch_one(&world.database.pool).await.unwrap()
+    };
+    assert_eq!(forget("--dry-run").await, 0);
+    assert_eq!(forget("--yes").await, 1);
+    assert_eq!(forget("--yes").await, 1);
+
+    run("restored --since 10m --until 5m --yes --by ann").await;
+    for (to, period, names_gap) in [("19", "1h", true), ("18", "1h", true), ("18", "1m", false)] {
+        let found = run(&format!("find +4420794600{to} --since {period}")).await;
+        let has_line = found.contains("Not searched: the messages that a restore");
+        assert_eq!(has_line, names_gap, "{found}");
+    }
+    assert_eq!(forget("--yes").await, 2);
+}
