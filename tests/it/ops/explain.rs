@@ -319,7 +319,8 @@ fn a_replacement_is_not_called_a_resend() {
         h.ledger.count_replacement(id).await.unwrap();
         let (_, text) = h.explain(&["repeat"]).await;
         assert!(
-            text.contains("1 possible: sent in place of") && !text.contains("sent again"),
+            text.contains("1 possible: another key with the same text may have been sent too")
+                && !text.contains("sent again"),
             "{text}"
         );
     });
