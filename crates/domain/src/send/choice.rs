@@ -10,6 +10,9 @@
 //! or whose only fault is late delivery to this destination. A resend that certainly sent nothing is retried up to
 //! `max_sends`, and counts as one possible duplicate together with its retries.
 //!
+//! If both providers are unavailable, a resend that has failed as one's probe becomes the other's. Without new messages,
+//! nothing else would show that the other has recovered.
+//!
 //! If a spare refuses a resend because of its account's limits, the message stays in doubt and keeps its count of
 //! possible duplicates. If that spare has also refused the message itself, for example as fraud, a return to the first
 //! provider would bypass the refusal. The message then stays at the spare, and is parked when its resends are used up.
@@ -235,7 +238,9 @@ impl Candidates<'_> {
         if attempt.in_doubt {
             let spare = attempt.another.filter(|spare| {
                 let spare = self.0[*spare];
-                let is_last_resort = (has_failed && spare.responds())
+                let is_next_probe = spare.availability == Availability::ProbeDue
+                    && self.0[attempt.provider].availability != Availability::Available;
+                let is_last_resort = (has_failed && (spare.responds() || is_next_probe))
                     || (cause == NotSent::Unattributed
                         && spare.availability == Availability::Available);
                 // After an account's limit, waiting for an unavailable provider is better than staying.

@@ -179,6 +179,12 @@ fn a_resend_leaves_a_provider_that_certainly_fails_for_one_that_passes_its_tests
         (&[UP, UP], deduplicated, NotProcessed, 0),
         (&[UP, UP], deduplicated, Unreachable, 1),
         (&[UP, AVOIDED], CRASHED, NotSent::Paused, 0),
+        (&[PROBE, DOWN], CRASHED, NotProcessed, 0),
+        (&[PROBE, PROBE], CRASHED, Unreachable, 0),
+        (&[PROBE, UP], CRASHED, NotProcessed, 1),
+        (&[PROBE, DOWN], CRASHED, Throttled, 1),
+        (&[PROBE, DOWN], PINNED, NotProcessed, 1),
+        (&[DOWN, DOWN], CRASHED, NotProcessed, 1),
     ] {
         let change = fail(providers, 1, Some(resend), cause);
         let row = Binding {

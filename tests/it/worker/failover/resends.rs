@@ -115,6 +115,33 @@ async fn a_resend_returns_from_a_dead_spare_to_an_avoided_provider_and_is_counte
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_resend_at_a_dead_spare_probes_the_first_provider_without_other_traffic() {
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).max_sends(1000);
+    let (world, spare, config) = with_spare(channel).await;
+    let trip = "insert into closed_provider (provider, cause, detail, opens_at, times)
+        values ('sms', 'account_refused', 'HTTP 401', now() + interval '1 hour', 1)";
+    execute(&world, trip).await;
+    let faults = [vec![Fault::Fail500], vec![Fault::Refuse503; 999]].concat();
+    spare.script([("*", faults)]).await;
+    let _worker = world.start(&config).await;
+    world.publisher(&config).await.send("sms", "a").await;
+    world
+        .wait_for_row("resent", "sms", "a", |it| it.possible_duplicates == 1)
+        .await;
+    execute(
+        &world,
+        "insert into closed_provider (provider, cause, detail, opens_at, times)
+         select name, 'failing', 'HTTP 503', now(), 1 from unnest('{sms,spare}'::text[]) name
+         on conflict (provider) do update set opens_at = now()",
+    )
+    .await;
+    let row = world.wait_for_row("sent", "sms", "a", |it| it.phase == Sent);
+    let row = row.await;
+    assert_eq!((&*row.provider, row.possible_duplicates), ("sms", 1));
+    assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_resend_that_is_not_processed_is_retried_up_to_max_sends_and_counted_once() {
     for (max_sends, phase) in [(4, Sent), (3, Parked)] {
         let world = World::new().await;
