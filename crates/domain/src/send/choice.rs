@@ -11,7 +11,8 @@
 //! `max_sends`, and counts as one possible duplicate together with its retries.
 //!
 //! If both providers are unavailable, a resend that has failed as one's probe becomes the other's. Without new messages,
-//! nothing else would show that the other has recovered.
+//! nothing else would show that the other has recovered. An avoided provider must be ready for trials, because it would
+//! otherwise use up the resend.
 //!
 //! If a spare refuses a resend because of its account's limits, the message stays in doubt and keeps its count of
 //! possible duplicates. If that spare has also refused the message itself, for example as fraud, a return to the first
@@ -238,9 +239,13 @@ impl Candidates<'_> {
         if attempt.in_doubt {
             let spare = attempt.another.filter(|spare| {
                 let spare = self.0[*spare];
-                let is_next_probe = spare.availability == Availability::ProbeDue
-                    && self.0[attempt.provider].availability != Availability::Available;
-                let is_last_resort = (has_failed && (spare.responds() || is_next_probe))
+                // Any failed request counts, so that a resend always returns from a provider that is worse.
+                let is_next_probe = cause != NotSent::Unavailable
+                    && self.0[attempt.provider].availability != Availability::Available
+                    && spare.availability == Availability::ProbeDue
+                    && spare.penalty <= TRIAL_PENALTY;
+                let is_last_resort = is_next_probe
+                    || (has_failed && spare.responds())
                     || (cause == NotSent::Unattributed
                         && spare.availability == Availability::Available);
                 // After an account's limit, waiting for an unavailable provider is better than staying.

@@ -166,6 +166,7 @@ fn a_resend_leaves_a_provider_that_certainly_fails_for_one_that_passes_its_tests
         is_deduplicated: true,
         ..CRASHED
     };
+    let probe = |penalty| ProviderCandidate { penalty, ..PROBE };
     // It fails at provider 1. The result is the provider of its next claim.
     for (providers, resend, cause, expected) in [
         (&[TRIAL, UP][..], CRASHED, NotProcessed, 0),
@@ -182,7 +183,15 @@ fn a_resend_leaves_a_provider_that_certainly_fails_for_one_that_passes_its_tests
         (&[PROBE, DOWN], CRASHED, NotProcessed, 0),
         (&[PROBE, PROBE], CRASHED, Unreachable, 0),
         (&[PROBE, UP], CRASHED, NotProcessed, 1),
-        (&[PROBE, DOWN], CRASHED, Throttled, 1),
+        (&[PROBE, DOWN], CRASHED, Throttled, 0),
+        (&[PROBE, DOWN], CRASHED, NotSent::Account, 0),
+        (&[PROBE, DOWN], deduplicated, NotSent::Account, 0),
+        (&[PROBE, DOWN], deduplicated, NotSent::RefusalRun, 0),
+        (&[PROBE, DOWN], deduplicated, Unreachable, 1),
+        (&[PROBE, DOWN], CRASHED, NotSent::Unavailable, 1),
+        (&[probe(TRIAL_PENALTY), DOWN], CRASHED, Unreachable, 0),
+        (&[probe(2), DOWN], CRASHED, Unreachable, 1),
+        (&[probe(u32::MAX), DOWN], CRASHED, Unreachable, 1),
         (&[PROBE, DOWN], PINNED, NotProcessed, 1),
         (&[DOWN, DOWN], CRASHED, NotProcessed, 1),
     ] {

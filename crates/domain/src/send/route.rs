@@ -85,7 +85,11 @@ impl Resend {
             && (!self.is_deduplicated
                 || matches!(
                     cause,
-                    NotSent::Unattributed | NotSent::AccountLimit | NotSent::NotProcessed
+                    NotSent::Unattributed
+                        | NotSent::Account
+                        | NotSent::RefusalRun
+                        | NotSent::AccountLimit
+                        | NotSent::NotProcessed
                 ))
     }
 

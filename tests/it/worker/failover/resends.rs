@@ -116,12 +116,22 @@ async fn a_resend_returns_from_a_dead_spare_to_an_avoided_provider_and_is_counte
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resend_at_a_dead_spare_probes_the_first_provider_without_other_traffic() {
+    assert_resend_returns_from(Fault::Refuse503).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_at_a_spare_that_refuses_the_account_probes_the_first_provider() {
+    assert_resend_returns_from(Fault::Unauthorized).await;
+}
+
+/// Trips both providers while a resend is at the spare, which fails with `fault`. Only the first provider works.
+async fn assert_resend_returns_from(fault: Fault) {
     let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).max_sends(1000);
     let (world, spare, config) = with_spare(channel).await;
     let trip = "insert into closed_provider (provider, cause, detail, opens_at, times)
         values ('sms', 'account_refused', 'HTTP 401', now() + interval '1 hour', 1)";
     execute(&world, trip).await;
-    let faults = [vec![Fault::Fail500], vec![Fault::Refuse503; 999]].concat();
+    let faults = [vec![Fault::Fail500], vec![fault; 999]].concat();
     spare.script([("*", faults)]).await;
     let _worker = world.start(&config).await;
     world.publisher(&config).await.send("sms", "a").await;
