@@ -14,6 +14,7 @@ use nuncio_config::ConfiguredNames;
 use nuncio_import::recipients::addresses::canonical;
 use nuncio_import::region::{Regions, region};
 use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::bulk_action::{BulkAction, BulkKind};
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::retention::erase::ErasureRequest;
 use nuncio_ops::forget::{self, ErasureCounts, ErasurePlan};
@@ -142,8 +143,9 @@ pub async fn run(
         .await?;
         progress.finish();
         text = format_counts(&counts, &args.operator.by);
-    } else if !args.dry_run && forget::needs_record(ledger, &plan).await? {
-        forget::apply(ledger, request, &plan, false, |_, _| {}).await?;
+    } else if !args.dry_run && plan.needs_record() {
+        let action = BulkAction::new(BulkKind::Forget, request.by, request.reason);
+        forget::record(ledger, request, &action, &counts).await?;
         text += "Recorded the request, so that no reconciliation copies the recipient from a provider's log.\n";
     }
     text += &unsearched.render(&Filter::for_recipient(&to));
@@ -244,6 +246,9 @@ fn format_plan(plan: &ErasurePlan, to: &str) -> String {
     }
     if let records @ 1.. = plan.log_records {
         let _ = writeln!(text, "\nRecords copied from a provider's log: {records}.");
+    }
+    if let events @ 1.. = plan.events {
+        let _ = writeln!(text, "\nEvents waiting for your application: {events}.");
     }
     if let others @ 1.. = plan.quarantined_for_others {
         let _ = writeln!(

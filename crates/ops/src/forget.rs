@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chrono::{TimeDelta, Utc};
 use uuid::Uuid;
 
 use super::OpsError;
@@ -39,6 +40,8 @@ pub struct ErasurePlan {
     pub quarantined_for_others: usize,
     /// Records of a provider's log, in a reconciliation that is in progress or was interrupted.
     pub log_records: i64,
+    /// Undelivered events about the recipient, such as a reply.
+    pub events: i64,
     pub earlier: Vec<Erasure>,
 }
 
@@ -48,6 +51,14 @@ impl ErasurePlan {
             && self.shown_in == 0
             && self.quarantined.is_empty()
             && self.log_records == 0
+            && self.events == 0
+    }
+
+    /// Whether to [`record`] the request although the plan is empty. A provider's log can have messages that the ledger
+    /// lacks, and only a record keeps a reconciliation from staging them. It covers the next day's messages too.
+    pub fn needs_record(&self) -> bool {
+        let last = self.earlier.first();
+        last.is_none_or(|last| last.at < Utc::now() - TimeDelta::hours(1))
     }
 }
 
@@ -103,18 +114,9 @@ pub async fn plan<'a>(
         }
     }
     plan.log_records = ledger.staged_records_of(to, false).await?;
+    plan.events = ledger.count_recipient_events(to).await?;
     plan.earlier = ledger.erasures_of(to).await?;
     Ok(plan)
-}
-
-/// Whether to record an erasure although its plan is empty. A provider's log can have messages that the ledger lacks,
-/// above all those of a gap, and only that record keeps a reconciliation from staging them.
-pub async fn needs_record(ledger: &Ledger, plan: &ErasurePlan) -> Result<bool, LedgerError> {
-    let Some(last) = plan.earlier.first() else {
-        return Ok(true);
-    };
-    let gaps = ledger.gaps().await?;
-    Ok(gaps.iter().any(|it| it.noticed_at > last.at))
 }
 
 /// The quarantined messages in any state that mention an address, each with its readable recipients.
@@ -181,17 +183,24 @@ pub async fn apply(
     ledger.erase_receipts(&pattern(request.recipient)).await?;
     ledger.erase_recipient_events(request.recipient).await?;
     counts.left = (ids.len() as u64).saturating_sub(counts.erased);
+    record(ledger, request, &action, &counts).await?;
+    Ok(counts)
+}
+
+/// Records the request, and erases nothing but the log records that a reconciliation has staged.
+pub async fn record(
+    ledger: &Ledger,
+    request: ErasureRequest<'_>,
+    action: &BulkAction,
+    counts: &ErasureCounts,
+) -> Result<(), LedgerError> {
+    let (erased, dropped) = (counts.erased, counts.dropped_from_quarantine);
     ledger
-        .record_erasure(
-            request,
-            &action,
-            counts.erased,
-            counts.dropped_from_quarantine,
-        )
+        .record_erasure(request, action, erased, dropped)
         .await?;
     // Last, because reconciliations stage such records until the erasure is recorded.
     ledger.staged_records_of(request.recipient, true).await?;
-    Ok(counts)
+    Ok(())
 }
 
 /// Cancels a notification unless it has changed or its request is in flight. Returns whether it did.

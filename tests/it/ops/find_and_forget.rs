@@ -373,3 +373,26 @@ fn forget_reports_what_it_cancelled_and_what_is_in_flight() {
         assert_eq!((code, counts), (3, [Some(1); 4]), "{report}");
     });
 }
+
+#[test]
+fn forget_asks_before_it_erases_a_pending_event_of_a_recipient_without_notifications() {
+    on_a_fresh_ledger(async |h| {
+        let (_, text) = forget(&h, &[TO]).await.unwrap();
+        assert!(text.contains("Recorded the request"), "{text}");
+        let reply = "insert into recipient_event (destination, event_id, type, recipient, data)
+            select 'webhook', gen_random_uuid(), 'reply', recipient, '{\"text\": \"STOP\"}' from erasure";
+        sqlx::query(reply).execute(&h.pool).await.unwrap();
+        let data = async || {
+            let query = sqlx::query_scalar::<_, String>("select data::text from recipient_event");
+            query.fetch_one(&h.pool).await.unwrap()
+        };
+
+        assert!(matches!(forget(&h, &[TO]).await, Err(OpsError::Usage(_))));
+        assert!(data().await.contains("STOP"));
+        let (code, text) = forget(&h, &[TO, "--yes"]).await.unwrap();
+        assert!(text.contains("for your application: 1."), "{text}");
+        assert_eq!((code, &*data().await), (0, "{}"));
+        let (_, text) = forget(&h, &[TO]).await.unwrap();
+        assert!(text.contains("No data for"), "{text}");
+    });
+}

@@ -115,6 +115,22 @@ impl Ledger {
         Ok(())
     }
 
+    /// Counts the pending events that [`Self::erase_recipient_events`] would change.
+    pub async fn count_recipient_events(&self, address: &str) -> Result<i64, LedgerError> {
+        let recipient = self.list_key().await?.hash(address);
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "count!" from (
+                select data from recipient_event where recipient = $1
+                union all select body::jsonb -> 'data' from named_webhook_event where notification_id = $2
+                union all select body::jsonb -> 'data' from refused_event where notification_id = $2
+                union all select body::jsonb -> 'data' from webhook_event where notification_id = $2
+             ) events where data ?| '{to,from,text}'"#,
+            &recipient[..],
+            ordering_key(&recipient),
+        );
+        self.fetch_one(query).await
+    }
+
     /// Erases the address and the text from a canonical recipient's pending events. Safe to retry after an error.
     pub async fn erase_recipient_events(&self, address: &str) -> Result<(), LedgerError> {
         let recipient = self.list_key().await?.hash(address);

@@ -139,5 +139,8 @@ async fn find_names_a_gap_and_forget_records_a_request_for_a_recipient_whose_row
         let has_line = found.contains("Not searched: the messages that a restore");
         assert_eq!(has_line, names_gap, "{found}");
     }
+    // The first record does not cover the messages that were sent since.
+    let age = "update erasure set at = at - interval '2 days'";
+    execute(&world, age).await;
     assert_eq!(forget("--yes").await, 2);
 }
