@@ -64,6 +64,9 @@ const RISKY_PROBE_INTERVAL: Duration = Duration::from_secs(600);
 /// The [penalty](ProviderRecord::penalty) of an avoided provider that may be tried again.
 pub const TRIAL_PENALTY: u32 = 1;
 
+/// The penalty of a route that receipts blame. It is the highest, because only some channels resend what it loses.
+pub const ROUTE_PENALTY: u32 = u32::MAX;
+
 /// How long a channel leaves the trials to those that have less to lose by a failed one.
 #[must_use]
 pub fn trial_delay(policy: Policy, deadline: Option<Duration>) -> Duration {

@@ -11,14 +11,13 @@
 //! `max_sends`, and counts as one possible duplicate together with its retries.
 //!
 //! If both providers are unavailable, a resend that has failed as one's probe becomes the other's. Without new messages,
-//! nothing else would show that the other has recovered. An avoided provider must be ready for trials, because it would
-//! otherwise use up the resend.
+//! nothing else would show that the other has recovered.
 //!
 //! If a spare refuses a resend because of its account's limits, the message stays in doubt and keeps its count of
 //! possible duplicates. If that spare has also refused the message itself, for example as fraud, a return to the first
 //! provider would bypass the refusal. The message then stays at the spare, and is parked when its resends are used up.
 
-use super::avoidance::TRIAL_PENALTY;
+use super::avoidance::{ROUTE_PENALTY, TRIAL_PENALTY};
 use super::breaker::Availability;
 use super::outcome::{NotSent, Outcome};
 use super::route::{self, Resend};
@@ -239,20 +238,18 @@ impl Candidates<'_> {
         if attempt.in_doubt {
             let spare = attempt.another.filter(|spare| {
                 let spare = self.0[*spare];
-                // Any failed request counts, so that a resend always returns from a provider that is worse.
-                let is_next_probe = cause != NotSent::Unavailable
-                    && self.0[attempt.provider].availability != Availability::Available
-                    && spare.availability == Availability::ProbeDue
-                    && spare.penalty <= TRIAL_PENALTY;
-                let is_last_resort = is_next_probe
-                    || (has_failed && spare.responds())
+                let is_last_resort = (has_failed && spare.responds())
                     || (cause == NotSent::Unattributed
                         && spare.availability == Availability::Available);
                 // After an account's limit, waiting for an unavailable provider is better than staying.
                 is_last_resort || spare.is_healthy() || cause == NotSent::AccountLimit
             });
+            // Even a resend that its provider would deduplicate moves, or it could not leave a dead spare.
+            let next_probe = attempt
+                .another
+                .filter(|it| resend.may_move() && self.is_next_probe(attempt.provider, *it, cause));
             return Failover {
-                another: spare.filter(|_| resend.fails_over(cause)),
+                another: spare.filter(|_| resend.fails_over(cause)).or(next_probe),
                 ..Failover::default()
             };
         }
@@ -277,6 +274,22 @@ impl Candidates<'_> {
             first,
             is_last_resort: has_failed && self.0[another.unwrap_or(first)].penalty == TRIAL_PENALTY,
         }
+    }
+
+    /// Whether a resend that has failed as the probe of `own` becomes the probe of `other`.
+    fn is_next_probe(self, own: usize, other: usize, cause: NotSent) -> bool {
+        let max_penalty = match cause {
+            // An avoided provider would use up the resend before it is ready for trials.
+            NotSent::Unreachable | NotSent::NotProcessed | NotSent::Throttled => TRIAL_PENALTY,
+            // Waiting does not repair an account, so only a route that does not deliver is worse.
+            NotSent::Account => ROUTE_PENALTY - 1,
+            // It cannot return to a provider that has refused it, so it only leaves a spare.
+            NotSent::Unattributed | NotSent::RefusalRun if other < own => ROUTE_PENALTY - 1,
+            _ => return false,
+        };
+        self.0[own].availability != Availability::Available
+            && self.0[other].availability == Availability::ProbeDue
+            && self.0[other].penalty <= max_penalty
     }
 
     /// The first provider that serves it, or else the channel's first.

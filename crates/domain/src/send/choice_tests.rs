@@ -166,7 +166,6 @@ fn a_resend_leaves_a_provider_that_certainly_fails_for_one_that_passes_its_tests
         is_deduplicated: true,
         ..CRASHED
     };
-    let probe = |penalty| ProviderCandidate { penalty, ..PROBE };
     // It fails at provider 1. The result is the provider of its next claim.
     for (providers, resend, cause, expected) in [
         (&[TRIAL, UP][..], CRASHED, NotProcessed, 0),
@@ -180,20 +179,6 @@ fn a_resend_leaves_a_provider_that_certainly_fails_for_one_that_passes_its_tests
         (&[UP, UP], deduplicated, NotProcessed, 0),
         (&[UP, UP], deduplicated, Unreachable, 1),
         (&[UP, AVOIDED], CRASHED, NotSent::Paused, 0),
-        (&[PROBE, DOWN], CRASHED, NotProcessed, 0),
-        (&[PROBE, PROBE], CRASHED, Unreachable, 0),
-        (&[PROBE, UP], CRASHED, NotProcessed, 1),
-        (&[PROBE, DOWN], CRASHED, Throttled, 0),
-        (&[PROBE, DOWN], CRASHED, NotSent::Account, 0),
-        (&[PROBE, DOWN], deduplicated, NotSent::Account, 0),
-        (&[PROBE, DOWN], deduplicated, NotSent::RefusalRun, 0),
-        (&[PROBE, DOWN], deduplicated, Unreachable, 1),
-        (&[PROBE, DOWN], CRASHED, NotSent::Unavailable, 1),
-        (&[probe(TRIAL_PENALTY), DOWN], CRASHED, Unreachable, 0),
-        (&[probe(2), DOWN], CRASHED, Unreachable, 1),
-        (&[probe(u32::MAX), DOWN], CRASHED, Unreachable, 1),
-        (&[PROBE, DOWN], PINNED, NotProcessed, 1),
-        (&[DOWN, DOWN], CRASHED, NotProcessed, 1),
     ] {
         let change = fail(providers, 1, Some(resend), cause);
         let row = Binding {
@@ -203,6 +188,44 @@ fn a_resend_leaves_a_provider_that_certainly_fails_for_one_that_passes_its_tests
         };
         let chosen = claim(providers, row, false);
         assert_eq!(chosen, expected, "{providers:?} {resend:?} {cause:?}");
+    }
+}
+
+#[test]
+fn a_resend_that_fails_as_a_probe_probes_the_other_provider_and_can_return() {
+    use NotSent::{Account, NotProcessed, RefusalRun, Throttled, Unattributed, Unreachable};
+    let deduplicated = Resend {
+        is_deduplicated: true,
+        ..CRASHED
+    };
+    let probe = |penalty| ProviderCandidate { penalty, ..PROBE };
+    // Whether it moves from the first provider to the spare, and from the spare to the first.
+    for (own, other, cause, expected) in [
+        (DOWN, PROBE, NotProcessed, [true, true]),
+        (PROBE, PROBE, Unreachable, [true, true]),
+        (DOWN, PROBE, Throttled, [true, true]),
+        (DOWN, PROBE, Account, [true, true]),
+        (DOWN, PROBE, RefusalRun, [false, true]),
+        (DOWN, PROBE, Unattributed, [false, true]),
+        (DOWN, PROBE, NotSent::Unavailable, [false, false]),
+        (UP, PROBE, NotProcessed, [false, false]),
+        (DOWN, DOWN, NotProcessed, [false, false]),
+        (DOWN, probe(TRIAL_PENALTY), Unreachable, [true, true]),
+        (DOWN, probe(2), Unreachable, [false, false]),
+        (DOWN, probe(2), Account, [true, true]),
+        (DOWN, probe(ROUTE_PENALTY), Account, [false, false]),
+    ] {
+        let moves = |resend| {
+            [([own, other], 0), ([other, own], 1)]
+                .map(|(providers, at)| fail(&providers, at, Some(resend), cause))
+                .map(|change| change.next_provider.is_some())
+        };
+        for resend in [CRASHED, deduplicated] {
+            assert_eq!(moves(resend), expected, "{own:?} {other:?} {cause:?}");
+        }
+        for resend in [PINNED, Resend::default()] {
+            assert_eq!(moves(resend), [false; 2], "{resend:?} {cause:?}");
+        }
     }
 }
 

@@ -85,11 +85,7 @@ impl Resend {
             && (!self.is_deduplicated
                 || matches!(
                     cause,
-                    NotSent::Unattributed
-                        | NotSent::Account
-                        | NotSent::RefusalRun
-                        | NotSent::AccountLimit
-                        | NotSent::NotProcessed
+                    NotSent::Unattributed | NotSent::AccountLimit | NotSent::NotProcessed
                 ))
     }
 

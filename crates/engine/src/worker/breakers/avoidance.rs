@@ -15,7 +15,7 @@ use nuncio_config::Config;
 use nuncio_domain::message::notification::Notification;
 use nuncio_domain::recipient::destination;
 use nuncio_domain::send::avoidance::{
-    ProviderEvent, ProviderRecord, RequestTally, TRIAL_PENALTY, is_risky_probe,
+    ProviderEvent, ProviderRecord, ROUTE_PENALTY, RequestTally, TRIAL_PENALTY, is_risky_probe,
 };
 use nuncio_domain::send::breaker::Availability;
 use nuncio_domain::send::outcome::Outcome;
@@ -24,9 +24,6 @@ use nuncio_provider::Provider;
 use nuncio_provider::client::Client;
 use nuncio_provider::credentials::ApiResponse;
 use nuncio_runtime::lock::Mutex;
-
-/// The penalty of a route that receipts blame. It is the highest, because only some channels resend what it loses.
-const ROUTE_PENALTY: u32 = u32::MAX;
 
 /// What this process knows of the providers and routes to avoid.
 #[derive(Default)]
