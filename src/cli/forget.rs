@@ -83,6 +83,8 @@ struct ForgetReport<'a> {
     open_copies: Vec<RowJson<'a>>,
     quarantined: &'a [i64],
     quarantined_for_others: usize,
+    log_records: i64,
+    events: i64,
     unsearched: &'a Unsearched,
     #[serde(flatten)]
     counts: &'a ErasureCounts,
@@ -143,7 +145,7 @@ pub async fn run(
         .await?;
         progress.finish();
         text = format_counts(&counts, &args.operator.by);
-    } else if !args.dry_run && plan.needs_record() {
+    } else if !args.dry_run && plan.needs_record(ledger.now().await?) {
         let action = BulkAction::new(BulkKind::Forget, request.by, request.reason);
         forget::record(ledger, request, &action, &counts).await?;
         text += "Recorded the request, so that no reconciliation copies the recipient from a provider's log.\n";
@@ -167,6 +169,8 @@ pub async fn run(
             open_copies: plan.open_copies.iter().map(Into::into).collect(),
             quarantined: &plan.quarantined,
             quarantined_for_others: plan.quarantined_for_others,
+            log_records: plan.log_records,
+            events: plan.events,
             unsearched: &unsearched,
             counts: &counts,
         });

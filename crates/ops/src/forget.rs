@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{TimeDelta, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
 use super::OpsError;
@@ -56,9 +56,9 @@ impl ErasurePlan {
 
     /// Whether to [`record`] the request although the plan is empty. A provider's log can have messages that the ledger
     /// lacks, and only a record keeps a reconciliation from staging them. It covers the next day's messages too.
-    pub fn needs_record(&self) -> bool {
+    pub fn needs_record(&self, now: DateTime<Utc>) -> bool {
         let last = self.earlier.first();
-        last.is_none_or(|last| last.at < Utc::now() - TimeDelta::hours(1))
+        last.is_none_or(|last| last.at < now - TimeDelta::hours(1))
     }
 }
 
@@ -180,20 +180,20 @@ pub async fn apply(
     for page in plan.quarantined.chunks(PAGE) {
         counts.dropped_from_quarantine += ledger.erase_quarantined(page, &action).await?;
     }
-    ledger.erase_receipts(&pattern(request.recipient)).await?;
     ledger.erase_recipient_events(request.recipient).await?;
     counts.left = (ids.len() as u64).saturating_sub(counts.erased);
     record(ledger, request, &action, &counts).await?;
     Ok(counts)
 }
 
-/// Records the request, and erases nothing but the log records that a reconciliation has staged.
+/// Records the request, and erases the recipient from what providers have reported: unmatched receipts and log records.
 pub async fn record(
     ledger: &Ledger,
     request: ErasureRequest<'_>,
     action: &BulkAction,
     counts: &ErasureCounts,
 ) -> Result<(), LedgerError> {
+    ledger.erase_receipts(&pattern(request.recipient)).await?;
     let (erased, dropped) = (counts.erased, counts.dropped_from_quarantine);
     ledger
         .record_erasure(request, action, erased, dropped)

@@ -377,8 +377,14 @@ fn forget_reports_what_it_cancelled_and_what_is_in_flight() {
 #[test]
 fn forget_asks_before_it_erases_a_pending_event_of_a_recipient_without_notifications() {
     on_a_fresh_ledger(async |h| {
+        let bounce = "insert into receipt (provider, provider_id, delivery, opted_out, said)
+            values ('sms', 'lost', 'undelivered', false, $1)";
+        sqlx::query(bounce).bind(TO).execute(&h.pool).await.unwrap();
         let (_, text) = forget(&h, &[TO]).await.unwrap();
         assert!(text.contains("Recorded the request"), "{text}");
+        let said = sqlx::query_scalar::<_, String>("select said from receipt");
+        assert_eq!(said.fetch_one(&h.pool).await.unwrap(), "");
+
         let reply = "insert into recipient_event (destination, event_id, type, recipient, data)
             select 'webhook', gen_random_uuid(), 'reply', recipient, '{\"text\": \"STOP\"}' from erasure";
         sqlx::query(reply).execute(&h.pool).await.unwrap();
@@ -388,6 +394,9 @@ fn forget_asks_before_it_erases_a_pending_event_of_a_recipient_without_notificat
         };
 
         assert!(matches!(forget(&h, &[TO]).await, Err(OpsError::Usage(_))));
+        let (_, plan) = forget(&h, &[TO, "--dry-run", "--json"]).await.unwrap();
+        let plan: serde_json::Value = serde_json::from_str(&plan).unwrap();
+        assert_eq!(plan["events"], 1);
         assert!(data().await.contains("STOP"));
         let (code, text) = forget(&h, &[TO, "--yes"]).await.unwrap();
         assert!(text.contains("for your application: 1."), "{text}");
