@@ -17,7 +17,7 @@
 //! possible duplicates. If that spare has also refused the message itself, for example as fraud, a return to the first
 //! provider would bypass the refusal. The message then stays at the spare, and is parked when its resends are used up.
 
-use super::avoidance::{ROUTE_PENALTY, TRIAL_PENALTY};
+use super::avoidance::TRIAL_PENALTY;
 use super::breaker::Availability;
 use super::outcome::{NotSent, Outcome};
 use super::route::{self, Resend};
@@ -278,18 +278,20 @@ impl Candidates<'_> {
 
     /// Whether a resend that has failed as the probe of `own` becomes the probe of `other`.
     fn is_next_probe(self, own: usize, other: usize, cause: NotSent) -> bool {
-        let max_penalty = match cause {
-            // An avoided provider would use up the resend before it is ready for trials.
-            NotSent::Unreachable | NotSent::NotProcessed | NotSent::Throttled => TRIAL_PENALTY,
-            // Waiting does not repair an account, so only a route that does not deliver is worse.
-            NotSent::Account => ROUTE_PENALTY - 1,
+        let leaves = match cause {
+            NotSent::Unreachable
+            | NotSent::NotProcessed
+            | NotSent::Throttled
+            | NotSent::Account => true,
             // It cannot return to a provider that has refused it, so it only leaves a spare.
-            NotSent::Unattributed | NotSent::RefusalRun if other < own => ROUTE_PENALTY - 1,
-            _ => return false,
+            NotSent::Unattributed | NotSent::RefusalRun => other < own,
+            _ => false,
         };
-        self.0[own].availability != Availability::Available
+        leaves
+            && self.0[own].availability != Availability::Available
             && self.0[other].availability == Availability::ProbeDue
-            && self.0[other].penalty <= max_penalty
+            // An avoided provider would use up the resend before it is ready for trials.
+            && self.0[other].penalty <= TRIAL_PENALTY
     }
 
     /// The first provider that serves it, or else the channel's first.

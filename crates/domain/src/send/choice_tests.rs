@@ -1,6 +1,7 @@
 //! The choice of a provider, as tables.
 
 use super::*;
+use crate::send::avoidance::ROUTE_PENALTY;
 
 const UP: ProviderCandidate = ProviderCandidate::HEALTHY;
 const DOWN: ProviderCandidate = ProviderCandidate {
@@ -212,7 +213,9 @@ fn a_resend_that_fails_as_a_probe_probes_the_other_provider_and_can_return() {
         (DOWN, DOWN, NotProcessed, [false, false]),
         (DOWN, probe(TRIAL_PENALTY), Unreachable, [true, true]),
         (DOWN, probe(2), Unreachable, [false, false]),
-        (DOWN, probe(2), Account, [true, true]),
+        (DOWN, probe(TRIAL_PENALTY), Account, [true, true]),
+        (DOWN, probe(2), Account, [false, false]),
+        (DOWN, probe(2), Unattributed, [false, false]),
         (DOWN, probe(ROUTE_PENALTY), Account, [false, false]),
     ] {
         let moves = |resend| {
