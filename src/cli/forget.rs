@@ -145,10 +145,13 @@ pub async fn run(
         .await?;
         progress.finish();
         text = format_counts(&counts, &args.operator.by);
-    } else if !args.dry_run && plan.needs_record(ledger.now().await?) {
-        let action = BulkAction::new(BulkKind::Forget, request.by, request.reason);
-        forget::record(ledger, request, &action, &counts).await?;
-        text += "Recorded the request, so that no reconciliation copies the recipient from a provider's log.\n";
+    } else if !args.dry_run {
+        forget::erase_receipts(ledger, request).await?;
+        if plan.needs_record(ledger.now().await?) {
+            let action = BulkAction::new(BulkKind::Forget, request.by, request.reason);
+            forget::record(ledger, request, &action, &counts).await?;
+            text += "Recorded the request, so that no reconciliation copies the recipient from a provider's log.\n";
+        }
     }
     text += &unsearched.render(&Filter::for_recipient(&to));
     if args.json {

@@ -180,20 +180,28 @@ pub async fn apply(
     for page in plan.quarantined.chunks(PAGE) {
         counts.dropped_from_quarantine += ledger.erase_quarantined(page, &action).await?;
     }
+    erase_receipts(ledger, request).await?;
     ledger.erase_recipient_events(request.recipient).await?;
     counts.left = (ids.len() as u64).saturating_sub(counts.erased);
     record(ledger, request, &action, &counts).await?;
     Ok(counts)
 }
 
-/// Records the request, and erases the recipient from what providers have reported: unmatched receipts and log records.
+/// Erases the recipient from unmatched receipts, such as a bounce that quotes the address. A plan does not count them.
+pub async fn erase_receipts(
+    ledger: &Ledger,
+    request: ErasureRequest<'_>,
+) -> Result<u64, LedgerError> {
+    ledger.erase_receipts(&pattern(request.recipient)).await
+}
+
+/// Records the request, and erases nothing but the log records that a reconciliation has staged.
 pub async fn record(
     ledger: &Ledger,
     request: ErasureRequest<'_>,
     action: &BulkAction,
     counts: &ErasureCounts,
 ) -> Result<(), LedgerError> {
-    ledger.erase_receipts(&pattern(request.recipient)).await?;
     let (erased, dropped) = (counts.erased, counts.dropped_from_quarantine);
     ledger
         .record_erasure(request, action, erased, dropped)

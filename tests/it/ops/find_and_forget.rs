@@ -379,11 +379,13 @@ fn forget_asks_before_it_erases_a_pending_event_of_a_recipient_without_notificat
     on_a_fresh_ledger(async |h| {
         let bounce = "insert into receipt (provider, provider_id, delivery, opted_out, said)
             values ('sms', 'lost', 'undelivered', false, $1)";
-        sqlx::query(bounce).bind(TO).execute(&h.pool).await.unwrap();
-        let (_, text) = forget(&h, &[TO]).await.unwrap();
-        assert!(text.contains("Recorded the request"), "{text}");
-        let said = sqlx::query_scalar::<_, String>("select said from receipt");
-        assert_eq!(said.fetch_one(&h.pool).await.unwrap(), "");
+        for is_first in [true, false] {
+            sqlx::query(bounce).bind(TO).execute(&h.pool).await.unwrap();
+            let (_, text) = forget(&h, &[TO]).await.unwrap();
+            assert_eq!(text.contains("Recorded the request"), is_first, "{text}");
+            let said = sqlx::query_scalar::<_, String>("delete from receipt returning said");
+            assert_eq!(said.fetch_one(&h.pool).await.unwrap(), "");
+        }
 
         let reply = "insert into recipient_event (destination, event_id, type, recipient, data)
             select 'webhook', gen_random_uuid(), 'reply', recipient, '{\"text\": \"STOP\"}' from erasure";
