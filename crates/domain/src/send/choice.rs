@@ -278,16 +278,13 @@ impl Candidates<'_> {
 
     /// Whether a resend that has failed as the probe of `own` becomes the probe of `other`.
     fn is_next_probe(self, own: usize, other: usize, cause: NotSent) -> bool {
-        let leaves = match cause {
-            NotSent::Unreachable
-            | NotSent::NotProcessed
-            | NotSent::Throttled
-            | NotSent::Account => true,
-            // It cannot return to a provider that has refused it, so it only leaves a spare.
-            NotSent::Unattributed | NotSent::RefusalRun => other < own,
-            _ => false,
-        };
-        leaves
+        let can_return = matches!(
+            cause,
+            NotSent::Unreachable | NotSent::NotProcessed | NotSent::Throttled | NotSent::Account
+        );
+        // It cannot return to a provider that has refused the message, so it only leaves a spare.
+        let is_refused = matches!(cause, NotSent::Unattributed | NotSent::RefusalRun);
+        (can_return || (is_refused && other < own))
             && self.0[own].availability != Availability::Available
             && self.0[other].availability == Availability::ProbeDue
             // An avoided provider would use up the resend before it is ready for trials.
