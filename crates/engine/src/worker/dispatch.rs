@@ -91,30 +91,28 @@ async fn record_and_send(lane: &Lane, ledger: &Ledger, changed: Vec<(RequestReco
         lane.metrics.ledger_errors.inc();
     }
     for (record, mut job) in records.iter().zip(jobs) {
-        match &held {
+        let why = match &held {
             Ok(held) if held.contains(&job.claim.id) => {
                 job.claim.starts_window |= record.new_key;
                 drop(lane.work.send(job).await);
+                continue;
             }
-            Ok(_) => {
-                lane.metrics.moves_lost.inc();
-            }
-            Err(error) => {
-                let why = format!("cannot record the request in the ledger: {error}");
-                let tried = Outcome::not_sent(NotSent::LedgerError, why).into();
-                let (notification, slot) = (&job.notification, job.slot.permit);
-                finish(
-                    lane,
-                    notification,
-                    job.claim,
-                    job.provider,
-                    None,
-                    tried,
-                    slot,
-                )
-                .await;
-            }
-        }
+            // After a receipt this worker still has the lease, which only an outcome ends.
+            Ok(_) => "a receipt has arrived, or the claim has ended".to_owned(),
+            Err(error) => format!("cannot record the request in the ledger: {error}"),
+        };
+        let tried = Outcome::not_sent(NotSent::LedgerError, why).into();
+        let (notification, slot) = (&job.notification, job.slot.permit);
+        finish(
+            lane,
+            notification,
+            job.claim,
+            job.provider,
+            None,
+            tried,
+            slot,
+        )
+        .await;
     }
 }
 

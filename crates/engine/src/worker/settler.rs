@@ -212,7 +212,7 @@ impl OutcomeWriter {
         self.write("provider responses", &unclassified, store)
             .await?;
         let applied = self.apply(&moves).await?;
-        let mut late = Vec::new();
+        let (mut late, mut releases) = (Vec::new(), Vec::new());
         let applied = applied_attempts(&moves, &applied);
         for (change, (channel, provider)) in moves.iter().zip(&origins) {
             if applied.get(&change.id()) == Some(&change.attempt()) {
@@ -221,8 +221,10 @@ impl OutcomeWriter {
             } else {
                 self.metrics.moves_lost.inc();
                 late.extend(change.as_evidence(provider));
+                releases.extend(change.as_release());
             }
         }
+        self.apply(&releases).await?;
         self.record_late_acceptances(&late).await;
         drop(guards);
         release_together(slots.into_iter());

@@ -320,6 +320,20 @@ impl Move {
         })
     }
 
+    /// Converts a worker's lost move into one that only ends its lease, if a receipt can have blocked it. The resolver
+    /// then sees the receipt at once. A lease that expired instead would count as a crash of the worker.
+    #[must_use]
+    pub fn as_release(&self) -> Option<Self> {
+        if matches!(self.change.to, Phase::Sent | Phase::Sending) {
+            return None;
+        }
+        let release = Self::new(self.id, self.attempt, Phase::Sending, Phase::Sending).ok()?;
+        Some(Self {
+            record: self.record.clone(),
+            ..release.wait(Duration::ZERO).doubt(DoubtAfter::Kept)
+        })
+    }
+
     /// The notification's id.
     #[must_use]
     pub fn id(&self) -> Uuid {

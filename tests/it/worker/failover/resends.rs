@@ -163,6 +163,39 @@ async fn a_resend_that_is_not_processed_is_retried_up_to_max_sends_and_counted_o
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receipt_during_an_attempt_that_sends_nothing_settles_the_message_without_a_lost_claim() {
+    // The receipt blocks a first attempt's retry, a resend's retry, and a resend's move to the spare.
+    for (faults, attempt, has_spare) in [
+        (vec![Fault::Refuse503], 1, false),
+        (vec![Fault::Fail500, Fault::Refuse503], 3, false),
+        (vec![Fault::Fail500], 3, true),
+    ] {
+        let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing).timeouts("3s", "10m");
+        let (world, spare, mut config) = with_spare(channel.clone()).await;
+        if !has_spare {
+            config = world.config().channel(channel);
+        }
+        let receipt = format!(
+            "create function deliver() returns trigger language plpgsql as $$
+                begin new.delivery = 'delivered'; new.delivery_at = now(); return new; end $$;
+             create trigger deliver before insert or update on entry for each row
+                when (new.attempt = {attempt}) execute function deliver()"
+        );
+        execute(&world, &receipt).await;
+        world.sandbox.script([("*", faults)]).await;
+        let row = &run(&world, &config, 1).await[0];
+        assert_eq!(
+            (row.phase, row.settled_by.as_deref()),
+            (Sent, Some("receipt"))
+        );
+        assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (0, 0));
+        let lost = sqlx::query_scalar::<_, i64>("select count(*) from lost_claim");
+        let lost = lost.fetch_one(&mut world.database.session().await).await;
+        assert_eq!(lost.unwrap(), 0);
+    }
+}
+
 /// One lookup at a time would take longer than a test waits.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_without_capacity_delays_no_resend_beyond_one_request_timeout() {
