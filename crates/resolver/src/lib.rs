@@ -343,6 +343,9 @@ impl Resolver {
                     // Proof of a send counts even if another decision was written meanwhile.
                     self.recorder().record(&[proof]).await?;
                 }
+                if let Some(release) = changes[0].as_release().filter(|_| !done && requested) {
+                    self.ledger.apply(&[release]).await?;
+                }
                 if let (true, Verdict::Sent { .. }, Evidence::LookUp(result)) =
                     (done, &decided, &case.evidence)
                 {

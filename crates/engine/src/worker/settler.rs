@@ -266,7 +266,7 @@ impl OutcomeWriter {
     }
 
     /// Returns the moves that took effect. One that an unconfirmed try had written may count as lost, which is the safe
-    /// error. A row that the database rejects stays in `sending` until its lease expires, and the resolver settles it.
+    /// error. A row that the database rejects stays in `sending`, and the resolver settles it.
     async fn apply(&self, moves: &[Move]) -> Option<HashSet<Uuid>> {
         let parts = self.write("outcomes", moves, |part| self.ledger.apply(part).boxed());
         let mut applied = HashSet::new();

@@ -320,8 +320,8 @@ impl Move {
         })
     }
 
-    /// Converts a worker's lost move into one that only ends its lease, if a receipt can have blocked it. The resolver
-    /// then sees the receipt at once. A lease that expired instead would count as a crash of the worker.
+    /// Converts a lost move into one that only ends the request's lease, if a receipt can have blocked it. The resolver
+    /// then sees the receipt at once. A lease that expired instead would count as a crash of its holder.
     #[must_use]
     pub fn as_release(&self) -> Option<Self> {
         if matches!(self.change.to, Phase::Sent | Phase::Sending) {
