@@ -1,6 +1,9 @@
 //! Finds the gap that a restore left in the ledger, and the gaps that an operator wants to release.
 
+use std::time::Duration;
+
 use chrono::{DateTime, Utc};
+use tokio::time::{Instant, sleep};
 
 use super::OpsError;
 use nuncio_domain::evidence::gap::{GapSignal, RestoreCheck};
@@ -9,6 +12,11 @@ use nuncio_ledger::query::filter::Moment;
 use nuncio_ledger::restore::gaps::ByChannel;
 use nuncio_ledger::restore::release::GapRelease;
 use nuncio_ledger::restore::report::{DeclaredGap, RecordedGap};
+
+/// How long a command waits for a gap's rows to be marked. Each worker that has run through a restore extends the gap
+/// when it reconnects, and marks the rows again.
+const MARKING_TIMEOUT: Duration = Duration::from_secs(5);
+const MARKING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A gap to record.
 pub struct GapPlan {
@@ -100,14 +108,21 @@ pub async fn plan_release(
 /// Refuses a ledger whose restore is not fully recorded: its rows may say "not sent" about messages that were.
 #[nuncio_runtime::boxed]
 pub async fn require_recorded(ledger: &Ledger) -> Result<(), OpsError> {
-    let problem = match ledger.inspect_heartbeats().await?.finding {
-        RestoreCheck::Same | RestoreCheck::New if ledger.open_gaps().await?.is_empty() => {
+    let deadline = Instant::now() + MARKING_TIMEOUT;
+    let problem = loop {
+        match ledger.inspect_heartbeats().await?.finding {
+            RestoreCheck::Same | RestoreCheck::New => {}
+            RestoreCheck::Gap { sign, .. } => {
+                break format!("that is not recorded yet ({})", sign.describe());
+            }
+        }
+        if ledger.open_gaps().await?.is_empty() {
             return Ok(());
         }
-        RestoreCheck::Same | RestoreCheck::New => {
-            "whose notifications are not all marked yet".to_owned()
+        if Instant::now() >= deadline {
+            break "whose notifications are not all marked yet".to_owned();
         }
-        RestoreCheck::Gap { sign, .. } => format!("that is not recorded yet ({})", sign.describe()),
+        sleep(MARKING_POLL_INTERVAL).await;
     };
     Err(OpsError::Usage(format!(
         "the ledger has a gap {problem}: run `nuncio restored` first"

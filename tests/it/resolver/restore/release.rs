@@ -239,6 +239,33 @@ async fn a_cancel_is_refused_until_every_row_of_a_gap_is_marked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_command_waits_while_another_process_marks_the_rows_of_a_gap() {
+    let world = World::new().await;
+    let config = config(&world);
+    let worker = world.start(&config).await;
+    schedule(&world, &config, "amo", ["later"]).await;
+    worker.stop().await;
+    execute(
+        &world,
+        "insert into gap (since, until, sends_end, sign) values (now(), now(), now(), 'by_hand')",
+    )
+    .await;
+    let mark = async {
+        let has_seen_gap = "select from pg_stat_activity
+            where datname = current_database() and query like 'select since, until, sends_end, sign, noticed_at%'";
+        wait_until("the command has read the gap", async || {
+            (execute(&world, has_seen_gap).await > 0).then_some(())
+        })
+        .await;
+        execute(&world, "update gap set done = true").await;
+    };
+    let cancel = "cancel later --channel=amo --by=ann --reason=test --yes";
+    let cancel = Vec::from_iter(cancel.split(' '));
+    let (ended, ()) = tokio::join!(world.nuncio(&config, &cancel), mark);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_reschedule_moves_a_row_that_came_due_in_a_gap() {
     let world = World::new().await;
     let config = config(&world);
