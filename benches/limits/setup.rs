@@ -82,7 +82,7 @@ impl Setup {
     pub async fn start(&self, nuncio: &Path, workers: usize) -> Vec<Worker> {
         let mut config = self.queues.clone();
         config.whole = Some(self.toml.clone());
-        join_all((0..workers).map(|_| self.world.start_binary(nuncio, &config))).await
+        join_all((0..workers).map(|_| self.world.start_binary(nuncio, &config, &[]))).await
     }
 }
 

@@ -49,7 +49,10 @@ impl<'w> Fleet<'w> {
     pub async fn start_previous_release(&mut self, config: &Config) {
         let binary = std::env::var_os("NUNCIO_PREVIOUS_RELEASE")
             .expect("NUNCIO_PREVIOUS_RELEASE is set, as by `scripts/chaos --pairs`");
-        let worker = self.world.start_binary(binary.as_ref(), config).await;
+        let worker = self
+            .world
+            .start_binary(binary.as_ref(), config, &self.environment)
+            .await;
         self.running.push(worker);
     }
 

@@ -137,9 +137,15 @@ impl World {
     }
 
     /// Starts `run` of the given nuncio binary, and waits until it is ready.
-    pub async fn start_binary(&self, nuncio: &Path, config: &Config) -> Worker {
+    pub async fn start_binary(
+        &self,
+        nuncio: &Path,
+        config: &Config,
+        environment: &[(&str, String)],
+    ) -> Worker {
         let (program, file) = (tokio::process::Command::new(nuncio), self.file(config));
-        let mut worker = Worker::spawn_program(program, &self.outputs, &file, &["run"], &[]);
+        let mut worker =
+            Worker::spawn_program(program, &self.outputs, &file, &["run"], environment);
         worker.ready().await;
         worker
     }
