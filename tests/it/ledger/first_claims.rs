@@ -263,9 +263,13 @@ async fn a_rejected_transition_leaves_the_claim_for_the_resolver() {
     ledger.record_deliveries(&[update]).await.expect("written");
     let requeue =
         Move::of_claim(first(token, id), Change::to(Phase::Queued)).expect("a legal transition");
-    record_outcome(&ledger, requeue.wait(Duration::ZERO)).await;
+    let requeue = [requeue.wait(Duration::ZERO)];
+    assert!(ledger.apply(&requeue).await.expect("written").is_empty());
+    ledger.delete_finished_batches(true).await;
     assert_eq!(batch_count(&world).await, 1);
-    world.age_leases(Duration::from_secs(61)).await;
+    // The worker then ends its lease, so the resolver need not wait for it.
+    record_outcome(&ledger, requeue[0].clone()).await;
+    assert_eq!(batch_count(&world).await, 0);
     assert_eq!(take_over(&ledger, "sms", 10, Uuid::new_v4()).await.len(), 1);
     ledger.close().await;
 }
