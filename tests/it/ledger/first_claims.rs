@@ -271,5 +271,27 @@ async fn a_rejected_transition_leaves_the_claim_for_the_resolver() {
     record_outcome(&ledger, requeue[0].clone()).await;
     assert_eq!(batch_count(&world).await, 0);
     assert_eq!(take_over(&ledger, "sms", 10, Uuid::new_v4()).await.len(), 1);
+    // The same outcome cannot end the resolver's lease.
+    record_outcome(&ledger, requeue[0].clone()).await;
+    assert_eq!(take_over(&ledger, "sms", 10, Uuid::new_v4()).await.len(), 0);
+    ledger.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outcome_whose_data_postgres_rejects_becomes_a_lost_claim() {
+    let world = World::new().await;
+    let ledger = open(&world, 1);
+    let token = Uuid::new_v4();
+    let new = claim("order-1");
+    let own = first(token, new.notification.id);
+    let claimed = ledger.claim(&terms(), &[new], token).await;
+    claimed.expect("claimed");
+    execute(&world, "alter table entry add check (phase <> 'queued')").await;
+    let requeue = Move::of_claim(own, Change::to(Phase::Queued)).expect("a legal transition");
+    record_outcome(&ledger, requeue.wait(Duration::ZERO)).await;
+    assert_eq!(take_over(&ledger, "sms", 10, Uuid::new_v4()).await.len(), 0);
+    world.age_leases(Duration::from_secs(61)).await;
+    assert_eq!(take_over(&ledger, "sms", 10, Uuid::new_v4()).await.len(), 1);
+    assert_eq!(execute(&world, "select from lost_claim").await, 1);
     ledger.close().await;
 }

@@ -211,7 +211,7 @@ impl OutcomeWriter {
         let store = |part| self.ledger.store_unclassified(part).boxed();
         self.write("provider responses", &unclassified, store)
             .await?;
-        let applied = self.apply(&moves).await?;
+        let (applied, rejected) = self.apply(&moves).await?;
         let (mut late, mut releases) = (Vec::new(), Vec::new());
         let applied = applied_attempts(&moves, &applied);
         for (change, (channel, provider)) in moves.iter().zip(&origins) {
@@ -221,11 +221,13 @@ impl OutcomeWriter {
             } else {
                 self.metrics.moves_lost.inc();
                 late.extend(change.as_evidence(provider));
-                releases.extend(change.as_release());
+                if !rejected.contains(&change.id()) {
+                    releases.extend(change.as_release());
+                }
             }
         }
-        self.apply(&releases).await?;
         self.record_late_acceptances(&late).await;
+        self.apply(&releases).await?;
         drop(guards);
         release_together(slots.into_iter());
         Some(())
@@ -265,20 +267,21 @@ impl OutcomeWriter {
         Some(rejected)
     }
 
-    /// Returns the moves that took effect. One that an unconfirmed try had written may count as lost, which is the safe
-    /// error. A row that the database rejects stays in `sending`, and the resolver settles it.
-    async fn apply(&self, moves: &[Move]) -> Option<HashSet<Uuid>> {
+    /// Returns the moves that took effect, and those that the database rejected. One that an unconfirmed try had written
+    /// may count as lost, which is the safe error. A rejected row keeps its lease, whose expiry reports the lost outcome.
+    async fn apply(&self, moves: &[Move]) -> Option<(HashSet<Uuid>, HashSet<Uuid>)> {
         let parts = self.write("outcomes", moves, |part| self.ledger.apply(part).boxed());
-        let mut applied = HashSet::new();
+        let (mut applied, mut rejected) = (HashSet::new(), HashSet::new());
         for part in parts.await? {
             match part {
                 Ok(ids) => applied.extend(ids),
                 Err((change, error)) => {
                     tracing::error!(%error, id = %change.id(), "cannot write an outcome");
+                    rejected.insert(change.id());
                 }
             }
         }
-        Some(applied)
+        Some((applied, rejected))
     }
 
     /// An acceptance proves the send even if its claim was taken over meanwhile, so it is recorded like a receipt.
