@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::OpsError;
 use super::decision::{Decision, decide};
-use super::restored::require_recorded;
+use super::restored::{require_recorded, with_current_doubt};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::parts;
 use nuncio_engine::intake::raw::RawMessage;
@@ -152,7 +152,8 @@ pub async fn apply(
     if cancel_open {
         require_recorded(ledger).await?;
         for row in &plan.open {
-            if cancel(ledger, row, &action).await? {
+            let row = with_current_doubt(ledger, row.clone()).await?;
+            if cancel(ledger, &row, &action).await? {
                 counts.cancelled += 1;
             } else {
                 counts.not_cancelled += 1;

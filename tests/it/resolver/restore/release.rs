@@ -1,15 +1,20 @@
 //! `nuncio restored --nothing-lost` and `--nothing-rescheduled`.
 
+use nuncio::config::ConfiguredNames;
 use nuncio::domain::phase::Phase::{Parked, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::send::outcome::{NotSent, Outcome};
 use nuncio::domain::send::schedule::Schedule;
 use nuncio::domain::send::settle::{Attempt, settle};
+use nuncio::ledger::retention::erase::ErasureRequest;
+use nuncio::ops::decision::Decision;
+use nuncio::ops::forget;
+use nuncio::ops::resolve::{self, ResolveRequest};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::{config, dated, make_due, schedule, sends};
-use crate::harness::ledger::audit_entries;
+use crate::harness::ledger::{audit_entries, open};
 use crate::harness::wording::transcript;
 use crate::harness::{Channel, Config, Supports, Worker, World, execute, recipient, wait_until};
 
@@ -263,6 +268,40 @@ async fn a_command_waits_while_another_process_marks_the_rows_of_a_gap() {
     let cancel = Vec::from_iter(cancel.split(' '));
     let (ended, ()) = tokio::join!(world.nuncio(&config, &cancel), mark);
     assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_keeps_the_doubt_that_a_gap_has_added_since_the_row_was_read() {
+    let world = World::new().await;
+    let config = config(&world);
+    let worker = world.start(&config).await;
+    schedule(&world, &config, "amo", ["cancelled", "erased"]).await;
+    worker.stop().await;
+    let ledger = open(&world, 2);
+    let row = world.row("amo", "cancelled").await;
+    let row = ledger.rows_by_id(vec![row.id]).await.unwrap().remove(0);
+    let erasure = ErasureRequest {
+        recipient: &recipient("erased"),
+        by: "ann",
+        reason: "test",
+    };
+    let plan = forget::plan(&ledger, erasure).await.unwrap();
+    restored(&world, &config, &GAP).await;
+
+    let cancel = ResolveRequest {
+        decision: Decision::Cancel,
+        by: "ann".into(),
+        reason: "test".into(),
+        attempt: Some(0),
+        sends: None,
+    };
+    let names = ConfiguredNames::default();
+    resolve::apply(&ledger, &names, &cancel, row).await.unwrap();
+    let erased = forget::apply(&ledger, erasure, &plan, true, |_, _| {}).await;
+    assert_eq!(erased.unwrap().cancelled, 1);
+    let phases = Vec::from_iter(world.rows().await.iter().map(|row| row.phase));
+    assert_eq!(phases, [Unconfirmed; 2]);
+    ledger.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
