@@ -274,6 +274,11 @@ async fn a_rejected_transition_leaves_the_claim_for_the_resolver() {
     // The same outcome cannot end the resolver's lease.
     record_outcome(&ledger, requeue[0].clone()).await;
     assert_eq!(take_over(&ledger, "sms", 10, Uuid::new_v4()).await.len(), 0);
+    // Ending a lease keeps the doubt.
+    let requeue = Move::new(id, 2, Phase::Sending, Phase::Queued).expect("a legal transition");
+    record_outcome(&ledger, requeue.wait(Duration::ZERO)).await;
+    let released = "select from entry where due_at <= now() and doubt_since is not null";
+    assert_eq!(execute(&world, released).await, 1);
     ledger.close().await;
 }
 
