@@ -114,6 +114,12 @@ impl ReceiptRecorder {
         source: ReportSource,
     ) -> Result<(Vec<bool>, u64), LedgerError> {
         let ids = self.match_rows(batch).await?;
+        let accepted = batch
+            .iter()
+            .filter_map(|of| Some((of.receipt.reference?, Some(&*of.provider))));
+        self.ledger
+            .reopen_lost_resends(&Vec::from_iter(accepted))
+            .await?;
         let batch = &*self.apply_channel_rules(batch, &ids).await?;
         let RecordedReceipts {
             matches,

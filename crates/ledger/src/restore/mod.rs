@@ -4,6 +4,7 @@ pub(crate) mod detection;
 pub mod doubts;
 pub mod gaps;
 pub(crate) mod heartbeat;
+mod lost_resends;
 pub(crate) mod missing_rows;
 pub mod release;
 pub mod report;

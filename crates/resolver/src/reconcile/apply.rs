@@ -15,9 +15,10 @@ use super::scope::Scope;
 use super::segments::merge_segments;
 use super::tally::Tally;
 use super::{Purpose, Run, refusals};
+use nuncio_domain::evidence::log_record::RecordMeaning;
 use nuncio_domain::evidence::reconciliation::LimitationReason;
 use nuncio_domain::evidence::scope_header::ScopeHeader;
-use nuncio_domain::message::identity::generation_of;
+use nuncio_domain::message::identity::{generation_of, notification_of};
 use nuncio_domain::message::notification::Content;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::mailbox::sender_key;
@@ -52,6 +53,34 @@ pub async fn hidden_emails(
     ledger.emails_with(ids, &is_hidden).await
 }
 
+/// Reopens the rows that an operator has resent in a gap, so that their records settle them.
+async fn reopen_lost_resends(
+    ledger: &Ledger,
+    page: &mut StagedPage,
+    scope: &Scope,
+) -> Result<(), LedgerError> {
+    let unsent = (page.rows.iter_mut()).filter(|row| row.phase.certainly_not_sent());
+    let mut unsent = HashMap::<_, _>::from_iter(unsent.map(|row| (row.id, row)));
+    let sent = (page.records.iter())
+        .filter(|it| it.meaning() == RecordMeaning::Sent && !scope.may_be_refusal(it.delivery));
+    let keys = sent.filter_map(|it| it.reference);
+    let keys = keys.filter(|key| unsent.contains_key(&notification_of(*key)));
+    // Providers that share an account list the same records, so the comparison chooses among them.
+    let (ids, accepted): (Vec<_>, Vec<_>) =
+        keys.map(|key| (notification_of(key), (key, None))).unzip();
+    if ids.is_empty() {
+        return Ok(());
+    }
+    ledger.reopen_lost_resends(&accepted).await?;
+    // Also reads the rows that a receipt has reopened meanwhile.
+    for current in ledger.compared_rows(&ids).await? {
+        if let Some(row) = unsent.remove(&current.id) {
+            *row = current;
+        }
+    }
+    Ok(())
+}
+
 impl Run<'_> {
     pub(super) async fn compare(
         &self,
@@ -65,6 +94,9 @@ impl Run<'_> {
         page.records = merge_segments(page.records);
         if scope.is_relay_log {
             correct_records(&mut page, scope);
+        }
+        if self.purpose.applies_records() {
+            reopen_lost_resends(&recorder.ledger, &mut page, scope).await?;
         }
         self.load_texts(&mut page, scope).await?;
         refusals::load_known(&recorder.ledger, &mut page).await?;

@@ -5,6 +5,7 @@ mod command;
 mod early_worker;
 mod logs;
 mod lost_changes;
+mod lost_resends;
 mod release;
 mod same_text;
 mod short_gap;

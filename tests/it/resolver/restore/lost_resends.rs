@@ -1,0 +1,131 @@
+//! An operator's resends of ended notifications, which a gap has lost.
+
+use std::sync::Arc;
+
+use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::message::identity::of_generation;
+use nuncio::domain::phase::Phase::{self, Failed, Sent, Suppressed};
+use nuncio::domain::policy::Policy::AtLeastOnce;
+use nuncio::ledger::receipt::IncomingReceipt;
+use nuncio::receipts::record::ReceiptRecorder;
+use nuncio::simulation::sandbox::Fault;
+use nuncio::telemetry::metrics::Metrics;
+use serde_json::Value;
+
+use crate::harness::ledger::open;
+use crate::harness::receipts::receipt;
+use crate::harness::{Backup, Channel, Config, Supports, World, execute, recipient};
+
+async fn run(world: &World, config: &Config, line: &str) -> String {
+    let exit = world.nuncio(config, &Vec::from_iter(line.split(' '))).await;
+    assert_eq!(exit.code, Some(0), "{exit:?}");
+    exit.stdout
+}
+
+/// Ends the notifications `failed` and `suppressed` in those phases, and returns a backup.
+async fn end_unsent(world: &World) -> (Config, Backup) {
+    let channel = Channel::new("sms", AtLeastOnce, Supports::Lookup);
+    let config = world.config().channel(channel);
+    let refusal = (recipient("failed"), vec![Fault::BadNumber]);
+    world.sandbox.script([refusal]).await;
+    let worker = world.start(&config).await;
+    let entry = format!("{} --by ann --reason test", recipient("suppressed"));
+    run(world, &config, &format!("suppress add {entry}")).await;
+    let publisher = world.publisher(&config).await;
+    for key in ["failed", "suppressed"] {
+        publisher.send("sms", key).await;
+    }
+    world.wait_until_terminal(2).await;
+    worker.stop().await;
+    assert_eq!(phases(world).await, [Failed, Suppressed]);
+    (config, world.database.dump().await)
+}
+
+async fn phases(world: &World) -> [Phase; 2] {
+    let failed = world.row("sms", "failed").await;
+    [failed.phase, world.row("sms", "suppressed").await.phase]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_settles_a_resend_that_a_gap_has_lost() {
+    let world = World::new().await;
+    let (config, backup) = end_unsent(&world).await;
+    let worker = world.start(&config).await;
+    let resend = "resolve failed --channel sms --resend --by ann --reason test --yes";
+    run(&world, &config, resend).await;
+    let sent = world.wait_for_row("resent", "sms", "failed", |row| row.phase == Sent);
+    let sent = sent.await;
+    worker.stop().await;
+    world.database.restore(&backup).await;
+    run(&world, &config, "restored --yes --by ann").await;
+
+    // The second run compares what the first has written.
+    for _ in 0..2 {
+        let report = run(&world, &config, "reconcile --full --since 30m --json").await;
+        let report: Value = serde_json::from_str(&report).unwrap();
+        let counts = &report["providers"][0]["counts"];
+        let counts = ["matched", "contradicted"].map(|name| counts[name].as_u64());
+        assert_eq!(counts, [Some(1), Some(0)], "{report}");
+    }
+    assert_eq!(phases(&world).await, [Sent, Suppressed]);
+    let row = world.row("sms", "failed").await;
+    assert_eq!(
+        (row.generation, row.provider_id, row.possible_duplicates),
+        (sent.generation, sent.provider_id, 0)
+    );
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receipt_shows_a_lost_resend_only_with_a_later_send_key_and_a_gap() {
+    let world = World::new().await;
+    let (config, backup) = end_unsent(&world).await;
+    for (has_gap, generation, expected) in [
+        (false, 2, [Failed, Suppressed]),
+        (true, 1, [Failed, Suppressed]),
+        (true, 2, [Sent, Sent]),
+    ] {
+        if has_gap {
+            world.database.restore(&backup).await;
+            run(&world, &config, "restored --yes --by ann").await;
+        }
+        let receipts = ["failed", "suppressed"].map(|key| {
+            let send_key = of_generation(World::reference("sms", key), generation);
+            IncomingReceipt {
+                provider: "sms".into(),
+                ..receipt(Some(send_key), Some(key), Delivery::Delivered)
+            }
+        });
+        let recorder = ReceiptRecorder {
+            ledger: open(&world, 1),
+            metrics: Arc::new(Metrics::new()),
+        };
+        recorder.receive(&receipts).await.unwrap();
+        recorder.ledger.close().await;
+        assert_eq!(phases(&world).await, expected, "{has_gap}, {generation}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_resend_is_not_sent_again_if_its_evidence_is_never_written() {
+    let world = World::new().await;
+    let (mut config, backup) = end_unsent(&world).await;
+    world.database.restore(&backup).await;
+    run(&world, &config, "restored --yes --by ann").await;
+    let ledger = open(&world, 1);
+    let send_key = of_generation(World::reference("sms", "failed"), 2);
+    let reopened = ledger.reopen_lost_resends(&[(send_key, None)]).await;
+    reopened.unwrap();
+    ledger.close().await;
+
+    execute(
+        &world,
+        "update entry set due_at = now() where due_at is not null",
+    )
+    .await;
+    config.channels[0] = Channel::new("sms", AtLeastOnce, Supports::Nothing).without_listing();
+    let _worker = world.start(&config).await;
+    let row = world.wait_for_row("settled", "sms", "failed", |row| row.phase == Sent);
+    assert_eq!(row.await.settled_by.as_deref(), Some("receipt"));
+    assert_eq!(world.sandbox.counts().await.values().sum::<u64>(), 0);
+}
