@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use super::Exit;
 
+const UUID: &str = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}";
+
 /// What differs between runs, and its replacement. Applied in this order.
 const FILTERS: [(&str, &str); 11] = [
     (r"(?m)^\d{4}-\d\d-\d\dT[\d:.]+Z +", ""),
@@ -18,7 +20,7 @@ const FILTERS: [(&str, &str); 11] = [
         r"(\b(in|for|About) |\(|, )\d+ (s|min)\b( \d+ s\b)?",
         "${1}SPAN",
     ),
-    (r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "ID"),
+    (UUID, "ID"),
     (r"/\S*/([^/\s]+\.(toml|csv|xlsx))", "FILE"),
     (r"\bnuncio_it_\d+_\d+", "WORLD"),
     (r"127\.0\.0\.1:\d+", "ADDRESS"),
@@ -41,7 +43,12 @@ pub fn normalize(text: &str) -> String {
 /// The [normalized](normalize) lines that mention `subject`, such as a key, a name or a flag. There must be one.
 #[track_caller]
 pub fn lines_with(text: &str, subject: &str) -> String {
-    let lines = text.lines().filter(|line| line.contains(subject));
+    static IDS: LazyLock<Regex> = LazyLock::new(|| Regex::new(UUID).expect("a pattern"));
+    // A random id can contain any number.
+    let is_number = subject.bytes().all(|byte| byte.is_ascii_digit());
+    let lines = text.lines().filter(|line| {
+        line.contains(subject) && (!is_number || IDS.replace_all(line, "ID").contains(subject))
+    });
     let lines: Vec<&str> = lines.map(str::trim_start).collect();
     assert!(!lines.is_empty(), "no line mentions {subject:?}:\n{text}");
     normalize(&lines.join("\n"))
