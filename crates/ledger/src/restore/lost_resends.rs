@@ -3,6 +3,7 @@
 //! A gap leaves `failed` and `suppressed` rows alone, because only an operator can resend them. Such a resend has a new
 //! send key, so a provider's report about a later key than the row's shows that it was made.
 
+use sqlx::Connection;
 use uuid::Uuid;
 
 use crate::{Ledger, LedgerError};
@@ -27,9 +28,7 @@ impl Ledger {
         }
         let ids = Vec::from_iter(keys.iter().map(|key| notification_of(*key)));
         let generations = Vec::from_iter(keys.iter().map(|key| i64::from(generation_of(*key))));
-        // The operator's transition, and the claim that followed it.
-        let _ = transition!(Failed | Suppressed => Queued);
-        let query = sqlx::query!(
+        let requeue = sqlx::query_scalar!(
             "with accepted as (
                 select distinct on (id) id, generation, provider
                 from unnest($1::uuid[], $2::bigint[], $3::uuid[], $4::text[]) as u(id, generation, key, provider)
@@ -40,7 +39,7 @@ impl Ledger {
                 from entry e join accepted a on a.id = e.id,
                     lateral (select min(since) as since, max(sends_end) as sends_end
                         from gap where until >= e.settled_at) g
-                where e.id = any($1) and e.phase in ('failed', 'suppressed') and e.generation < a.generation
+                where e.id = any($1) and (e.phase = 'failed' or e.phase = 'suppressed') and e.generation < a.generation
                     and g.since is not null and e.recipient <> no_recipient() and not is_content_erased(e.content)
                 order by e.id for update of e
              ), reopened as (
@@ -69,14 +68,27 @@ impl Ledger {
              )
              insert into history (notification_id, attempt, actor, event, detail)
              select id, attempt, 'ledger', 'decision', 'the ledger has a gap in which an operator resent it'
-             from reopened",
+             from reopened
+             returning notification_id",
             &ids,
             &generations,
             &keys,
             &providers as &[Option<&str>],
             FENCE,
-            transition!(Queued => Sending) as Phase,
+            transition!(Failed | Suppressed => Queued) as Phase,
         );
-        self.execute(query).await.map(drop)
+        // Repeats the operator's decision and the claim that followed it, so that no worker sees the row queued.
+        self.run(async |connection| {
+            let mut transaction = connection.begin().await?;
+            let queued = requeue.fetch_all(&mut *transaction).await?;
+            let claim = sqlx::query!(
+                "update entry set phase = $2 where id = any($1) and phase = 'queued'",
+                &queued,
+                transition!(Queued => Sending) as Phase,
+            );
+            claim.execute(&mut *transaction).await?;
+            transaction.commit().await
+        })
+        .await
     }
 }
