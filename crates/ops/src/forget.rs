@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::OpsError;
 use super::decision::{Decision, decide};
-use super::restored::{require_recorded, with_current_doubt};
+use super::restored::require_recorded;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::parts;
 use nuncio_engine::intake::raw::RawMessage;
@@ -152,8 +152,7 @@ pub async fn apply(
     if cancel_open {
         require_recorded(ledger).await?;
         for row in &plan.open {
-            let row = with_current_doubt(ledger, row.clone()).await?;
-            if cancel(ledger, &row, &action).await? {
+            if cancel(ledger, row, &action).await? || cancel_marked(ledger, row, &action).await? {
                 counts.cancelled += 1;
             } else {
                 counts.not_cancelled += 1;
@@ -237,6 +236,15 @@ async fn cancel(ledger: &Ledger, row: &Row, action: &BulkAction) -> Result<bool,
         let _ = ledger.wake_stream(row.id).await;
     }
     Ok(is_done)
+}
+
+/// Cancels an unclaimed notification that a gap has put in doubt since `row` was read. Returns whether it did.
+async fn cancel_marked(ledger: &Ledger, row: &Row, action: &BulkAction) -> Result<bool, OpsError> {
+    let current = ledger.rows_by_id(vec![row.id]).await?.pop();
+    match current.filter(|it| it.attempt == 0 && it.doubt_since.is_some()) {
+        Some(marked) => cancel(ledger, &marked, action).await,
+        None => Ok(false),
+    }
 }
 
 /// Whether any of the texts contains the address.

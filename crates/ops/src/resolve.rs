@@ -150,12 +150,9 @@ pub async fn apply(
     ledger: &Ledger,
     names: &ConfiguredNames,
     request: &ResolveRequest,
-    mut row: Row,
+    row: Row,
 ) -> Result<ResolveOutcome, OpsError> {
     super::restored::require_recorded(ledger).await?;
-    if request.decision == Decision::Cancel {
-        row = super::restored::with_current_doubt(ledger, row).await?;
-    }
     apply_verified(ledger, names, request, row).await
 }
 

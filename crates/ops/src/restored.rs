@@ -9,7 +9,6 @@ use super::OpsError;
 use nuncio_domain::evidence::gap::{GapSignal, RestoreCheck};
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::filter::Moment;
-use nuncio_ledger::query::row::Row;
 use nuncio_ledger::restore::gaps::ByChannel;
 use nuncio_ledger::restore::release::GapRelease;
 use nuncio_ledger::restore::report::{DeclaredGap, RecordedGap};
@@ -128,15 +127,4 @@ pub async fn require_recorded(ledger: &Ledger) -> Result<(), OpsError> {
     Err(OpsError::Usage(format!(
         "the ledger has a gap {problem}: run `nuncio restored` first"
     )))
-}
-
-/// The row with any doubt that a gap has added since it was read. Marking a row that was never claimed changes neither
-/// its phase nor its attempt, so the compare-and-set of a cancel would not notice.
-pub(super) async fn with_current_doubt(ledger: &Ledger, row: Row) -> Result<Row, OpsError> {
-    if row.attempt > 0 || row.doubt_since.is_some() {
-        return Ok(row);
-    }
-    let current = ledger.rows_by_id(vec![row.id]).await?.pop();
-    let is_marked = |it: &Row| it.doubt_since.is_some() && (it.phase, it.attempt) == (row.phase, 0);
-    Ok(current.filter(is_marked).unwrap_or(row))
 }

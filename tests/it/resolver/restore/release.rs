@@ -8,8 +8,8 @@ use nuncio::domain::send::schedule::Schedule;
 use nuncio::domain::send::settle::{Attempt, settle};
 use nuncio::ledger::retention::erase::ErasureRequest;
 use nuncio::ops::decision::Decision;
-use nuncio::ops::forget;
 use nuncio::ops::resolve::{self, ResolveRequest};
+use nuncio::ops::{applications, forget};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
@@ -275,11 +275,14 @@ async fn a_cancel_keeps_the_doubt_that_a_gap_has_added_since_the_row_was_read() 
     let world = World::new().await;
     let config = config(&world);
     let worker = world.start(&config).await;
-    schedule(&world, &config, "amo", ["cancelled", "erased"]).await;
+    schedule(&world, &config, "amo", ["cancelled", "by-http", "erased"]).await;
     worker.stop().await;
     let ledger = open(&world, 2);
-    let row = world.row("amo", "cancelled").await;
-    let row = ledger.rows_by_id(vec![row.id]).await.unwrap().remove(0);
+    let read = async |key| {
+        let id = World::reference("amo", key);
+        ledger.rows_by_id(vec![id]).await.unwrap().remove(0)
+    };
+    let (row, by_http) = (read("cancelled").await, read("by-http").await);
     let erasure = ErasureRequest {
         recipient: &recipient("erased"),
         by: "ann",
@@ -297,10 +300,12 @@ async fn a_cancel_keeps_the_doubt_that_a_gap_has_added_since_the_row_was_read() 
     };
     let names = ConfiguredNames::default();
     resolve::apply(&ledger, &names, &cancel, row).await.unwrap();
+    let cancelled = applications::cancel(&ledger, by_http, "shop", "test").await;
+    cancelled.unwrap();
     let erased = forget::apply(&ledger, erasure, &plan, true, |_, _| {}).await;
     assert_eq!(erased.unwrap().cancelled, 1);
     let phases = Vec::from_iter(world.rows().await.iter().map(|row| row.phase));
-    assert_eq!(phases, [Unconfirmed; 2]);
+    assert_eq!(phases, [Unconfirmed; 3]);
     ledger.close().await;
 }
 
