@@ -48,7 +48,7 @@ impl Ledger {
                     due_at = now() + interval '1 minute',
                     settled_at = null,
                     settled_by = null,
-                    last_text = null,
+                    last_text = case when n.delivery in ('undelivered', 'bounced', 'complained') then n.last_text end,
                     attempt = n.attempt + $5,
                     sends = n.sends + 1,
                     owner = gen_random_uuid(),

@@ -63,11 +63,13 @@ async fn reopen_lost_resends(
     let mut unsent = HashMap::<_, _>::from_iter(unsent.map(|row| (row.id, row)));
     let sent = (page.records.iter())
         .filter(|it| it.meaning() == RecordMeaning::Sent && !scope.may_be_refusal(it.delivery));
-    let keys = sent.filter_map(|it| it.reference);
-    let keys = keys.filter(|key| unsent.contains_key(&notification_of(*key)));
-    // Providers that share an account list the same records, so the comparison chooses among them.
-    let (ids, accepted): (Vec<_>, Vec<_>) =
-        keys.map(|key| (notification_of(key), (key, None))).unzip();
+    let keys = sent.filter_map(|it| it.reference).filter_map(|key| {
+        let row = unsent.get(&notification_of(key))?;
+        // The log also has the records of other channels' providers on the same account.
+        let mut providers = ledger.consent().providers_of(&row.channel);
+        Some((row.id, (key, providers.find(|it| *it == scope.provider))))
+    });
+    let (ids, accepted): (Vec<_>, Vec<_>) = keys.unzip();
     if ids.is_empty() {
         return Ok(());
     }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::message::identity::of_generation;
-use nuncio::domain::phase::Phase::{self, Failed, Sent, Suppressed};
+use nuncio::domain::phase::Phase::{self, Failed, Sending, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtLeastOnce;
-use nuncio::ledger::receipt::IncomingReceipt;
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::simulation::sandbox::Fault;
 use nuncio::telemetry::metrics::Metrics;
@@ -14,7 +13,7 @@ use serde_json::Value;
 
 use crate::harness::ledger::open;
 use crate::harness::receipts::receipt;
-use crate::harness::{Backup, Channel, Config, Supports, World, execute, recipient};
+use crate::harness::{Backup, Channel, Config, Row, Supports, World, execute, recipient};
 
 async fn run(world: &World, config: &Config, line: &str) -> String {
     let exit = world.nuncio(config, &Vec::from_iter(line.split(' '))).await;
@@ -46,18 +45,41 @@ async fn phases(world: &World) -> [Phase; 2] {
     [failed.phase, world.row("sms", "suppressed").await.phase]
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_log_settles_a_resend_that_a_gap_has_lost() {
-    let world = World::new().await;
-    let (config, backup) = end_unsent(&world).await;
+/// Resends `failed` and restores the backup. Returns the row as it was after the resend.
+async fn lose_resend(world: &World) -> (Config, Row) {
+    let (config, backup) = end_unsent(world).await;
     let worker = world.start(&config).await;
     let resend = "resolve failed --channel sms --resend --by ann --reason test --yes";
-    run(&world, &config, resend).await;
+    run(world, &config, resend).await;
     let sent = world.wait_for_row("resent", "sms", "failed", |row| row.phase == Sent);
     let sent = sent.await;
     worker.stop().await;
     world.database.restore(&backup).await;
-    run(&world, &config, "restored --yes --by ann").await;
+    run(world, &config, "restored --yes --by ann").await;
+    (config, sent)
+}
+
+/// Records a receipt for each of the two notifications, under the send key of this generation.
+async fn receive(world: &World, generation: u32, delivery: Delivery) {
+    let receipts = ["failed", "suppressed"].map(|key| {
+        let send_key = of_generation(World::reference("sms", key), generation);
+        let mut incoming = receipt(Some(send_key), Some(key), delivery);
+        incoming.provider = "sms".into();
+        incoming.receipt.text = format!("reported as {delivery}");
+        incoming
+    });
+    let recorder = ReceiptRecorder {
+        ledger: open(world, 1),
+        metrics: Arc::new(Metrics::new()),
+    };
+    recorder.receive(&receipts).await.unwrap();
+    recorder.ledger.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_settles_a_resend_that_a_gap_has_lost() {
+    let world = World::new().await;
+    let (config, sent) = lose_resend(&world).await;
 
     // The second run compares what the first has written.
     for _ in 0..2 {
@@ -89,19 +111,7 @@ async fn a_receipt_shows_a_lost_resend_only_with_a_later_send_key_and_a_gap() {
             world.database.restore(&backup).await;
             run(&world, &config, "restored --yes --by ann").await;
         }
-        let receipts = ["failed", "suppressed"].map(|key| {
-            let send_key = of_generation(World::reference("sms", key), generation);
-            IncomingReceipt {
-                provider: "sms".into(),
-                ..receipt(Some(send_key), Some(key), Delivery::Delivered)
-            }
-        });
-        let recorder = ReceiptRecorder {
-            ledger: open(&world, 1),
-            metrics: Arc::new(Metrics::new()),
-        };
-        recorder.receive(&receipts).await.unwrap();
-        recorder.ledger.close().await;
+        receive(&world, generation, Delivery::Delivered).await;
         assert_eq!(phases(&world).await, expected, "{has_gap}, {generation}");
     }
 }
@@ -128,4 +138,41 @@ async fn a_lost_resend_is_not_sent_again_if_its_evidence_is_never_written() {
     let row = world.wait_for_row("settled", "sms", "failed", |row| row.phase == Sent);
     assert_eq!(row.await.settled_by.as_deref(), Some("receipt"));
     assert_eq!(world.sandbox.counts().await.values().sum::<u64>(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_resend_belongs_to_the_logs_provider_even_if_the_reconciliation_fails() {
+    let world = World::new().await;
+    let (config, _) = lose_resend(&world).await;
+    for statement in [
+        "update entry set provider = 'spare' where key = 'failed'",
+        "alter table entry add constraint is_never_sent check (phase <> 'sent')",
+    ] {
+        execute(&world, statement).await;
+    }
+    let reconcile = ["reconcile", "--full", "--since", "30m"];
+    let exit = world.nuncio(&config, &reconcile).await;
+    let row = world.row("sms", "failed").await;
+    assert_eq!((row.phase, &*row.provider), (Sending, "sms"), "{exit:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_resend_keeps_the_text_of_a_failure_reported_before_the_gap_was_recorded() {
+    let world = World::new().await;
+    let (config, _) = end_unsent(&world).await;
+    receive(&world, 2, Delivery::Undelivered).await;
+    let reported = world.row("sms", "failed").await.last_text;
+    assert!(
+        reported
+            .as_ref()
+            .unwrap()
+            .contains("reported as undelivered")
+    );
+    let backup = world.database.dump().await;
+    world.database.restore(&backup).await;
+    run(&world, &config, "restored --yes --by ann").await;
+
+    receive(&world, 2, Delivery::Accepted).await;
+    let row = world.row("sms", "failed").await;
+    assert_eq!((row.phase, row.last_text), (Sent, reported));
 }
