@@ -58,8 +58,10 @@ const MANUAL_STEPS: &str = "
 These changes made during the gap are not recovered automatically:
 - Opt-outs. Export them from your providers, and add them:
   nuncio suppress add --file optouts.csv --reason \"opted out since the backup\"
-- Cancellations and other decisions. Repeat them now, if possible before any worker starts:
+- Cancellations, pauses and erasures. Repeat them now, if possible before any worker starts:
   nuncio cancel KEY --channel NAME --in-advance --reason \"...\"
+- Resends of failed or suppressed messages. A repeat can be a duplicate, so first find those that were sent:
+  nuncio reconcile --full --since TIME
 - Messages that were accepted but not sent. Have their producers republish that period. Messages that
   carry their event time are marked as in doubt instead of being treated as new.
 Then, if no producer uses `reschedule` in the gap or the hour after it, release what is scheduled for later:

@@ -271,7 +271,8 @@ impl FindingKind {
     pub const fn next_step(self, counts: &ReconciliationCounts) -> Option<&'static str> {
         Some(match self {
             Self::Contradicted => {
-                "Do not resend these. Correct the response rule that treated them as refused, or report the bug."
+                "Do not resend these. Correct the response rule that treated them as refused, or report the bug. After a \
+                 restore, first check whether an operator resent them in the gap."
             }
             Self::UncountedCopies if counts.resent_on_absence > 0 => {
                 "nuncio resent messages that the log did not show yet: raise the provider's `settle`, or set \
