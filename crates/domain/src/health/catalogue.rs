@@ -121,7 +121,7 @@ catalogue! {
     BrokenGuarantee = "broken_guarantee" =>
         define(Critical, "Messages recorded as not sent were sent", "runbook.md#task-the-log-or-the-bill-differs-from-the-ledger")
         .acknowledgeable().alert("NuncioBrokenGuarantee", 0)
-        .remedy("Correct the response rule that took these messages as not sent by {provider}, or report a bug if the provider is built in. After a restore, first check whether an operator resent them in the gap."),
+        .remedy("Correct the response rule that took these messages as not sent by {provider}, or report a bug if the provider is built in, unless a restore lost an operator's resend of them."),
     /// A provider's log does not show messages that it accepted, so it cannot settle doubt.
     LogUnreliable = "log_unreliable" =>
         define(Critical, "A log lacks accepted messages", "runbook.md#task-a-log-does-not-show-accepted-messages")
