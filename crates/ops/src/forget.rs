@@ -152,7 +152,7 @@ pub async fn apply(
     if cancel_open {
         require_recorded(ledger).await?;
         for row in &plan.open {
-            if cancel(ledger, row, &action).await? || cancel_marked(ledger, row, &action).await? {
+            if cancel(ledger, row, &action).await? || cancel_again(ledger, row, &action).await? {
                 counts.cancelled += 1;
             } else {
                 counts.not_cancelled += 1;
@@ -238,11 +238,11 @@ async fn cancel(ledger: &Ledger, row: &Row, action: &BulkAction) -> Result<bool,
     Ok(is_done)
 }
 
-/// Cancels an unclaimed notification that a gap has put in doubt since `row` was read. Returns whether it did.
-async fn cancel_marked(ledger: &Ledger, row: &Row, action: &BulkAction) -> Result<bool, OpsError> {
+/// Cancels a notification whose doubt a gap or its release has changed since `row` was read. Returns whether it did.
+async fn cancel_again(ledger: &Ledger, row: &Row, action: &BulkAction) -> Result<bool, OpsError> {
     let current = ledger.rows_by_id(vec![row.id]).await?.pop();
-    match current.filter(|it| it.attempt == 0 && it.doubt_since.is_some()) {
-        Some(marked) => cancel(ledger, &marked, action).await,
+    match current.filter(|it| it.attempt == row.attempt && it.doubt_since != row.doubt_since) {
+        Some(current) => cancel(ledger, &current, action).await,
         None => Ok(false),
     }
 }

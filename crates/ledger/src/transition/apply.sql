@@ -57,8 +57,9 @@ moved as (
         -- A final row may have been erased since the operator saw it.
         and (u.was not in ('failed', 'suppressed')
             or n.recipient <> no_recipient() and not is_content_erased(n.content))
-        -- A gap puts an unclaimed row in doubt without changing its phase or attempt.
+        -- A gap and its release can change a queued row's doubt without changing its phase or attempt.
         and (u.becomes <> 'cancelled' or u.keeps_doubt is not true or n.doubt_since is null)
+        and (u.becomes <> 'unconfirmed' or u.keeps_doubt is not true or n.doubt_since is not null)
         -- A receipt has arrived since the decision: leave the row unchanged,
         -- so that the next pass sees the receipt.
         and (n.delivery is null or u.becomes in ('sent', 'sending'))

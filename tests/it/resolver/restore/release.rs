@@ -1,7 +1,7 @@
 //! `nuncio restored --nothing-lost` and `--nothing-rescheduled`.
 
 use nuncio::config::ConfiguredNames;
-use nuncio::domain::phase::Phase::{Parked, Sent, Unconfirmed};
+use nuncio::domain::phase::Phase::{self, Cancelled, Parked, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::send::outcome::{NotSent, Outcome};
 use nuncio::domain::send::schedule::Schedule;
@@ -272,11 +272,28 @@ async fn a_command_waits_while_another_process_marks_the_rows_of_a_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancel_keeps_the_doubt_that_a_gap_has_added_since_the_row_was_read() {
+    assert_eq!(cancel_after(&[], &GAP).await, [Unconfirmed; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_is_certain_if_the_gap_was_released_since_the_row_was_read() {
+    assert_eq!(
+        cancel_after(&GAP, &["--nothing-lost"]).await,
+        [Cancelled; 3]
+    );
+}
+
+/// Runs `restored` with `before` (if any), reads three scheduled rows, runs it with `meanwhile`, and cancels each row by
+/// another path. Returns their phases.
+async fn cancel_after(before: &[&str], meanwhile: &[&str]) -> Vec<Phase> {
     let world = World::new().await;
     let config = config(&world);
     let worker = world.start(&config).await;
     schedule(&world, &config, "amo", ["cancelled", "by-http", "erased"]).await;
     worker.stop().await;
+    if !before.is_empty() {
+        restored(&world, &config, before).await;
+    }
     let ledger = open(&world, 2);
     let read = async |key| {
         let id = World::reference("amo", key);
@@ -289,7 +306,7 @@ async fn a_cancel_keeps_the_doubt_that_a_gap_has_added_since_the_row_was_read() 
         reason: "test",
     };
     let plan = forget::plan(&ledger, erasure).await.unwrap();
-    restored(&world, &config, &GAP).await;
+    restored(&world, &config, meanwhile).await;
 
     let cancel = ResolveRequest {
         decision: Decision::Cancel,
@@ -304,9 +321,8 @@ async fn a_cancel_keeps_the_doubt_that_a_gap_has_added_since_the_row_was_read() 
     cancelled.unwrap();
     let erased = forget::apply(&ledger, erasure, &plan, true, |_, _| {}).await;
     assert_eq!(erased.unwrap().cancelled, 1);
-    let phases = Vec::from_iter(world.rows().await.iter().map(|row| row.phase));
-    assert_eq!(phases, [Unconfirmed; 3]);
     ledger.close().await;
+    world.rows().await.iter().map(|row| row.phase).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
