@@ -19,6 +19,7 @@ use url::Url;
 
 pub use super::keyword::{InboundText, Keyword};
 use crate::message::notification::Kind;
+use crate::recipient::mailbox::sender_key;
 use crate::send::outcome::codes;
 
 codes! {
@@ -134,6 +135,23 @@ impl ConsentRules {
         sender.as_deref()
     }
 
+    /// The channel's provider that sent a record in the log of `listed`, if that is another one. Providers that share an
+    /// account list the same records, so in a gap only the record's sender can tell them apart.
+    #[must_use]
+    pub fn other_provider_of<'a>(
+        &'a self,
+        channel: &'a str,
+        listed: &str,
+        sender: Option<&str>,
+    ) -> Option<&'a str> {
+        let sender = sender_key(sender?);
+        let has_sender = |name| {
+            (self.default_sender(channel, name)).is_some_and(|own| sender_key(own) == sender)
+        };
+        self.providers_of(channel)
+            .find(|name| has_sender(name) && !has_sender(listed))
+    }
+
     /// The scopes of an opt-out that names no message: those of every channel that it may refer to.
     #[must_use]
     pub fn opt_out_scopes(
@@ -212,6 +230,28 @@ mod tests {
                 limits_stop: true,
                 ..Consent::default()
             },
+        }
+    }
+
+    #[test]
+    fn a_record_belongs_to_another_provider_only_if_it_has_that_providers_sender() {
+        let mut sms = channel("sms", "+15550001", None);
+        for (name, from) in [("q", "+15550002"), ("r", "+15550002")] {
+            sms.senders.push((name.into(), Some(from.to_owned())));
+        }
+        let rules = ConsentRules {
+            channels: vec![sms],
+            ..ConsentRules::default()
+        };
+        for (listed, sender, expected) in [
+            ("p", Some("15550002"), Some("q")),
+            ("p", Some("+15550001"), None),
+            ("p", Some("+15550003"), None),
+            ("p", None, None),
+            ("r", Some("+15550002"), None),
+        ] {
+            let other = rules.other_provider_of("sms", listed, sender);
+            assert_eq!(other, expected, "{listed}, {sender:?}");
         }
     }
 

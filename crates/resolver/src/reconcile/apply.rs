@@ -21,12 +21,11 @@ use nuncio_domain::evidence::scope_header::ScopeHeader;
 use nuncio_domain::message::identity::{generation_of, notification_of};
 use nuncio_domain::message::notification::Content;
 use nuncio_domain::phase::Phase;
-use nuncio_domain::recipient::mailbox::sender_key;
 use nuncio_domain::send::settle::Source;
 use nuncio_engine::receipts::record::ReceiptRecorder;
 use nuncio_import::postfix::MESSAGE_ID_FIELD;
 use nuncio_ledger::receipt::IncomingReceipt;
-use nuncio_ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
+use nuncio_ledger::reconcile::pages::{ComparedRow, StagedPage};
 use nuncio_ledger::transition::{DoubtAfter, Move};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::Provider;
@@ -63,11 +62,14 @@ async fn reopen_lost_resends(
     let mut unsent = HashMap::<_, _>::from_iter(unsent.map(|row| (row.id, row)));
     let sent = (page.records.iter())
         .filter(|it| it.meaning() == RecordMeaning::Sent && !scope.may_be_refusal(it.delivery));
-    let keys = sent.filter_map(|it| it.reference).filter_map(|key| {
+    let consent = ledger.consent();
+    let keys = sent.filter_map(|record| {
+        let (key, sender) = (record.reference?, record.sender.as_deref());
         let row = unsent.get(&notification_of(key))?;
         // The log also has the records of other channels' providers on the same account.
-        let mut providers = ledger.consent().providers_of(&row.channel);
-        Some((row.id, (key, providers.find(|it| *it == scope.provider))))
+        let listed = (consent.providers_of(&row.channel)).find(|it| *it == scope.provider);
+        let other = listed.and_then(|it| consent.other_provider_of(&row.channel, it, sender));
+        Some((row.id, (key, other.or(listed))))
     });
     let (ids, accepted): (Vec<_>, Vec<_>) = keys.unzip();
     if ids.is_empty() {
@@ -281,25 +283,12 @@ impl Run<'_> {
         let id = id.filter(|_| judged.is_sender).map(str::to_owned);
         let mut sent = Move::new(row.id, row.attempt, row.phase, Phase::Sent).ok()?;
         if judged.is_sender {
-            let by_sender = self.provider_by_sender(row, proof.record);
+            let consent = self.reconciler.ledger.consent();
+            let sender = proof.record.sender.as_deref().filter(|_| row.is_in_gap());
+            let by_sender = consent.other_provider_of(&row.channel, provider, sender);
             sent = sent.with(by_sender.map_or_else(|| provider.clone(), Into::into));
         }
         let sent = sent.proof(source, id).under_key(proof.record.reference);
         Some(sent.note("resolver", "look-up", detail))
-    }
-
-    /// Providers that share an account list the same records. In a gap, only a record's sender can tell which of them sent it.
-    fn provider_by_sender<'r>(
-        &self,
-        row: &'r ComparedRow,
-        record: &StagedRecord,
-    ) -> Option<&'r str> {
-        let (consent, sender) = (self.reconciler.ledger.consent(), record.sender.as_deref()?);
-        let has_sender = |name: &str| {
-            let own = consent.default_sender(&row.channel, name);
-            own.is_some_and(|own| sender_key(own) == sender_key(sender))
-        };
-        let mut providers = row.gap_providers.iter().map(String::as_str);
-        providers.find(|name| has_sender(name) && !has_sender(&self.provider.name))
     }
 }
