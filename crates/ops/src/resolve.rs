@@ -7,7 +7,7 @@ use super::decision::{
     Decision, Declined, FAILED_RESEND_WARNING, Remedy, cancelled_in_flight, decide, decide_checked,
     expired, is_too_late_to_cancel, not_delivered, require_parked,
 };
-use super::resend::{LIST_UNREAD, ResendCheck};
+use super::resend::{LIST_UNREAD, ResendCheck, lost_resend_warning};
 use super::{OpsError, applications, lookup};
 use crate::explain::requests::RequestList;
 use crate::outcome::OutcomeSummary;
@@ -122,6 +122,7 @@ pub async fn plan(
             return Ok(Err(why));
         }
         warnings.extend((row.phase.certainly_not_sent()).then_some(FAILED_RESEND_WARNING));
+        warnings.extend(lost_resend_warning(ledger, &[row]).await?);
         warnings.extend(check.is_list_unread.then_some(LIST_UNREAD));
     }
     Ok(change.map(|change| (change, warnings)))

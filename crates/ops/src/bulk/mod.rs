@@ -77,7 +77,7 @@ pub struct BulkPlan {
     pub is_list_unread: bool,
     /// Some resends are on a channel that is paused.
     pub has_paused_resends: bool,
-    /// An incident's route still fails, a resend may repeat a text, or a cancel has missed the failed notifications.
+    /// An incident's route still fails, a resend may repeat a text or a lost resend, or a cancel has missed the failed notifications.
     pub warning: Option<String>,
     pub file: Option<ProofReport>,
     /// When a complete listing lacked each of these notifications.

@@ -10,7 +10,7 @@ use super::proof_file::plan_by_file;
 use super::{BulkAction, BulkPlan, BulkRequest, PlannedChange, RestAction};
 use crate::cancel::QuarantinedMatches;
 use crate::decision::{Decision, Declined, Remedy, decide_checked, is_too_late_to_cancel};
-use crate::resend::ResendCheck;
+use crate::resend::{ResendCheck, lost_resend_warning};
 use crate::restored::require_recorded;
 use crate::{OpsError, filter};
 use nuncio_config::ConfiguredNames;
@@ -121,6 +121,9 @@ pub async fn plan(
         if incident.is_some() || request.filter.subset == Some(Subset::Offered) {
             plan.warn_of_unchecked_repeats(ledger).await?;
         }
+        if let Some(warning) = lost_resend_warning(ledger, &plan.resends()).await? {
+            plan.warn(warning);
+        }
         let pauses = ledger.availability_snapshot().await?.pauses;
         plan.has_paused_resends = plan.changes.iter().any(|change| {
             change.action == Action::Resend
@@ -183,6 +186,16 @@ impl BulkPlan {
         }
     }
 
+    fn resends(&self) -> Vec<&Row> {
+        let resends = self.changes.iter().filter(|it| it.action == Action::Resend);
+        resends.map(|it| &it.row).collect()
+    }
+
+    fn warn(&mut self, warning: &str) {
+        let earlier = self.warning.take().map(|it| it + " ").unwrap_or_default();
+        self.warning = Some(earlier + warning);
+    }
+
     /// Counts as refused the resends that the gate would stop, and those whose suppression has another cause.
     async fn skip_blocked(
         &mut self,
@@ -190,11 +203,9 @@ impl BulkPlan {
         names: &ConfiguredNames,
         request: &BulkRequest,
     ) -> Result<(), OpsError> {
-        let resends = self.changes.iter().filter(|it| it.action == Action::Resend);
-        let resends: Vec<&Row> = resends.map(|it| &it.row).collect();
         // Without a cause nothing suppressed is selected, and the plan lists the causes.
         let cause = request.suppressed_by.as_deref().unwrap_or_default();
-        let check = ResendCheck::run(ledger, names, &resends, Some(cause)).await?;
+        let check = ResendCheck::run(ledger, names, &self.resends(), Some(cause)).await?;
         (self.changes).retain(|it| !check.declined.contains_key(&it.row.id));
         for why in check.declined.into_values() {
             *self.refused.entry(why).or_default() += 1;
@@ -208,9 +219,8 @@ impl BulkPlan {
         let ids = Vec::from_iter(self.changes.iter().map(|it| it.row.id));
         let count = ledger.find_repeats(&ids).await?.unchecked.len();
         if count > 0 {
-            let earlier = self.warning.take().map(|it| it + " ").unwrap_or_default();
-            self.warning = Some(format!(
-                "{earlier}Warning: for {} of these, nuncio cannot tell whether the recipient has since been sent the same text, \
+            self.warn(&format!(
+                "Warning: for {} of these, nuncio cannot tell whether the recipient has since been sent the same text, \
                  because `keep_content` has erased a later message, or there are too many to search. If your application has already sent the text again, the resend is a duplicate.",
                 number(count)
             ));

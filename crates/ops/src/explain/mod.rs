@@ -14,6 +14,7 @@ use super::json::{HistoryJson, RowJson};
 use super::lookup;
 use super::next_step::{self, NextStep, StepKind};
 use super::outcome::waits_for_window;
+use super::resend::lost_resend_warning;
 use super::status::OVERDUE_AFTER;
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::suppress::{SUPPRESSED, blocks};
@@ -119,6 +120,9 @@ struct Circumstances {
     /// The commands that may still find a parked notification in a provider's log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reconcile: Vec<String>,
+    /// Precedes the offer to resend it.
+    #[serde(skip)]
+    resend_warning: Option<&'static str>,
 }
 
 /// An unclassified response without the recipient and content that it may echo.
@@ -226,6 +230,7 @@ impl Explanation {
             } else {
                 reconcile_commands(names, &row)
             },
+            resend_warning: lost_resend_warning(ledger, &[&row]).await?,
         };
         Ok(Self {
             next_step: next_step::of_message(ledger, names, &row).await?,

@@ -233,6 +233,17 @@ pub fn fence(row: &Row) -> (&'static str, u32) {
 
 /// What an operator can do. If the channel is not configured, the row can be closed but not sent again.
 pub fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
+    let actions = actions_in_phase(explanation);
+    let offers_resend = actions.iter().any(|it| it.decision == Some("resend"));
+    let warning = (explanation.circumstances.resend_warning).filter(|_| offers_resend);
+    let warning = warning.map(|description| OperatorAction {
+        description,
+        decision: None,
+    });
+    warning.into_iter().chain(actions).collect()
+}
+
+fn actions_in_phase(explanation: &Explanation) -> Vec<OperatorAction> {
     let (row, has_channel) = (&explanation.row, explanation.has_channel);
     let action = |decision, description| OperatorAction {
         description,

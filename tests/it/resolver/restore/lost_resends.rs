@@ -99,6 +99,36 @@ async fn the_log_settles_a_resend_that_a_gap_has_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_resend_warns_only_while_a_later_gap_may_have_lost_an_earlier_one() {
+    let world = World::new().await;
+    let (config, _) = end_unsent(&world).await;
+    let expect_warning = async |is_expected: bool| {
+        let preview = "--channel sms --resend --reason test --by ann --dry-run";
+        for command in [
+            format!("resolve failed {preview}"),
+            format!("resolve --phase failed {preview}"),
+            format!("resolve --phase failed {preview} --json"),
+            "explain failed --channel sms".to_owned(),
+        ] {
+            let output = run(&world, &config, &command).await;
+            let has_warning = output.contains("Warning: the ledger has a gap");
+            assert_eq!(has_warning, is_expected, "{command}: {output}");
+        }
+    };
+    let declare_gap = "restored --since 1s --yes --by ann";
+    expect_warning(false).await;
+    run(&world, &config, declare_gap).await;
+    expect_warning(true).await;
+    run(&world, &config, "restored --nothing-lost --yes --by ann").await;
+    expect_warning(false).await;
+
+    run(&world, &config, declare_gap).await;
+    expect_warning(true).await;
+    execute(&world, "update entry set settled_at = now()").await;
+    expect_warning(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_receipt_shows_a_lost_resend_only_with_a_later_send_key_and_a_gap() {
     let world = World::new().await;
     let (config, backup) = end_unsent(&world).await;
