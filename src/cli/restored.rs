@@ -58,9 +58,9 @@ const MANUAL_STEPS: &str = "
 These changes made during the gap are not recovered automatically:
 - Opt-outs. Export them from your providers, and add them:
   nuncio suppress add --file optouts.csv --reason \"opted out since the backup\"
-- Cancellations and other decisions, except resends. Repeat them now, if possible before any worker starts:
+- Cancellations, erasures and other decisions, except resends. Repeat them now, if possible before any worker starts:
   nuncio cancel KEY --channel NAME --in-advance --reason \"...\"
-- Resends of failed or suppressed messages. A repeat can be a duplicate, so first find those that were sent:
+- Resends of failed, suppressed or undelivered messages. A repeat can be a duplicate, so first find those that were sent:
   nuncio reconcile --full --since TIME
 - Messages that were accepted but not sent. Have their producers republish that period. Messages that
   carry their event time are marked as in doubt instead of being treated as new.

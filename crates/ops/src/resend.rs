@@ -35,15 +35,16 @@ const UNKNOWN: &str = "unknown";
 /// Shown if `ResendCheck::is_list_unread`.
 pub const LIST_UNREAD: &str = "Without `suppression.key`, the suppression list and the limits per recipient could not be checked, so the send gate may still stop a resend.";
 
-const ENDED_BEFORE_GAP: &str = "Warning: the ledger has a gap, and may have lost an earlier resend. Repeating that resend can be an uncounted duplicate. If you resent messages before the restore or failover, first run `nuncio reconcile --full` for that period.";
+const ENDED_BEFORE_GAP: &str = "Warning: the ledger has a gap, and may have lost an earlier resend. Repeating that resend can be an uncounted duplicate. If you resent messages in the gap and have not reconciled since, first run `nuncio reconcile --full --since TIME` with a time before the gap.";
 
 /// The warning for these resends, if a gap may have lost an earlier resend of any of them.
 pub(super) async fn lost_resend_warning(
     ledger: &Ledger,
     rows: &[&Row],
 ) -> Result<Option<&'static str>, LedgerError> {
-    let unsent = rows.iter().filter(|row| row.phase.certainly_not_sent());
-    let Some(ended_at) = unsent.filter_map(|row| row.settled_at).min() else {
+    let ended =
+        (rows.iter()).filter(|row| row.phase.certainly_not_sent() || row.has_failed_delivery());
+    let Some(ended_at) = ended.filter_map(|row| row.settled_at).min() else {
         return Ok(None);
     };
     let gaps = ledger.gaps().await?;

@@ -78,7 +78,7 @@ pub(super) struct BulkReport<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     closed_keys: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<&'a str>,
+    warning: Option<String>,
     /// About the file of keys.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     warnings: &'a [String],
@@ -169,6 +169,9 @@ impl<'a> BulkOutcome<'a> {
 
     pub(super) fn report(&self) -> BulkReport<'_> {
         let (plan, is_cancel) = (self.plan, self.args.action.cancel);
+        let mut warnings = Vec::from_iter(plan.warning.as_deref());
+        warnings.extend(plan.resends_failed().then_some(FAILED_RESEND_WARNING));
+        warnings.extend(plan.is_list_unread.then_some(LIST_UNREAD));
         BulkReport {
             fit: plan.changes.len(),
             changed: self.changed,
@@ -187,11 +190,7 @@ impl<'a> BulkOutcome<'a> {
             may_have_been_sent: (self.args.in_advance && self.cancelled_keys.is_none())
                 .then_some(self.has_gap),
             closed_keys: self.closed_keys,
-            warning: plan
-                .warning
-                .as_deref()
-                .or(plan.resends_failed().then_some(FAILED_RESEND_WARNING))
-                .or(plan.is_list_unread.then_some(LIST_UNREAD)),
+            warning: (!warnings.is_empty()).then(|| warnings.join(" ")),
             warnings: self.key_warning.as_slice(),
             by_file: plan.file.as_ref().map(|file| FileCounts {
                 sent: plan.count(Action::Sent),

@@ -120,8 +120,8 @@ struct Circumstances {
     /// The commands that may still find a parked notification in a provider's log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reconcile: Vec<String>,
-    /// Precedes the offer to resend it.
-    #[serde(skip)]
+    /// A gap may have lost an operator's resend of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
     resend_warning: Option<&'static str>,
 }
 

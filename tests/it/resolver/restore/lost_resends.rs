@@ -109,10 +109,16 @@ async fn a_resend_warns_only_while_a_later_gap_may_have_lost_an_earlier_one() {
             format!("resolve --phase failed {preview}"),
             format!("resolve --phase failed {preview} --json"),
             "explain failed --channel sms".to_owned(),
+            "explain failed --channel sms --json".to_owned(),
         ] {
             let output = run(&world, &config, &command).await;
             let has_warning = output.contains("Warning: the ledger has a gap");
             assert_eq!(has_warning, is_expected, "{command}: {output}");
+            let is_explain_json = command.starts_with("explain") && command.ends_with("--json");
+            assert!(
+                is_explain_json || output.contains("under another key"),
+                "{output}"
+            );
         }
     };
     let declare_gap = "restored --since 1s --yes --by ann";
@@ -126,6 +132,17 @@ async fn a_resend_warns_only_while_a_later_gap_may_have_lost_an_earlier_one() {
     expect_warning(true).await;
     execute(&world, "update entry set settled_at = now()").await;
     expect_warning(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gap_may_have_lost_the_resend_of_an_undelivered_message() {
+    let world = World::new().await;
+    let (config, _) = lose_resend(&world).await;
+    receive(&world, 2, Delivery::Undelivered).await;
+    assert_eq!(world.row("sms", "failed").await.phase, Sent);
+    run(&world, &config, "restored --since 1s --yes --by ann").await;
+    let output = run(&world, &config, "explain failed --channel sms").await;
+    assert!(output.contains("Warning: the ledger has a gap"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
