@@ -365,7 +365,10 @@ impl<'a> Stage<'a> {
             }
             if pending != last {
                 (last, idle_since, patience) = (pending, clock.now(), Deadline::new());
-            } else if pending.0 > 0 && clock.now() - idle_since > IDLE {
+            } else if pending.0 > 0
+                && clock.now() - idle_since > IDLE
+                && !self.is_comparing_gap().await
+            {
                 fleet.stop().await;
                 // The skip does not age the providers' logs.
                 let logged = self.workloads.iter().flat_map(|workload| {
@@ -393,6 +396,15 @@ impl<'a> Stage<'a> {
             }
             clock.sleep_until(clock.now() + 500).await;
         }
+    }
+
+    /// Whether a gap is being compared with a log. That changes no row until it ends, and on a busy machine it takes
+    /// longer than [`IDLE`], so restarting the workers then would interrupt it every time.
+    async fn is_comparing_gap(&self) -> bool {
+        sqlx::query_scalar("select exists (select from reconcile_run where name like 'gap %' and lease_ends > now())")
+            .fetch_one(&self.world.database.pool)
+            .await
+            .expect("the ledger can be read")
     }
 
     /// Journals the rows in doubt that were never resent or whose provider has recovered, and that wait for longer than
