@@ -355,7 +355,9 @@ async fn a_claim_is_sent_even_if_the_client_disconnects() {
 async fn rows_claimed_before_a_lost_database_connection_are_sent() {
     let world = World::with_short_intervals().await;
     let proxy = Proxy::for_postgres(&world.database.url).await;
-    let config = config(&world).database_via(proxy.address);
+    let mut config = config(&world).database_via(proxy.address);
+    // The poller holds up to 200 slots during its statement, and a post without a slot is queued instead of claimed.
+    config.channels[0].concurrency = 256;
     let mut worker = world.start_with_roles(&config, ROLES).await;
     let shop = Application::connect(&mut worker, "secret").await;
     shop.post(&body("sms", "order-1")).await;
