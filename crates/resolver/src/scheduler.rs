@@ -156,7 +156,8 @@ impl Scheduler {
         }))
     }
 
-    /// Waits until the next pass is due. On shutdown, finishes the checks in progress and returns `false`.
+    /// Waits until the next pass is due. On shutdown, finishes the checks in progress, gives up the listings, and returns
+    /// `false`.
     #[nuncio_runtime::boxed]
     pub async fn wait(&mut self) -> bool {
         self.shutdown
@@ -165,6 +166,9 @@ impl Scheduler {
         let is_shutdown = self.shutdown.is_cancelled();
         if is_shutdown {
             self.stop_queues().await;
+            self.gap_checks.shutdown().await;
+            self.absent_resends.shutdown().await;
+            self.resolver.reconciler.suspend_runs().await;
         }
         !is_shutdown
     }

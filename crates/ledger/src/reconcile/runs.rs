@@ -38,7 +38,7 @@ pub struct NewRun<'a> {
 }
 
 /// A process's claim on a run.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunClaim {
     pub(super) id: Uuid,
     pub(super) owner: Uuid,

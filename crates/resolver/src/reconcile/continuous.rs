@@ -25,11 +25,12 @@ impl Reconciler {
         schedule: ReconcileSchedule,
         stop: CancellationToken,
     ) {
-        let state = (self, provider, schedule);
+        let state = (self.clone(), provider, schedule);
         let runs = repeat(stop, Duration::ZERO, state, |(this, provider, schedule)| {
             this.poll(provider, *schedule).boxed()
         });
         runs.await;
+        self.suspend_runs().await;
     }
 
     async fn poll(&self, provider: &Provider, schedule: ReconcileSchedule) -> Duration {

@@ -43,7 +43,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use futures_util::future::try_join_all;
 use thiserror::Error;
+use tokio::time::timeout;
 
 pub(crate) use self::absence::Absences;
 pub use self::absence::FetchedListing;
@@ -73,7 +75,11 @@ use nuncio_ledger::reconcile::runs::{NewRun, RUN_LEASE, RunClaim, RunResult};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::Provider;
 use nuncio_provider::client::Client;
+use nuncio_runtime::lock::Mutex;
 use nuncio_telemetry::metrics::Metrics;
+
+/// How long a stopping process tries to give up its runs. Without a database, it must not use up the grace period.
+const SUSPEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Compares providers' logs with the ledger. Cheap to clone.
 #[derive(Clone)]
@@ -83,6 +89,8 @@ pub struct Reconciler {
     limiters: Limiters,
     metrics: Arc<Metrics>,
     channels: Vec<Arc<Channel>>,
+    /// The runs that are in progress, or whose future was dropped.
+    claims: Arc<Mutex<Vec<RunClaim>>>,
 }
 
 /// What to compare, and for whom.
@@ -229,6 +237,16 @@ impl Reconciler {
             limiters,
             metrics,
             channels: channels.to_vec(),
+            claims: Arc::default(),
+        }
+    }
+
+    /// Gives up the runs that a shutdown has interrupted, so that the next process need not wait for their leases.
+    pub(crate) async fn suspend_runs(&self) {
+        let claims = std::mem::take(&mut *self.claims.lock());
+        let all = try_join_all(claims.into_iter().map(|it| self.ledger.suspend_run(it)));
+        if !matches!(timeout(SUSPEND_TIMEOUT, all).await, Ok(Ok(_))) {
+            tracing::warn!("cannot give up a reconciliation; it continues when its lease expires");
         }
     }
 
@@ -322,10 +340,12 @@ impl Reconciler {
             gap: request.gap,
             claim,
         };
+        self.claims.lock().push(claim);
         let result = tokio::select! {
             result = run.complete(report, stored.unwrap_or(fresh), source, progress) => result,
             () = run.keep_lease() => Err(ReconcileError::TakenOver),
         };
+        self.claims.lock().retain(|it| *it != claim);
         if let Err(ReconcileError::File(_)) = result {
             self.ledger.finish_run(claim, None).await?;
         }

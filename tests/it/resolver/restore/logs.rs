@@ -3,7 +3,7 @@
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Parked, Queued, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
-use nuncio::simulation::sandbox::{Fault, Settings};
+use nuncio::simulation::sandbox::{Fault, FaultPlan, Settings};
 use serde_json::{Value, json};
 
 use super::{dated, make_due, schedule, wait_for_gap};
@@ -320,6 +320,37 @@ async fn a_log_that_costs_money_is_not_listed_but_searched() {
         (Sent, "spare", 1)
     );
     assert_eq!(shop.spare.summary().await["listings"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_stops_gives_up_its_listings() {
+    let shop = Shop::new(AtMostOnce, |it| {
+        it.fallbacks.clear();
+        it.provider_extra += "reconcile_every = '10m'";
+    })
+    .await;
+    let world = &shop.world;
+    let backup = shop.back_up(&["order"]).await;
+    world.database.restore(&backup).await;
+    execute(world, "delete from reconciliation").await;
+    let slow_log = serde_json::from_value(json!({"log_latency": "10m"}));
+    world.sandbox.plan(slow_log.unwrap()).await;
+    let leased_runs = async || -> Vec<String> {
+        let query = "select name from reconcile_run where lease_ends > now() order by 1";
+        let names = sqlx::query_scalar(query).fetch_all(&world.database.pool);
+        names.await.unwrap()
+    };
+    let worker = world.start(&shop.config).await;
+    wait_until("the log is being listed twice", async || {
+        (leased_runs().await == ["continuous", "gap sms"]).then_some(())
+    })
+    .await;
+    worker.stop().await;
+    assert_eq!(leased_runs().await, [""; 0]);
+
+    world.sandbox.plan(FaultPlan::default()).await;
+    let _worker = world.start(&shop.config).await;
+    shop.wait_for_checks(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
