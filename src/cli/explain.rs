@@ -25,6 +25,7 @@ use nuncio_ops::explain::timeline::timeline;
 use nuncio_ops::explain::{self, Explanation, ExplanationJson, describe_rule};
 use nuncio_ops::list::row_table_with;
 use nuncio_ops::outcome::OutcomeSummary;
+use nuncio_ops::restored::unrecorded_gap_warning;
 use nuncio_ops::status::outages::{Outages, describe_pause_with_command};
 use nuncio_ops::status::queues::BrokerConfigLoader;
 use nuncio_ops::{OpsError, names};
@@ -78,6 +79,7 @@ pub async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let channel = args.channel.as_deref();
+    let unrecorded_gap = unrecorded_gap_warning(ledger).await?;
     let mut rows = explain::rows(ledger, names, &args.key, channel).await?;
     if rows.is_empty() {
         rows = ledger
@@ -85,7 +87,8 @@ pub async fn run(
             .await?;
         rows.retain(|row| channel.is_none_or(|name| name == row.channel));
     }
-    let warning = gap_warning(ledger, &args.key, &rows).await?;
+    let warning = unrecorded_gap.or(gap_warning(ledger, &args.key, &rows).await?);
+    let note = warning.map(|warning| format!("Note: {warning}.\n"));
     let summaries = match args.json || args.content {
         true => Vec::new(),
         false => summarize_messages(ledger, &mut rows).await?,
@@ -109,7 +112,6 @@ pub async fn run(
                 warning,
             }),
             false => {
-                let note = warning.map(|warning| format!("Note: {warning}.\n"));
                 Vec::from_iter(found.iter().map(render).chain(summaries).chain(note)).join("\n")
             }
         })?;
@@ -123,11 +125,12 @@ pub async fn run(
         terminal.print_json(&ExplainOutput {
             notifications: Vec::new(),
             elsewhere: Some(elsewhere.json()),
-            warning: None,
+            warning,
         })?;
         return Ok(NOT_FOUND);
     }
     terminal.print(&not_found(&args.key, &channels))?;
+    terminal.print(&note.unwrap_or_default())?;
     // Mail libraries report a Message-ID with or without its angle brackets.
     if args.key.contains('@') {
         terminal.print(BY_MESSAGE_ID)?;

@@ -28,6 +28,7 @@ use nuncio_ops::list::{self, Listing, NOT_CONFIGURED, RECENT_ONLY, row_table_wit
 use nuncio_ops::next_step::NextStep;
 use nuncio_ops::offers::ResendOffer;
 use nuncio_ops::overdue::{CauseGroup, OverdueJson};
+use nuncio_ops::restored::unrecorded_gap_warning;
 use nuncio_ops::status::balance::Balance;
 use nuncio_ops::status::campaigns::PacedChannel;
 use nuncio_ops::status::findings::HealthFinding;
@@ -50,7 +51,7 @@ pub struct ListArgs {
     /// from their recipients, and evidence that has stopped.
     #[arg(long, conflicts_with_all = ["phase", "delivery"])]
     pub stuck: bool,
-    /// Exit with 1 where /health fails: a finding is critical, the ledger cannot be read,
+    /// Exit with 1 where /health fails: a finding is critical, the ledger cannot be read or has an unrecorded gap,
     /// or no running process has evaluated a channel for 3 minutes.
     #[arg(long, requires = "stuck")]
     pub exit_code: bool,
@@ -107,7 +108,11 @@ pub async fn run(
             "--exit-code needs every finding: remove --cause and the options for an export".into(),
         ));
     }
+    let gap = unrecorded_gap_warning(ledger).await?;
     if let Some(target) = args.export.target() {
+        if let Some(gap) = gap {
+            print_stderr(&format_args!("nuncio: warning: {gap}"));
+        }
         return export::run(ledger, names, filter, &args.export, target, terminal).await;
     }
     let mut listing = list::read(ledger, names, queues, filter.clone(), args.limit).await?;
@@ -120,16 +125,18 @@ pub async fn run(
         warnings.extend(warn_if_json(known, args.json)?);
     }
     warnings.extend(listing.is_recent.then(|| RECENT_ONLY.to_owned()));
+    warnings.extend(gap.map(str::to_owned));
     terminal.print(&match args.json {
         true => json::print(&json::WithWarnings {
             report: ListJson::new(&listing, names, args.stuck),
             warnings,
         }),
         false if args.has_summary => {
-            let first = summary(
-                &listing,
-                health_problem(&listing, names, filter.channel.as_ref()),
-            );
+            let problem = health_problem(&listing, names, filter.channel.as_ref());
+            let first = match gap {
+                Some(gap) => format!("UNKNOWN: {gap}.\n"),
+                None => summary(&listing, problem),
+            };
             let details = render(&listing, &filter);
             if details.trim_end() == NOTHING_STUCK {
                 first
@@ -137,10 +144,15 @@ pub async fn run(
                 format!("{first}\n{details}")
             }
         }
-        false => render(&listing, &filter),
+        false => {
+            let note = gap.map_or(String::new(), |gap| format!("Note: {gap}.\n\n"));
+            note + &render(&listing, &filter)
+        }
     })?;
+    let problem = gap.map(str::to_owned);
     if args.exit_code
-        && let Some(problem) = health_problem(&listing, names, filter.channel.as_ref())
+        && let Some(problem) =
+            problem.or_else(|| health_problem(&listing, names, filter.channel.as_ref()))
     {
         print_stderr(&format_args!("nuncio: {problem}"));
         return Ok(UNHEALTHY);

@@ -15,7 +15,7 @@ use nuncio_output::format::number;
 /// line, and takes more filters.
 #[derive(Clone, Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Exit with 1 where /health fails: a finding is critical, the ledger cannot be read,
+    /// Exit with 1 where /health fails: a finding is critical, the ledger cannot be read or has an unrecorded gap,
     /// or no running process has evaluated a channel for 3 minutes.
     #[arg(long)]
     pub exit_code: bool,

@@ -7,16 +7,23 @@ use tokio::time::{Instant, sleep};
 
 use super::OpsError;
 use nuncio_domain::evidence::gap::{GapSignal, RestoreCheck};
-use nuncio_ledger::Ledger;
 use nuncio_ledger::query::filter::Moment;
 use nuncio_ledger::restore::gaps::ByChannel;
 use nuncio_ledger::restore::release::GapRelease;
 use nuncio_ledger::restore::report::{DeclaredGap, RecordedGap};
+use nuncio_ledger::{Ledger, LedgerError};
 
 /// How long a command waits for a gap's rows to be marked. Each worker that has run through a restore extends the gap
 /// when it reconnects, and marks the rows again.
 const MARKING_TIMEOUT: Duration = Duration::from_secs(5);
 const MARKING_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The SQLSTATE `object_not_in_prerequisite_state`.
+const IN_RECOVERY: &str = "55000";
+/// The SQLSTATE that `ledger_has_changed()` raises while a dump is being loaded.
+const BEING_RESTORED: &str = "NU001";
+
+const UNRECORDED_GAP: &str = "the ledger has a gap that is not recorded yet, so messages that appear unsent may have been sent. Run `nuncio restored --dry-run` for the next steps";
 
 /// A gap to record.
 pub struct GapPlan {
@@ -103,6 +110,19 @@ pub async fn plan_release(
         counts,
         now,
     })
+}
+
+/// The warning for a command that only reads, if the ledger has a gap that no process has recorded yet. Call it before
+/// reading rows, because a worker may record the gap at any time.
+pub async fn unrecorded_gap_warning(ledger: &Ledger) -> Result<Option<&'static str>, LedgerError> {
+    let has_state = |error: &LedgerError, code: &str| error.sqlstate().as_deref() == Some(code);
+    match ledger.inspect_heartbeats().await {
+        Ok(it) => Ok(matches!(it.finding, RestoreCheck::Gap { .. }).then_some(UNRECORDED_GAP)),
+        Err(error) if has_state(&error, BEING_RESTORED) => Ok(Some(UNRECORDED_GAP)),
+        // A standby cannot report its timeline. It can have a gap only once it is promoted.
+        Err(error) if has_state(&error, IN_RECOVERY) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Refuses a ledger whose restore is not fully recorded: its rows may say "not sent" about messages that were.

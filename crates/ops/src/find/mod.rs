@@ -15,6 +15,7 @@ use super::explain::requests::{RequestJson, RequestList};
 use super::forget::quarantined_mentions;
 use super::json::{HistoryJson, RowJson};
 use super::outcome::OutcomeSummary;
+use super::restored::unrecorded_gap_warning;
 use super::suppress::blocks;
 use super::unsearched::Unsearched;
 use nuncio_config::ConfiguredNames;
@@ -68,6 +69,9 @@ pub struct RecipientReport {
     /// The last gap in the searched period.
     #[serde(skip)]
     gap: Option<Gap>,
+    /// Present if the ledger has a gap that is not recorded yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'static str>,
 }
 
 #[derive(Serialize)]
@@ -161,6 +165,7 @@ pub async fn find(
     names: &ConfiguredNames,
     request: FindRequest,
 ) -> Result<RecipientReport, LedgerError> {
+    let warning = unrecorded_gap_warning(ledger).await?;
     let quarantined =
         tokio::time::timeout(QUARANTINE_TIMEOUT, find_quarantined(ledger, &request)).await;
     let gap = find_gap(ledger, &request).await?;
@@ -223,6 +228,7 @@ pub async fn find(
         quarantined: quarantined.ok().transpose()?,
         unsearched,
         gap,
+        warning,
     })
 }
 
@@ -287,6 +293,7 @@ impl RecipientReport {
             let [since, until] = [gap.since, gap.until].map(|at| at.format("%F %T"));
             format!("Not searched: the messages that a restore or failover lost from {since} to {until} UTC. The provider's log has those that were sent.")
         }));
+        lines.extend(self.warning.map(|warning| format!("Note: {warning}.")));
         lines
     }
 

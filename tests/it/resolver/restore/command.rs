@@ -5,10 +5,10 @@ use std::time::Duration;
 use nuncio::domain::phase::Phase::{Parked, Queued};
 use serde_json::{Value, json};
 
-use super::{CHANNELS, config, dated, sends};
+use super::{CHANNELS, config, dated, schedule, sends};
 use crate::harness::ledger::audit_entries;
 use crate::harness::wording::lines_with;
-use crate::harness::{Row, World, execute};
+use crate::harness::{Row, World, execute, wait_until};
 
 /// As after restoring a disk snapshot, which leaves no trace in the ledger.
 #[tokio::test(flavor = "multi_thread")]
@@ -108,6 +108,55 @@ async fn rows_due_after_the_last_worker_stopped_are_not_in_doubt() {
     }
     worker.stop().await;
     world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_that_only_read_warn_until_a_restore_is_recorded() {
+    let world = World::new().await;
+    let config = config(&world);
+    let worker = world.start(&config).await;
+    schedule(&world, &config, "amo", ["later"]).await;
+    // The backup shows a healthy worker.
+    wait_until("the worker has evaluated its health", async || {
+        let status = world.nuncio(&config, &["status", "--exit-code"]).await;
+        (status.code == Some(0)).then_some(())
+    })
+    .await;
+    let backup = world.database.dump().await;
+    worker.stop().await;
+    let expect_warning = async |is_expected: bool| {
+        for command in [
+            "status",
+            "list",
+            "explain later",
+            "explain lost",
+            "find +442079460018",
+        ] {
+            for line in [command.to_owned(), format!("{command} --json")] {
+                let arguments = Vec::from_iter(line.split(' '));
+                let output = world.nuncio(&config, &arguments).await;
+                let has_warning = output.stdout.contains("a gap that is not recorded yet");
+                assert_eq!(has_warning, is_expected, "{line}: {output:?}");
+            }
+        }
+    };
+    expect_warning(false).await;
+
+    world.database.restore(&backup).await;
+    let status = world.nuncio(&config, &["status", "--exit-code"]).await;
+    assert_eq!(status.code, Some(1), "{status:?}");
+    assert!(status.stdout.starts_with("UNKNOWN: the ledger has a gap"));
+    assert!(status.stderr.contains("not recorded yet"), "{status:?}");
+    expect_warning(true).await;
+    let export = world.nuncio(&config, &["list", "--csv"]).await;
+    assert!(export.stderr.contains("not recorded yet"), "{export:?}");
+
+    world.nuncio(&config, &["restored", "--yes"]).await;
+    expect_warning(false).await;
+
+    // A dump creates its indexes after it has loaded the rows.
+    execute(&world, "alter index entry_pkey rename to not_created_yet").await;
+    expect_warning(true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

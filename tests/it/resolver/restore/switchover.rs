@@ -159,3 +159,12 @@ async fn an_older_timeline_is_detected_even_if_a_new_worker_connects_first() {
         pair.expect_backlog(Parked, 1).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_reads_a_standby_and_reports_no_gap() {
+    let pair = Pair::start(false).await;
+    (pair.route_to)(&pair.standby);
+    let output = pair.world.nuncio(&pair.config, &["explain", "0"]).await;
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert!(!output.stdout.contains("has a gap"), "{output:?}");
+}
