@@ -58,10 +58,13 @@ const MANUAL_STEPS: &str = "
 These changes made during the gap are not recovered automatically:
 - Opt-outs. Export them from your providers, and add them:
   nuncio suppress add --file optouts.csv --reason \"opted out since the backup\"
-- Cancellations, erasures and other decisions, except resends. Repeat them now, if possible before any worker starts:
+- Pauses, cancellations, erasures and other decisions, except resends. Repeat them now, if possible before any worker starts:
   nuncio cancel KEY --channel NAME --in-advance --reason \"...\"
-- Resends of failed, suppressed or undelivered messages. A repeat can be a duplicate, so first find those that were sent:
+- Resends of failed, suppressed or undelivered messages. Repeating one can be an uncounted duplicate.
+  Once the gap is recorded, and before you resend anything, compare the providers' logs:
   nuncio reconcile --full --since TIME
+  Do not resend what it reports as sent or as a copy. It can name a resend only if the log has nuncio's send key.
+  If it cannot list a log, or counts messages that fall into the gap, check that provider's dashboard before you resend.
 - Messages that were accepted but not sent. Have their producers republish that period. Messages that
   carry their event time are marked as in doubt instead of being treated as new.
 Then, if no producer uses `reschedule` in the gap or the hour after it, release what is scheduled for later:
@@ -149,7 +152,10 @@ pub async fn run(
         terminal.print(&counts_table("MAY HAVE BEEN SENT", &counts))?;
     }
     let text = if dry_run {
-        format!("Would mark {} as in doubt.", total(&counts))
+        format!(
+            "Would mark {} as in doubt.\nTo record the gap, run this command again without --dry-run.",
+            total(&counts)
+        )
     } else if args.confirm(&format!("\nMark {} as in doubt?", total(&counts)), terminal)? {
         counts = ledger.declare_gap(gap).await?;
         args.audit(ledger, BulkKind::GapDeclare, &counts).await?;
@@ -167,19 +173,29 @@ pub async fn run(
         missing,
         in_doubt,
     };
-    let steps = manual_steps(names, since);
+    let steps = manual_steps(names, since, &ledger.gaps().await?);
     args.print(&report, &format!("{text}\n{steps}"), terminal)
 }
 
-/// [`MANUAL_STEPS`], and the logs that workers do not list by themselves.
-fn manual_steps(names: &ConfiguredNames, since: DateTime<Utc>) -> String {
-    let mut text = MANUAL_STEPS.to_owned();
+/// [`MANUAL_STEPS`], the earlier gaps, and the logs that workers do not list by themselves.
+fn manual_steps(names: &ConfiguredNames, since: DateTime<Utc>, gaps: &[RecordedGap]) -> String {
+    let argument = |time: DateTime<Utc>| time.format("%Y-%m-%dT%H:%M:%SZ").to_string();
+    let earlier: Vec<String> = gaps
+        .iter()
+        .filter(|it| !it.nothing_lost && it.gap.since < since)
+        .map(|it| argument(it.gap.since))
+        .collect();
+    let since = argument(since);
+    let mut text = MANUAL_STEPS.replace("TIME", &since);
+    if !earlier.is_empty() {
+        text += &format!(
+            "To look for the resends of an earlier gap, reconcile since its start: {}\n",
+            earlier.join(", ")
+        );
+    }
     let providers = names.providers.values();
     for provider in providers.filter(|it| it.is_listable && !it.is_listed_after_gap()) {
-        let (name, since) = (
-            format::name(&provider.name),
-            since.format("%Y-%m-%dT%H:%M:%SZ"),
-        );
+        let name = format::name(&provider.name);
         text += &format!(
             "{name} charges for listings, so workers do not list its log. To find what it sent in the gap, run this before \
              they start, and again once producers have republished:\n  nuncio reconcile --full --provider {name} --since {since}\n"
@@ -206,7 +222,7 @@ async fn show_recorded(
             format_gap(last.gap.since, last.gap.until, last.sign, now),
             format::ago(last.noticed_at, now),
             plural(last.doubted, "notification"),
-            manual_steps(names, last.gap.since),
+            manual_steps(names, last.gap.since, &gaps),
         ),
     };
     let (missing, recorded) = ((), gaps.iter().map(Into::into).collect());

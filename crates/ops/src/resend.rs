@@ -20,6 +20,7 @@ use nuncio_domain::send::outcome::NotSent;
 use nuncio_ledger::claim::content::hash;
 use nuncio_ledger::operator::blocks::BlockedRange;
 use nuncio_ledger::query::row::Row;
+use nuncio_ledger::restore::report::RecordedGap;
 use nuncio_ledger::suppression::SuppressionPeriod;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_toml::values::unknown_name;
@@ -35,21 +36,18 @@ const UNKNOWN: &str = "unknown";
 /// Shown if `ResendCheck::is_list_unread`.
 pub const LIST_UNREAD: &str = "Without `suppression.key`, the suppression list and the limits per recipient could not be checked, so the send gate may still stop a resend.";
 
-const ENDED_BEFORE_GAP: &str = "Warning: the ledger has a gap, and may have lost an earlier resend. Repeating that resend can be an uncounted duplicate. If you resent messages in the gap and have not reconciled since, first run `nuncio reconcile --full --since TIME` with a time before the gap.";
+const ENDED_BEFORE_GAP: &str = "Warning: the ledger has a gap, and may have lost an earlier resend. Repeating that resend can be an uncounted duplicate. If you resent messages in the gap, run `nuncio restored --dry-run`, which shows how to look for those that were sent.";
 
 /// The warning for these resends, if a gap may have lost an earlier resend of any of them.
-pub(super) async fn lost_resend_warning(
-    ledger: &Ledger,
-    rows: &[&Row],
-) -> Result<Option<&'static str>, LedgerError> {
-    let ended =
-        (rows.iter()).filter(|row| row.phase.certainly_not_sent() || row.has_failed_delivery());
-    let Some(ended_at) = ended.filter_map(|row| row.settled_at).min() else {
-        return Ok(None);
-    };
-    let gaps = ledger.gaps().await?;
-    let is_exposed = (gaps.iter()).any(|it| !it.nothing_lost && it.gap.until >= ended_at);
-    Ok(is_exposed.then_some(ENDED_BEFORE_GAP))
+pub(super) fn lost_resend_warning(gaps: &[RecordedGap], rows: &[&Row]) -> Option<&'static str> {
+    let ended_at = rows
+        .iter()
+        .filter(|row| row.phase.certainly_not_sent() || row.has_failed_delivery())
+        .filter_map(|row| row.settled_at)
+        .min()?;
+    gaps.iter()
+        .any(|it| !it.nothing_lost && it.gap.until >= ended_at)
+        .then_some(ENDED_BEFORE_GAP)
 }
 
 #[derive(Default)]

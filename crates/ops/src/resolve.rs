@@ -122,7 +122,7 @@ pub async fn plan(
             return Ok(Err(why));
         }
         warnings.extend((row.phase.certainly_not_sent()).then_some(FAILED_RESEND_WARNING));
-        warnings.extend(lost_resend_warning(ledger, &[row]).await?);
+        warnings.extend(lost_resend_warning(&ledger.gaps().await?, &[row]));
         warnings.extend(check.is_list_unread.then_some(LIST_UNREAD));
     }
     Ok(change.map(|change| (change, warnings)))

@@ -279,7 +279,8 @@ impl FindingKind {
                  `trust_absence = \"never\"`. Where the history has no such resend, disable retries in any proxy."
             }
             Self::UncountedCopies => {
-                "Disable retries in any proxy before the provider, or give the provider these ids."
+                "Disable retries in any proxy before the provider, or give the provider these ids. After a restore, first \
+                 check whether an operator resent them in the gap, and do not resend them again."
             }
             Self::Missing => {
                 "Check that this is the right account's log, then ask the provider about these ids."

@@ -238,7 +238,8 @@ pub(super) async fn moved(ledger: &Ledger, selection: &Filter) -> Result<Vec<Row
         subset: selection.subset.or(Some(Subset::Resent)),
         ..selection.clone()
     };
-    let mut rows = super::plan::rows(ledger, &filter, &[Phase::Sending, Phase::Parked]).await?;
+    let mut rows =
+        super::selection::rows(ledger, &filter, &[Phase::Sending, Phase::Parked]).await?;
     let earlier = earlier_providers(ledger, &rows).await?;
     rows.retain(|row| earlier.contains(&(row.id, provider.clone())));
     Ok(rows)

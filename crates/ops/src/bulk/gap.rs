@@ -40,7 +40,7 @@ pub(super) async fn undecided(ledger: &Ledger, filter: &Filter) -> Result<Vec<Ro
         cause: Some(Doubt::LedgerRestored),
         ..filter.clone()
     };
-    let mut rows = super::plan::rows(ledger, &filter, &[Phase::Queued]).await?;
+    let mut rows = super::selection::rows(ledger, &filter, &[Phase::Queued]).await?;
     rows.retain(|row| {
         row.sends == 0 && row.possible_duplicates == 0 && row.due_at.is_some() && !row.expired()
     });

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use uuid::Uuid;
 
-use super::plan::{MAX_NOTIFICATIONS, rows};
+use super::selection::{MAX_NOTIFICATIONS, rows};
 use super::{BulkPlan, BulkRequest};
 use crate::OpsError;
 use crate::decision::{Decision, Declined, Remedy};

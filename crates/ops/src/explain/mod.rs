@@ -1,5 +1,6 @@
 //! Gathers everything known about one notification.
 
+mod delays;
 pub mod elsewhere;
 pub mod requests;
 pub mod status;
@@ -9,13 +10,13 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
+use self::delays::{budget_delay, is_overtaken, resolver_delay, worker_delay};
 use self::requests::{RequestJson, RequestList};
 use super::json::{HistoryJson, RowJson};
 use super::lookup;
 use super::next_step::{self, NextStep, StepKind};
 use super::outcome::waits_for_window;
 use super::resend::lost_resend_warning;
-use super::status::OVERDUE_AFTER;
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::suppress::{SUPPRESSED, blocks};
 use crate::status::findings::age;
@@ -120,7 +121,7 @@ struct Circumstances {
     /// The commands that may still find a parked notification in a provider's log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reconcile: Vec<String>,
-    /// A gap may have lost an operator's resend of it.
+    /// It can be resent, but a gap may have lost an earlier resend.
     #[serde(skip_serializing_if = "Option::is_none")]
     resend_warning: Option<&'static str>,
 }
@@ -158,8 +159,9 @@ impl Explanation {
         row: Row,
         content: Option<Content>,
     ) -> Result<Self, LedgerError> {
-        let gaps = ledger.gaps().await?.into_iter().map(|it| it.gap);
-        let requests = RequestList::read(ledger, &row).await?.with_gaps(&row, gaps);
+        let gaps = ledger.gaps().await?;
+        let requests = RequestList::read(ledger, &row).await?;
+        let requests = requests.with_gaps(&row, gaps.iter().map(|it| it.gap));
         let awaits_spare = requests.has_pending();
         // Outages affect only notifications that are still to be processed.
         let outages = if row.due_at.is_some() || awaits_spare {
@@ -230,9 +232,9 @@ impl Explanation {
             } else {
                 reconcile_commands(names, &row)
             },
-            resend_warning: lost_resend_warning(ledger, &[&row]).await?,
+            resend_warning: None,
         };
-        Ok(Self {
+        let mut this = Self {
             next_step: next_step::of_message(ledger, names, &row).await?,
             requests,
             history: ledger.history(row.id).await?,
@@ -240,7 +242,11 @@ impl Explanation {
             row,
             content,
             circumstances,
-        })
+        };
+        if status::offers_resend(&this) {
+            this.circumstances.resend_warning = lost_resend_warning(&gaps, &[&this.row]);
+        }
+        Ok(this)
     }
 
     /// [`timeline::details`], an email's Message-ID and simplifications, and an event's rule.
@@ -352,75 +358,4 @@ pub fn describe_rule(RenderedBy { rule, language }: &RenderedBy) -> String {
     } else {
         format!("{rule}, language {}", format::name(language))
     }
-}
-
-/// When the channel's budget is renewed, if it is exhausted and a queued row is due before then.
-async fn budget_delay(
-    ledger: &Ledger,
-    names: &ConfiguredNames,
-    row: &Row,
-) -> Result<Option<DateTime<Utc>>, LedgerError> {
-    let budget = names
-        .channels
-        .get(&row.channel)
-        .and_then(|it| it.limits.budget);
-    let (Some(budget), Phase::Queued, Some(due)) = (budget, row.phase, row.due_at) else {
-        return Ok(None);
-    };
-    let usage = ledger.budget_usages(&[(&row.channel, budget)]).await?[0];
-    Ok((usage.is_exhausted && due < usage.resets_at).then_some(usage.resets_at))
-}
-
-/// Checks only a row that could otherwise get another request.
-async fn is_overtaken(
-    ledger: &Ledger,
-    names: &ConfiguredNames,
-    row: &Row,
-) -> Result<bool, LedgerError> {
-    let is_open = matches!(
-        row.phase,
-        Phase::Queued | Phase::Sending | Phase::Parked | Phase::Failed
-    ) || row.has_failed_delivery();
-    let Some(channel) = names
-        .channels
-        .get(&row.channel)
-        .filter(|it| it.latest_only && is_open)
-    else {
-        return Ok(false);
-    };
-    ledger
-        .has_newer_message(
-            &row.channel,
-            &row.recipient,
-            row.id,
-            channel.doubt_stops_repeats(),
-        )
-        .await
-}
-
-/// Explains why a row that is due to be sent has not been claimed: busy workers, or none.
-fn worker_delay(row: &Row) -> Option<&'static str> {
-    let is_sendable = row.phase == Phase::Queued && !row.expired() && !row.behind;
-    let due = row.due_at.filter(|due| is_sendable && *due <= row.now)?;
-    Some(match row.since(due) < OVERDUE_AFTER {
-        true => "It is waiting for a free send slot.",
-        false => "Is a worker running for this channel?",
-    })
-}
-
-/// Explains why a row that is due for a check has not had it: a backlog, or no resolver.
-async fn resolver_delay(
-    ledger: &Ledger,
-    channels: &[String],
-    row: &Row,
-) -> Result<Option<String>, LedgerError> {
-    let is_watched = row.phase == Phase::Sending && channels.contains(&row.channel);
-    let Some(due) = row.due_at.filter(|due| is_watched && *due <= row.now) else {
-        return Ok(None);
-    };
-    let backlogs = ledger.backlog(channels).await?;
-    let active = (backlogs.iter()).find(|one| one.provider == row.provider && one.rate.is_some());
-    Ok(active.map(ToString::to_string).or_else(|| {
-        (row.now - due >= OVERDUE_AFTER).then(|| "Is a resolver running for this channel?".into())
-    }))
 }

@@ -234,13 +234,17 @@ pub fn fence(row: &Row) -> (&'static str, u32) {
 /// What an operator can do. If the channel is not configured, the row can be closed but not sent again.
 pub fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
     let actions = actions_in_phase(explanation);
-    let offers_resend = actions.iter().any(|it| it.decision == Some("resend"));
-    let warning = (explanation.circumstances.resend_warning).filter(|_| offers_resend);
+    let warning = explanation.circumstances.resend_warning;
     let warning = warning.map(|description| OperatorAction {
         description,
         decision: None,
     });
     warning.into_iter().chain(actions).collect()
+}
+
+pub(super) fn offers_resend(explanation: &Explanation) -> bool {
+    let actions = actions_in_phase(explanation);
+    actions.iter().any(|it| it.decision == Some("resend"))
 }
 
 fn actions_in_phase(explanation: &Explanation) -> Vec<OperatorAction> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chrono::{SecondsFormat, TimeDelta, Utc};
 use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::message::identity::of_generation;
 use nuncio::domain::phase::Phase::{self, Failed, Sending, Sent, Suppressed};
@@ -81,9 +82,14 @@ async fn the_log_settles_a_resend_that_a_gap_has_lost() {
     let world = World::new().await;
     let (config, sent) = lose_resend(&world).await;
 
+    let checklist = run(&world, &config, "restored --dry-run").await;
+    let mut lines = checklist.lines();
+    let since = lines.find_map(|line| line.strip_prefix("  nuncio reconcile --full --since "));
+    let reconcile = format!("reconcile --full --since {} --json", since.unwrap());
+
     // The second run compares what the first has written.
     for _ in 0..2 {
-        let report = run(&world, &config, "reconcile --full --since 30m --json").await;
+        let report = run(&world, &config, &reconcile).await;
         let report: Value = serde_json::from_str(&report).unwrap();
         let counts = &report["providers"][0]["counts"];
         let counts = ["matched", "contradicted"].map(|name| counts[name].as_u64());
@@ -143,6 +149,35 @@ async fn a_gap_may_have_lost_the_resend_of_an_undelivered_message() {
     run(&world, &config, "restored --since 1s --yes --by ann").await;
     let output = run(&world, &config, "explain failed --channel sms").await;
     assert!(output.contains("Warning: the ledger has a gap"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_checklist_gives_the_start_of_an_earlier_gap() {
+    let world = World::new().await;
+    let (config, _) = end_unsent(&world).await;
+    let first = (Utc::now() - TimeDelta::hours(1)).to_rfc3339_opts(SecondsFormat::Secs, true);
+    let hint = format!("an earlier gap, reconcile since its start: {first}\n");
+    for (options, has_hint) in [
+        (format!("--since {first} --yes"), false),
+        ("--since 1m --yes".to_owned(), true),
+        ("--dry-run".to_owned(), true),
+    ] {
+        let output = run(&world, &config, &format!("restored --by ann {options}")).await;
+        assert_eq!(output.contains(&hint), has_hint, "{options}: {output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_cannot_be_resent_has_no_resend_warning() {
+    let world = World::new().await;
+    let (config, _) = lose_resend(&world).await;
+    let explain = "explain failed --channel sms --json";
+    let output = run(&world, &config, explain).await;
+    assert!(output.contains("resend_warning"), "{output}");
+
+    let other = Channel::new("other", AtLeastOnce, Supports::Lookup);
+    let output = run(&world, &world.config().channel(other), explain).await;
+    assert!(!output.contains("resend_warning"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
