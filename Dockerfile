@@ -1,6 +1,6 @@
 # One image for the worker (nuncio) and the jobs (reconcile, prune).
 
-FROM rust:1.95-slim-bookworm AS toolchain
+FROM rust:1.100-slim-bookworm AS toolchain
 WORKDIR /nuncio
 
 # The workspace's manifests and Cargo.lock, with a stub for each target. Editing a source file leaves /stubs unchanged.
@@ -19,7 +19,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends make && rm -rf 
 # jemalloc aborts on larger memory pages than it was built for, and arm64 kernels use up to 64 KiB.
 ENV AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE=16
 # Embeds the list of crates in each program, where the scanner for the bill of materials finds it.
-RUN cargo install --locked --debug cargo-auditable@0.7.7
+RUN cargo install --locked --debug cargo-auditable@0.7.8
 
 # compose.yaml overrides these, for a build that needs less time and memory.
 ARG PROFILE=dist

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 90
     container:
       # The tests install Debian's servers, and its Chromium, which on Ubuntu is a snap.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Killed servers must be reaped, and Postgres and Chromium need shared memory.
       options: --init --shm-size 1g
     steps:
@@ -28,7 +28,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
       - uses: Swatinem/rust-cache@v2
