@@ -66,8 +66,7 @@ fn main() -> ExitCode {
 }
 
 fn run(args: Args) -> anyhow::Result<()> {
-    // Fails harmlessly if the crypto provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    nuncio::provider::tls::install_crypto_provider();
     // One thread per core, like nuncio.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

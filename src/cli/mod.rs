@@ -203,7 +203,6 @@ fn program() -> clap::Command {
 }
 
 /// Runs the command in the process's arguments.
-#[must_use]
 pub fn main() -> ExitCode {
     let input = help::in_groups(program()).try_get_matches();
     let cli = match input.and_then(|input| Cli::from_arg_matches(&input)) {

@@ -10,10 +10,6 @@
     clippy::print_stderr,
     reason = "tests report by printing"
 )]
-#![expect(
-    clippy::expect_used,
-    reason = "a test should panic on unexpected errors"
-)]
 
 mod action;
 mod clocks;

@@ -205,7 +205,7 @@ async fn the_step_in_status_finishes_a_paced_campaign_without_other_traffic() {
 /// Publishes a new message every second, for ever. The sleep only paces the traffic: no assertion waits for it.
 async fn other_traffic(round: &RestoreRound) {
     let publisher = round.world.publisher(&round.config).await;
-    for index in 0.. {
+    for index in 0..=u64::MAX {
         publisher.send("sms", &format!("other{index}")).await;
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }

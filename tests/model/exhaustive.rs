@@ -199,7 +199,7 @@ fn every_property_holds_with_logged_refusals() {
                 Scenario {
                     logs_refusals: true,
                     fails_over,
-                    deadline: Some(1).filter(|_| fails_over),
+                    deadline: fails_over.then_some(1),
                     redeliveries: 0,
                     ..scenario
                 },

@@ -355,8 +355,7 @@ impl Provider {
             .map(|it| LogRecord {
                 rejected: !scenario.mutated(Mutation::FailedRecordIsSent),
                 error_code: Some("code".into()),
-                cause: Some(it.cause)
-                    .filter(|_| !scenario.mutated(Mutation::RetryableRecordIsFinal)),
+                cause: (!scenario.mutated(Mutation::RetryableRecordIsFinal)).then_some(it.cause),
                 ..LogRecord::default()
             });
         LookupResult::of(sent.chain(failed).collect())

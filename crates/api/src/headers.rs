@@ -102,10 +102,7 @@ fn decode_attribute(name: &str, value: &str) -> Result<String, Problem> {
 
 /// Accepts a bare value or an RFC 8941 quoted string.
 fn unquote(value: &str) -> String {
-    match value
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'))
-    {
+    match value.strip_circumfix('"', '"') {
         Some(text) => text.replace("\\\"", "\"").replace("\\\\", "\\"),
         None => value.to_owned(),
     }

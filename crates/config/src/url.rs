@@ -10,7 +10,7 @@ use url::{ParseError, Url};
 /// Parses a Postgres URL. As in libpq, `sslrootcert=system` trusts the system's CAs and makes `verify-full` the default.
 /// libpq rejects an explicit weaker mode; earlier releases connected with it, so it only warns.
 pub fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
-    let url = parse_url(url).map_err(sqlx::Error::config)?;
+    let url = with_address_as_host(parse_url(url).map_err(sqlx::Error::config)?);
     let mut options: PgConnectOptions = url.as_str().parse()?;
     if !url
         .query_pairs()
@@ -36,6 +36,22 @@ pub fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
         Some(_) => options,
         None => options.ssl_mode(PgSslMode::VerifyFull),
     })
+}
+
+/// Repeats `hostaddr` as `host`, because sqlx uses only that for `.pgpass`, the certificate and the choice of a socket.
+fn with_address_as_host(mut url: Url) -> Url {
+    let mut pairs = Vec::new();
+    if url.host().is_none() {
+        pairs.extend(std::env::var("PGHOSTADDR").map(|it| ("host".to_owned(), it)));
+    }
+    for (name, value) in url.query_pairs().into_owned() {
+        if name == "hostaddr" {
+            pairs.push(("host".to_owned(), value.clone()));
+        }
+        pairs.push((name, value));
+    }
+    url.query_pairs_mut().clear().extend_pairs(pairs);
+    url
 }
 
 /// Parses a server's URL. libpq also allows credentials and a port without a host, as in Cloud SQL's
@@ -214,6 +230,8 @@ mod tests {
             ("postgres://ann@db/nuncio?sslrootcert=system", true),
             ("postgres://ann@db/nuncio?sslrootcert=./system", false),
             ("postgres://db?sslrootcert=system&sslmode=require", false),
+            ("postgres:///nuncio?hostaddr=10.0.0.7", false),
+            ("postgres://localhost/nuncio?hostaddr=10.0.0.7", false),
             ("postgres://ann@localhost/nuncio", true),
             ("postgres://ann@127.0.0.1:5433/nuncio", true),
             ("postgres://ann@[::1]/nuncio", true),

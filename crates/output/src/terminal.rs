@@ -11,7 +11,6 @@ pub use nuncio_domain::sanitize::printable;
 const COULD_NOT_RUN: u8 = 2;
 
 /// Prints a line to stdout and returns `code`, even if the pipe is closed.
-#[must_use]
 pub fn print_result(text: &dyn Display, code: u8) -> ExitCode {
     match ignore_broken_pipe(line(&mut io::stdout().lock(), text)) {
         Ok(()) => ExitCode::from(code),

@@ -155,8 +155,7 @@ impl Client {
     /// # Errors
     /// If TLS cannot be set up, usually for lack of CA certificates.
     pub fn new() -> Result<Self, ClientBuildError> {
-        // Fails harmlessly if the crypto provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        crate::tls::install_crypto_provider();
         let client = Self {
             pools: Arc::default(),
             max_connect_timeout: Duration::MAX,

@@ -8,7 +8,9 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{
     WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -94,11 +96,26 @@ fn file_error((setting, path): &TlsFile, why: impl fmt::Display) -> TlsFileError
     }
 }
 
+/// The algorithms of every TLS connection.
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but aws-lc is a large C library to build"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+/// Makes [`crypto_provider`] the default of the process, which reqwest needs, unless there already is one.
+pub fn install_crypto_provider() {
+    let _ = crypto_provider().install_default();
+}
+
 /// Begins a configuration that trusts these certificates, and those that they issued.
 pub(crate) fn trusting(
     trusted: Vec<CertificateDer<'static>>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto_provider());
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
@@ -121,7 +138,7 @@ impl TrustStore {
         Self {
             trusted,
             roots,
-            algorithms: rustls::crypto::ring::default_provider().signature_verification_algorithms,
+            algorithms: crypto_provider().signature_verification_algorithms,
         }
     }
 }

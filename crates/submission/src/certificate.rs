@@ -46,7 +46,7 @@ impl Certificate {
         let expires = expires.ok_or_else(no_certificate)?;
         let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?)
             .map_err(|_| format!("{key_path} has no unencrypted PEM private key"))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(nuncio_provider::tls::crypto_provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .and_then(|builder| {

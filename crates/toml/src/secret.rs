@@ -151,7 +151,7 @@ pub fn placeholder(text: &str) -> Option<Placeholder<'_>> {
     ];
     let wrapped = || {
         let inside = WRAPPED.iter().find_map(|(open, close)| {
-            let inside = text.strip_prefix(open)?.strip_suffix(close)?;
+            let inside = text.strip_circumfix(open, close)?;
             let is_wording = |c: char| c.is_ascii_alphabetic() || c == ' ';
             let is_of_manuals =
                 *open == "<" && inside.contains(' ') && inside.chars().all(is_wording);

@@ -185,8 +185,7 @@ struct Sends {
 impl DemoProviders {
     /// Starts one for each channel, on free ports.
     pub(super) async fn start(args: &DemoArgs) -> anyhow::Result<Self> {
-        // A second call finds one installed, which is what it wants.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        nuncio_provider::tls::install_crypto_provider();
         let stop = CancellationToken::new();
         let mut addresses = HashMap::new();
         for channel in &CHANNELS {

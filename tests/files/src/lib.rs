@@ -5,8 +5,6 @@
 //!
 //! It depends on no other nuncio crate, so that every crate's tests can use it.
 
-#![expect(clippy::expect_used, reason = "a panic is how a test fails")]
-
 use std::path::{Path, PathBuf};
 
 /// The top directory of the repository.

@@ -271,10 +271,7 @@ async fn eval(expression: &str) -> Option<String> {
     // Concurrent callers need different node names.
     let name = environment::unique_name();
     let result = run(&[&pipe[..], &erl_call].concat(), &["-h", &name, "-e"]).await;
-    let value = result
-        .trim()
-        .strip_prefix("{ok, ")
-        .and_then(|rest| rest.strip_suffix('}'));
+    let value = result.trim().strip_circumfix("{ok, ", '}');
     Some(
         value
             .unwrap_or_else(|| panic!("{expression}: {result}"))

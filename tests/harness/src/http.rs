@@ -62,8 +62,7 @@ impl HttpClient {
 
 /// A client without the system's certificates, which are slow to load. Only a failing test reaches its timeout.
 pub fn reqwest_client() -> reqwest::Client {
-    // Fails harmlessly if the crypto provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    nuncio::provider::tls::install_crypto_provider();
     let client = reqwest::Client::builder()
         .tls_certs_only([])
         .timeout(2 * WAIT_TIMEOUT);

@@ -23,11 +23,6 @@
     clippy::print_stderr,
     reason = "tests report by printing"
 )]
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a panic is how a test fails"
-)]
 
 mod audit;
 mod backup;

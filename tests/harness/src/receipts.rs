@@ -45,7 +45,7 @@ pub async fn receipts_url(worker: &mut Worker) -> String {
 }
 
 pub async fn post_as(url: &str, credentials: Option<(&str, &str)>, body: String) -> u16 {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    nuncio::provider::tls::install_crypto_provider();
     let request = crate::reqwest_client().post(url).body(body);
     let request = match credentials {
         Some((user, password)) => request.basic_auth(user, Some(password)),

@@ -64,7 +64,7 @@ impl CertificateAuthority {
         let mut roots = RootCertStore::empty();
         let authority = CertificateDer::from_pem_slice(self.pem.as_bytes());
         roots.add(authority.expect("PEM")).expect("a certificate");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(nuncio::provider::tls::crypto_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("versions");
@@ -76,7 +76,7 @@ impl CertificateAuthority {
         let pem = self.certificate(until);
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("a key");
         let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(nuncio::provider::tls::crypto_provider());
         let config = ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .expect("versions");

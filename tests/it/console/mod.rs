@@ -81,7 +81,7 @@ impl Response {
 
 impl ConsoleClient {
     fn new(address: SocketAddr) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        nuncio::provider::tls::install_crypto_provider();
         let client = Client::builder().redirect(Policy::none()).build();
         Self {
             client: client.expect("an HTTP client"),

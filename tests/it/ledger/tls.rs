@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use nuncio::ledger::Ledger;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -58,5 +59,22 @@ async fn sslrootcert_system_verifies_the_server_with_the_systems_authorities() {
                 "{ended:?}"
             );
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_connection_reads_the_certificate_files_again() {
+    let world = World::new().await;
+    let (issuer, other) = (CertificateAuthority::new(), CertificateAuthority::new());
+    let address = serve(&world, issuer.server(2999, Clients::All)).await;
+    let mut config = sms(&world).database_via(address);
+    let roots = world.file(&config).with_extension("pem");
+    let query = format!("sslmode=verify-full&sslrootcert={}", roots.display());
+    config.database_url().set_query(Some(&query));
+    let ledger = Ledger::open(config.database_url().as_str()).unwrap();
+    for (trusted, connects) in [(&issuer, true), (&other, false), (&issuer, true)] {
+        std::fs::write(&roots, &trusted.pem).unwrap();
+        let result = ledger.connect().await;
+        assert_eq!(result.is_ok(), connects, "{result:?}");
     }
 }

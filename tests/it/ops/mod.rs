@@ -1,11 +1,6 @@
 //! Operator commands, on a real Postgres.
 //!
 //! Each test creates its own database on the server at NUNCIO_DATABASE_URL, and fails if that is unset.
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a test should panic where it fails"
-)]
 
 mod ack;
 pub mod alerts;

@@ -130,6 +130,24 @@ async fn addresses_keep_the_quotes_that_they_need() {
 }
 
 #[tokio::test]
+async fn a_domain_may_have_an_underscore() {
+    let mut relay = Relay::start(&["plain"]).await;
+    let mut account = account(&relay).await;
+    let (from, to) = ("Shop <shop@app_1.example.com>", "ann@mail_1.example.org");
+    account.notification().content.from = Some(from.into());
+    account.notification().content.reply_to = Some(from.into());
+    account.notification().to = to.into();
+    assert_eq!(label(&account.send().await), "accepted");
+    let received = relay.mail().await;
+    let mail = received["mail"].as_str().expect("a string");
+    for (name, value) in [("From", from), ("To", to), ("Reply-To", from)] {
+        assert!(mail.contains(&format!("\r\n{name}: {value}\r\n")), "{mail}");
+    }
+    assert_eq!(received["to"], to);
+    assert_eq!(received["from"], "shop@app_1.example.com");
+}
+
+#[tokio::test]
 async fn only_an_unanswered_end_of_data_causes_doubt() {
     let relay = Relay::start(&["plain"]).await;
     let mut account = account(&relay).await;

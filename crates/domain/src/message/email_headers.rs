@@ -133,7 +133,7 @@ pub fn take(headers: &mut BTreeMap<String, String>, name: &str) -> Option<String
 /// A valid Message-ID with its angle brackets, which may be missing in `text`.
 #[must_use]
 pub fn message_id(text: &str) -> Option<String> {
-    let inside = text.strip_prefix('<').and_then(|it| it.strip_suffix('>'));
+    let inside = text.strip_circumfix('<', '>');
     let id = inside.unwrap_or(text);
     let is_allowed = |c: char| c.is_ascii_graphic() && !matches!(c, '<' | '>');
     let is_one_line = (1..=MAX_LINE - "Message-ID<>".len()).contains(&id.len());

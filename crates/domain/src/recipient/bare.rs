@@ -110,7 +110,7 @@ fn trimmed(text: &str) -> &str {
 }
 
 fn in_quotes(text: &str) -> Option<&str> {
-    let pair = |(open, close): &(char, char)| text.strip_prefix(*open)?.strip_suffix(*close);
+    let pair = |(open, close): &(char, char)| text.strip_circumfix(*open, *close);
     QUOTES.iter().find_map(pair)
 }
 

@@ -10,6 +10,8 @@ use crate::sanitize::is_invisible;
 /// A display name with one of these must be in quotes.
 const SPECIALS: [char; 12] = ['(', ')', '<', '>', '[', ']', ':', ';', '@', '\\', ',', '"'];
 
+const MAX_DOMAIN_BYTES: usize = 254;
+
 const NO_ADDRESS: &str = "is not a single email address, such as ann@example.org";
 const NOT_ASCII: &str =
     "has non-ASCII letters before the @, which the provider does not support (smtputf8)";
@@ -47,20 +49,30 @@ pub fn address(text: &str, smtputf8: bool) -> Result<String, &'static str> {
     if local.chars().any(|c| is_line_break(c) || is_no_letter(c)) {
         return Err(NO_ADDRESS);
     }
-    let canonical = format!("{local}@{}", to_ascii_domain(domain)?);
+    let domain = to_ascii_domain(domain)?;
     // With a display name, one recipient would have many spellings.
     let bare = Options::default().without_display_text();
-    match EmailAddress::parse_with_options(&canonical, bare) {
-        Ok(_) => Ok(canonical),
+    match EmailAddress::parse_with_options(&format!("{local}@{}", strict_domain(&domain)), bare) {
+        Ok(_) => Ok(format!("{local}@{domain}")),
         Err(_) => Err(NO_ADDRESS),
+    }
+}
+
+/// A stand-in for validating a domain. Releases accept underscores and any literal of RFC 5322, which `email_address`
+/// refuses.
+fn strict_domain(domain: &str) -> String {
+    let is_text = |byte: u8| byte.is_ascii_graphic() && !b"[\\]".contains(&byte);
+    match domain.strip_circumfix('[', ']') {
+        Some(text) if domain.len() <= MAX_DOMAIN_BYTES && text.bytes().all(is_text) => {
+            "example.org".to_owned()
+        }
+        Some(_) | None => domain.replace('_', "-"),
     }
 }
 
 /// `"ann"@example.org` is the same mailbox as ann@example.org, also for the suppression list.
 fn without_needless_quotes(local: &str) -> &str {
-    let inside = local
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
+    let inside = local.strip_circumfix('"', '"');
     let is_atom = |part: &str| {
         let mut bytes = part.bytes();
         !part.is_empty() && bytes.all(|byte| byte.is_ascii_alphanumeric() || b"+-_".contains(&byte))
@@ -115,9 +127,7 @@ pub fn split(mailbox: &str) -> (Option<String>, &str) {
         return (None, mailbox);
     };
     let name = name.trim();
-    let quoted = name
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
+    let quoted = name.strip_circumfix('"', '"');
     let Some(inside) = quoted else {
         return (Some(name.to_owned()), bare);
     };
@@ -167,9 +177,7 @@ pub fn has_sender(senders: &[String], sender: &str) -> bool {
 
 /// Whether a display name is a quoted string, or has no characters that are special in an address list.
 fn is_name(name: &str) -> bool {
-    let quoted = name
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
+    let quoted = name.strip_circumfix('"', '"');
     let Some(inside) = quoted else {
         return !name.contains(SPECIALS);
     };
@@ -283,6 +291,7 @@ mod tests {
             ("a@ＥＸＡＭＰＬＥ.org", "a@example.org"),
             ("a@example。org", "a@example.org"),
             ("a@mail_1.example.org", "a@mail_1.example.org"),
+            ("a@[X400:gateway]", "a@[x400:gateway]"),
             ("\"a b\"@example.org", "\"a b\"@example.org"),
             ("a@pаypal.example", "a@xn--pypal-4ve.example"),
         ];
@@ -319,6 +328,9 @@ mod tests {
             "ann@example.org\r\nBcc: x@example.org",
             "ann@b\u{fc}cher.example\u{2028}",
             "ann@xn--a.example",
+            "ann@_mail.example.org",
+            "ann@[a b]",
+            "ann@[a]b]",
             "ann@b\u{fc}cher..example",
             &format!("ann@{}.example", "ü".repeat(64)),
         ] {

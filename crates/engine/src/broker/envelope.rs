@@ -49,7 +49,7 @@ pub(super) fn of_delivery(channel: &Channel, delivery: &Delivery) -> Envelope {
         let text = body::text(limit, &delivery.data, envelope.content_encoding.as_deref())
             .unwrap_or_default();
         let (fields, key) = PeekedFields::with_key(&text, &envelope);
-        envelope.message_id = Some(id).filter(|_| key.is_none() || fields.own_key().is_some());
+        envelope.message_id = (key.is_none() || fields.own_key().is_some()).then_some(id);
     }
     envelope
 }

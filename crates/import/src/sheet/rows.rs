@@ -166,7 +166,7 @@ impl<'a> RowReader<'a> {
         let cells = loop {
             if let Some(cells) = self.splitter.split(&text) {
                 let is_sound = more.is_empty() || !self.swallows_rows(&text, &cells);
-                break Some(cells).filter(|_| is_sound);
+                break is_sound.then_some(cells);
             }
             if more.len() == MAX_CELL_LINES {
                 break None;

@@ -102,7 +102,8 @@ impl Connector {
         adjust: AdjustOptions,
     ) -> sqlx::Result<(PgConnection, Option<String>)> {
         let Some(file) = &self.url_file else {
-            let options = adjust(self.options.clone());
+            // Setting the mode clears sqlx's cache of certificates, so that renewed files are read.
+            let options = adjust(self.options.clone().ssl_mode(self.options.get_ssl_mode()));
             return Ok((PgConnection::connect_with(&options).await?, None));
         };
         let logins = file.reload_logins().await;

@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use super::{Message, RenderError};
 use nuncio_domain::message::email::ExtendedEmail;
-use nuncio_domain::recipient::mailbox::split;
+use nuncio_domain::recipient::{self, mailbox::split};
 use parts::Part;
 
 /// In bytes, without the CRLF (RFC 5322, 2.1.1).
@@ -117,8 +117,17 @@ fn extend(headers: &mut Headers, message: &Message<'_>, extended: &ExtendedEmail
 /// Parses a canonical mailbox. lettre's parser alone rejects local parts that need their quotes, and address literals.
 pub(super) fn mailbox(text: &str) -> Result<Mailbox, AddressError> {
     text.parse().or_else(|_| {
-        let (name, address) = split(text);
-        Ok(Mailbox::new(name, address.parse()?))
+        let (name, bare) = split(text);
+        Ok(Mailbox::new(name, address(bare)?))
+    })
+}
+
+/// Parses a bare address. lettre alone rejects some that nuncio accepts, such as those with an underscore in the domain.
+pub(super) fn address(text: &str) -> Result<Address, AddressError> {
+    text.parse().or_else(|error| {
+        let canonical = recipient::mailbox::address(text, true).map_err(|_| error)?;
+        let (user, domain) = canonical.rsplit_once('@').ok_or(error)?;
+        Ok(Address::new_dangerous(user, domain))
     })
 }
 

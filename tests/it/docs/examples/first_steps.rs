@@ -43,7 +43,7 @@ pub(super) fn isolate(world: &World, generated: &str) -> Config {
     let mut text = generated.replace(SANDBOX, &world.sandbox.address.to_string());
     for name in generated
         .lines()
-        .filter_map(|line| line.strip_prefix("[channels.")?.strip_suffix(']'))
+        .filter_map(|line| line.strip_circumfix("[channels.", ']'))
     {
         config = config.channel(Channel::new(name, AtMostOnce, Supports::Replay));
         let table = format!("[channels.{name}]\n");

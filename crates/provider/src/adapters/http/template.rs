@@ -138,9 +138,7 @@ impl Template {
     /// Compiles a template for a header, body or field, and test-renders it.
     pub(crate) fn parse(source: &str, variables: &[&[&str]]) -> Result<Self, String> {
         without_variable(source)?;
-        let single = source
-            .strip_prefix("{{")
-            .and_then(|rest| rest.strip_suffix("}}"));
+        let single = source.strip_circumfix("{{", "}}");
         let compiled = single.map(|inner| PLAIN.compile_expression_owned(inner.to_owned()));
         if let Some(Ok(expression)) = compiled {
             let names: BTreeSet<_> = expression.undeclared_variables(true).into_iter().collect();

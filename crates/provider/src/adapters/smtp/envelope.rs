@@ -10,7 +10,7 @@ use super::reply::{refused, smtp_response};
 use crate::client::RequestFailure;
 use crate::credentials::{CredentialsError, CredentialsFault};
 use crate::request::RETURN_PATH;
-use crate::{Request, Response};
+use crate::{Request, Response, mime};
 use nuncio_domain::recipient::mailbox::split;
 
 /// Reserved for examples, and never followed by an email.
@@ -92,8 +92,7 @@ impl SmtpEnvelope {
         let address = |value: Option<&HeaderValue>| {
             let bytes = value.map(HeaderValue::as_bytes);
             let text = std::str::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
-            let address = text.parse::<Address>();
-            address.map_err(|error| SmtpFailure::NotSent(error.to_string()))
+            mime::address(text).map_err(|error| SmtpFailure::NotSent(error.to_string()))
         };
         let headers = &request.headers;
         Ok(Self {
@@ -109,7 +108,7 @@ impl SmtpEnvelope {
     pub(super) fn for_test(sender: &str) -> Option<Self> {
         let (_, from) = split(sender);
         Some(Self {
-            from: from.parse().ok()?,
+            from: mime::address(from).ok()?,
             to: TEST_RECIPIENT.parse().ok()?,
             has_non_ascii: !from.is_ascii(),
             is_from_fixed: false,
