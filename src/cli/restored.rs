@@ -64,7 +64,7 @@ These changes made during the gap are not recovered automatically:
   Once the gap is recorded, and before you resend anything, compare the providers' logs:
   nuncio reconcile --full --since TIME
   Do not resend what it reports as sent or as a copy. It can name a resend only if the log has nuncio's send key.
-  If it cannot list a log, or counts messages that fall into the gap, check that provider's dashboard before you resend.
+  If it cannot list a log, or cannot compare some messages, check that provider's dashboard before you resend.
 - Messages that were accepted but not sent. Have their producers republish that period. Messages that
   carry their event time are marked as in doubt instead of being treated as new.
 Then, if no producer uses `reschedule` in the gap or the hour after it, release what is scheduled for later:

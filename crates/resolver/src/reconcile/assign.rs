@@ -428,12 +428,20 @@ impl<'p> Assignment<'p> {
                 [only]
                     if group.by_text && has_ids && (group.is_proof || !slots[only].is_current) =>
                 {
-                    let links = group.records.iter().map(|index| Link {
-                        record: records[*index],
-                        basis: Basis::Inferred,
-                        is_current: slots[only].is_current,
-                    });
-                    self.rows[slots[only].row].links.extend(links);
+                    let is_current = slots[only].is_current;
+                    for record in group.records.iter().map(|index| records[*index]) {
+                        // It may be a lost resend, or a lost notification with the same text, so it contradicts nothing.
+                        if is_current && scope.is_in_gap(record.at) {
+                            let ambiguous = Some(LimitationReason::Ambiguous);
+                            self.unassigned.push((record, ambiguous));
+                            continue;
+                        }
+                        self.rows[slots[only].row].links.push(Link {
+                            record,
+                            basis: Basis::Inferred,
+                            is_current,
+                        });
+                    }
                 }
                 _ => rest.extend(group.records),
             }

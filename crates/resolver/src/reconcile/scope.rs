@@ -111,6 +111,12 @@ impl Scope {
         starts.any(|start| row.requests.iter().any(|it| it.spans(start)))
     }
 
+    /// Whether a record of this time is from a gap. One from just before it is not, although clocks differ.
+    pub(super) fn is_in_gap(&self, at: DateTime<Utc>) -> bool {
+        let contains = |(start, end): &Period| (*start..=*end + self.tolerance.1).contains(&at);
+        self.gaps.iter().any(contains)
+    }
+
     /// Why the ledger may lack a message of this time. `None` if it should be there.
     pub(super) fn excuse_for_record(&self, at: DateTime<Utc>) -> Option<LimitationReason> {
         let (early, late) = self.tolerance;

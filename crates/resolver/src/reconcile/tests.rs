@@ -1,6 +1,7 @@
 //! The pure steps, from a page to its report.
 
 mod absence;
+mod gaps;
 mod refusals;
 mod requests;
 
