@@ -59,7 +59,7 @@ pub(super) fn parse(
 fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = line.split_once(':')?;
     let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
-    Some((name, HeaderValue::from_str(value.trim()).ok()?))
+    Some((name, HeaderValue::from_bytes(value.trim().as_bytes()).ok()?))
 }
 
 /// Extracts the response from the output of `curl -v`.
@@ -108,6 +108,7 @@ mod tests {
             (whole.clone(), Some(429)),
             (format!("HTTP/1.1 100 Continue\r\n\r\n{whole}"), None),
             (format!("retry-after: 7\n\n{body}"), Some(429)),
+            (format!("x: é\nretry-after: 7\n\n{body}"), Some(429)),
             (verbose, None),
         ] {
             let expected = Ok((429, "7".to_owned(), body.to_owned()));

@@ -226,7 +226,7 @@ impl Response {
         let headers = lines.filter_map(|line| {
             let (name, value) = line.split_once(": ")?;
             let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
-            Some((name, HeaderValue::from_str(value).ok()?))
+            Some((name, HeaderValue::from_bytes(value.as_bytes()).ok()?))
         });
         Self::new(
             unclassified.status,
@@ -257,4 +257,17 @@ impl Response {
 #[must_use]
 pub fn clean_id(id: &str) -> Option<String> {
     Some(sanitize(id, MAX_ID_CHARS)).filter(|id| !id.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_response_keeps_a_header_that_is_not_ascii() {
+        let value = HeaderValue::from_bytes("refusé".as_bytes()).unwrap();
+        let headers = HeaderMap::from_iter([(HeaderName::from_static("x-reason"), value)]);
+        let stored = Response::new(400, headers.clone(), "").to_stored();
+        assert_eq!(Response::from_stored(&stored).headers, headers);
+    }
 }

@@ -141,7 +141,7 @@ impl Dev {
             .post(url)
             .header("content-type", "application/json");
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         request
             .body(body.to_string())
