@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{Stream, StreamExt};
 use lapin::message::Delivery;
 use lapin::options::{BasicAckOptions, BasicGetOptions};
 use lapin::types::FieldTable;
-use lapin::{BasicProperties, Channel as AmqpChannel, Connection, Event};
+use lapin::{BasicProperties, Channel as AmqpChannel, Connection};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
@@ -143,7 +143,6 @@ pub async fn redrive(
         live: Publisher::on_connection(&writing, &broker.exchange).await?,
         dead: Publisher::on_connection(&writing, &topology::dead_exchange(broker)).await?,
     };
-    let mut events = reading.events_listener();
     let queue = topology::dead_queue(channel);
     let mut done = RedriveResult {
         initial_depth: depth(&amqp, channel).await?,
@@ -166,7 +165,7 @@ pub async fn redrive(
             && taken < wanted
             && in_flight.len() < max_in_flight(acked)
         {
-            match next(&amqp, &queue, &mut events).await {
+            match next(&amqp, &queue).await {
                 Ok(Some(message)) => {
                     let matches = choice.matches(channel, &message);
                     let is_selected = matches && selected < limit && refusal.is_none();
@@ -257,33 +256,14 @@ fn max_in_flight(acked: u64) -> usize {
     if acked == 0 { 1 } else { MAX_IN_FLIGHT }
 }
 
-/// The next dead letter, if any. An unparsable message closes the connection without a response, so connection events
-/// are watched too.
-async fn next(
-    amqp: &AmqpChannel,
-    queue: &str,
-    events: &mut (impl Stream<Item = Event> + Unpin),
-) -> Result<Option<Delivery>, RedriveError> {
-    let failed = async {
-        loop {
-            match events.next().await {
-                Some(Event::Error(error)) => break error,
-                Some(_) => {}
-                None => std::future::pending().await,
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        fetched = amqp.basic_get(queue.into(), BasicGetOptions::default()) => {
-            Ok(fetched?.map(|message| message.delivery))
-        }
-        error = failed => Err(if is_unreadable(&error) {
-            RedriveError::Unreadable(queue.to_owned())
-        } else {
-            error.into()
-        }),
-        () = tokio::time::sleep(RESPONSE_TIMEOUT) => Err(RedriveError::Timeout),
+/// The next dead letter, if any.
+async fn next(amqp: &AmqpChannel, queue: &str) -> Result<Option<Delivery>, RedriveError> {
+    let fetch = amqp.basic_get(queue.into(), BasicGetOptions::default());
+    match tokio::time::timeout(RESPONSE_TIMEOUT, fetch).await {
+        Ok(Ok(fetched)) => Ok(fetched.map(|message| message.delivery)),
+        Ok(Err(error)) if is_unreadable(&error) => Err(RedriveError::Unreadable(queue.to_owned())),
+        Ok(Err(error)) => Err(error.into()),
+        Err(_) => Err(RedriveError::Timeout),
     }
 }
 
