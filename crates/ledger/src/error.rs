@@ -1,6 +1,7 @@
 //! Ledger errors and their classification.
 
 use std::borrow::Cow;
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use sqlx::migrate::MigrateError;
@@ -195,9 +196,9 @@ fn pgbouncer_problem(error: &sqlx::Error) -> Option<&'static str> {
     )
 }
 
-/// sqlx reports the end of the stream as a zero byte, which reads like a TLS problem.
-fn is_closed_before_handshake(error: &sqlx::Error) -> bool {
-    matches!(error, sqlx::Error::Protocol(message) if message.contains("SSLRequest: 0x00"))
+/// sqlx adds a message to every later end of the stream.
+pub(crate) fn is_closed_before_handshake(error: &sqlx::Error) -> bool {
+    matches!(error, sqlx::Error::Io(error) if error.kind() == ErrorKind::UnexpectedEof && error.get_ref().is_none())
 }
 
 fn describe(error: &sqlx::Error) -> String {

@@ -15,6 +15,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
 use tokio::time::timeout;
 
+use crate::error::is_closed_before_handshake;
 use crate::{ACQUIRE_TIMEOUT, Ledger, LedgerError, with_timeout};
 use nuncio_config::connect_options;
 
@@ -107,6 +108,9 @@ impl Ledger {
             Ok(Ok(session)) => {
                 let _ = session.close().await;
                 Ok(())
+            }
+            Ok(Err(error)) if is_closed_before_handshake(&error) => {
+                Err(LedgerError::from(error).to_string())
             }
             Ok(Err(sqlx::Error::Io(error))) => {
                 Err(format!("the database at {at} cannot be reached: {error}"))
