@@ -168,7 +168,7 @@ impl Header for UnnamedAttachment {
     }
 }
 
-/// Converts every line end to CRLF. lettre's own conversion takes quadratic time, which is minutes for a large body.
+/// Converts every line end to CRLF.
 fn to_crlf(text: &str) -> String {
     text.replace("\r\n", "\n")
         .replace('\r', "\n")

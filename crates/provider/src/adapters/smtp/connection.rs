@@ -1,7 +1,7 @@
 //! SMTP commands and replies on one connection.
 //!
-//! lettre's client is not used: it cannot parse a reply that has no text (RFC 5321, 4.2) or is not UTF-8, and
-//! discards the code with it. An accepted email would then be in doubt.
+//! lettre's client is not used: it cannot parse a reply that is not UTF-8, and discards the code with it. An accepted
+//! email would then be in doubt.
 
 use std::fmt::Display;
 use std::future::poll_fn;
