@@ -383,7 +383,7 @@ pub(super) const fn explain(reason: LimitationReason) -> &'static str {
             "Notifications were requested outside the time that the records cover, or with a header that hides them from the listing. Use a wider period, --proof-complete for an export that has all of it, or `message_stream` instead of the header."
         }
         LimitationReason::Ambiguous => {
-            "Messages have no known key or id, and their recipient, time and text do not identify one notification. If `keep_content` has erased the text, they may be duplicates, or be recorded as not sent."
+            "Messages have no known key or id, and their recipient, time and text do not identify one notification. If `keep_content` has erased the text, they may be duplicates, or be recorded as not sent. After a restore, they may be lost resends, which must not be repeated."
         }
     }
 }
