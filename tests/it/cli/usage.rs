@@ -217,6 +217,33 @@ async fn commands_name_the_address_of_an_unreachable_database() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_names_the_address_of_a_proxy_without_a_primary() {
+    let world = World::new().await;
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = proxy.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = proxy.accept().await {
+            let _ssl_request = tokio::io::AsyncReadExt::read_u64(&mut client).await;
+        }
+    });
+    let mut config = world.config().channel(channel("sms")).database_via(address);
+    config.database_url().set_query(Some("sslmode=prefer"));
+    let expected = format!("{address}: the database closed the connection without a response");
+    assert_mentions(&world.nuncio(&config, &["list"]).await, 2, &expected);
+}
+
+#[tokio::test]
+async fn a_command_refuses_a_pghostaddr_that_differs_from_the_url() {
+    let world = World::new().await;
+    let config = world.config().channel(channel("sms"));
+    let config = config.database_via(([127, 0, 0, 1], 1).into());
+    let variables = [("PGHOSTADDR", "127.0.0.2".to_owned())];
+    let ended = world.nuncio_with(&config, &["list"], &variables).await;
+    assert_ne!(ended.code, Some(0), "{ended:?}");
+    assert!(ended.stderr.contains("PGHOSTADDR is set"), "{ended:?}");
+}
+
 #[tokio::test]
 async fn the_operator_defaults_to_the_login_name() {
     let world = World::new().await;

@@ -110,7 +110,7 @@ impl Ledger {
                 Ok(())
             }
             Ok(Err(error)) if is_closed_before_handshake(&error) => {
-                Err(LedgerError::from(error).to_string())
+                Err(format!("{at}: {}", LedgerError::from(error)))
             }
             Ok(Err(sqlx::Error::Io(error))) => {
                 Err(format!("the database at {at} cannot be reached: {error}"))
