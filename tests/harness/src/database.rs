@@ -2,7 +2,7 @@
 
 use std::process::Child;
 
-use sqlx::postgres::PgPoolOptions;
+use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool};
 use tokio::sync::OnceCell;
 use url::Url;
@@ -40,7 +40,7 @@ impl Database {
         let pool = PgPoolOptions::new()
             .max_connections(6)
             .acquire_timeout(WAIT_TIMEOUT)
-            .connect(url.as_str())
+            .connect_with(session_options(&url))
             .await
             .expect("the query succeeds");
         let name = name.to_owned();
@@ -54,7 +54,7 @@ impl Database {
 
     /// A session outside the pool, for holding locks.
     pub async fn session(&self) -> PgConnection {
-        PgConnection::connect(self.url.as_str())
+        PgConnection::connect_with(&session_options(&self.url))
             .await
             .expect("the query succeeds")
     }
@@ -194,4 +194,10 @@ async fn on_server(server: &Url, statement: &str) -> Result<(), sqlx::Error> {
         .execute(&mut connection)
         .await?;
     connection.close().await
+}
+
+/// A test's DDL can deadlock with a running worker. The worker's statement must then fail, and not the test's.
+fn session_options(url: &Url) -> PgConnectOptions {
+    let options: PgConnectOptions = url.as_str().parse().expect("a Postgres URL");
+    options.options([("deadlock_timeout", "10min")])
 }
