@@ -410,6 +410,9 @@ pub const STUCK: [&[&str]; 11] = [
     ],
 ];
 
+/// `resend.first`.
+pub const RESEND_FIRST: Millis = 200;
+
 /// `resend.within`, which is shorter than any settle time.
 pub const RESEND_WITHIN: Millis = 800;
 
@@ -656,7 +659,7 @@ impl Case {
                 channel = channel.setting(line);
             }
         }
-        channel = channel.setting("resend.first = \"200ms\"\nresend.longest = \"1s\"");
+        channel = channel.setting(&format!("resend.first = \"{RESEND_FIRST}ms\"\nresend.longest = \"1s\""));
         if self.has_refused_senders() {
             // Without a healthy spare, a message in doubt stays with a provider that refuses it, until this limit parks it.
             channel = channel.setting("max_possible_duplicates = 2");

@@ -32,6 +32,9 @@ pub struct RowState {
     pub is_cancelled_ahead: bool,
     pub delivery: Option<Delivery>,
     pub possible_duplicates: i32,
+    /// `resend_absent` made its first resend.
+    #[serde(default)]
+    pub was_first_resent_on_absence: bool,
     pub is_on_stuck_list: bool,
     /// Also without a request, as when its worker was killed after the claim.
     pub was_in_doubt: bool,
@@ -60,6 +63,7 @@ struct Row {
     phase: Phase,
     delivery: Option<Delivery>,
     possible_duplicates: i32,
+    was_first_resent_on_absence: bool,
     was_in_doubt: bool,
     is_diverted: bool,
     is_control: bool,
@@ -90,6 +94,8 @@ impl LedgerDump {
         let mut session = stage.world.database.session().await;
         let rows = sqlx::query_as(
             "select id, phase, delivery, possible_duplicates, settled_at,
+                (select count(*) = 1 from provider_request where notification_id = n.id
+                    and resent_absent_at is not null and outcome <> 'not_sent') as was_first_resent_on_absence,
                 doubt_since is not null or exists (
                     select from history where notification_id = n.id and event = 'decision') as was_in_doubt,
                 exists (select from recipient_message
@@ -176,6 +182,7 @@ impl LedgerDump {
             is_cancelled_ahead: false,
             delivery: row.delivery,
             possible_duplicates: row.possible_duplicates,
+            was_first_resent_on_absence: row.was_first_resent_on_absence,
             is_on_stuck_list: self.stuck.contains(&row.id.to_string()),
             was_in_doubt: row.was_in_doubt,
             is_diverted: row.is_diverted,

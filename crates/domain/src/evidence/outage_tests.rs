@@ -321,6 +321,26 @@ fn a_resend_on_absence_takes_no_position_in_a_list_and_gets_time_for_evidence() 
 }
 
 #[test]
+fn the_first_resend_follows_a_resend_on_absence_as_it_follows_the_first_request() {
+    for (log, expected) in [(Lookup::None, 10), (TWILIO, 60), (POSTMARK, 60)] {
+        for (was_resent_absent, last_request_at) in [(false, 0), (true, 1000)] {
+            let first = (0..3600).find(|age| {
+                let mut case = order(log);
+                case.doubt_age = secs(last_request_at + age);
+                case.last_request_age = secs(*age);
+                case.possible_duplicates = was_resent_absent.into();
+                case.was_resent_absent = was_resent_absent;
+                if log != Lookup::None {
+                    case.evidence = ABSENT;
+                }
+                matches!(decide(&case), Verdict::SendAgain { .. })
+            });
+            assert_eq!(first, Some(expected), "{log:?} {was_resent_absent}");
+        }
+    }
+}
+
+#[test]
 fn after_a_crash_the_first_deadline_counts_from_the_claim() {
     for (case, expected) in [(order(TWILIO), 16), (code(TWILIO), 0)] {
         let crashed = Case {

@@ -11,7 +11,8 @@
 //! `resend.within`, that brings the next resend forward to 1 min after the previous resend. The last of a list comes
 //! after 30 min instead, or at its listed time if that is sooner. A provider that fails every second request seems to
 //! recover all the time, so the order is then resent after 1, 2, 3 and 33 min. Without a list, the second resend comes
-//! 1 min after the first, and the third 6 min after the second. Two resends are at least `resend.within` apart.
+//! 1 min after the first, and the third 6 min after the second. A recovery never brings a resend closer to the previous
+//! one than `resend.within`.
 //!
 //! **The API is down.** While messages wait for a resend, the credentials test is repeated. If it gets a 5xx or no
 //! response, each of the last two resends of a list is held for up to an hour. Without a list, each resend after the
@@ -28,7 +29,8 @@
 //!
 //! **An earlier resend was late.** The remaining resends keep their intervals. If a pause delays the order's second
 //! resend until minute 50, the third comes in minute 62. After the resend of `resend_absent`, the interval counts from
-//! that resend.
+//! that resend. If it preceded the whole list, the first resend follows it as it would the first request: after 1 min,
+//! or after 10 s if no evidence can come.
 //!
 //! **The provider still remembers the idempotency key.** The request is replayed instead. Meanwhile the schedule
 //! applies only if the provider is failing and a healthy spare can take the message.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use nuncio::domain::phase::Phase;
 
 use super::Judge;
-use crate::features::case::{LISTED_RESENDS, RESEND_WITHIN};
+use crate::features::case::{LISTED_RESENDS, RESEND_FIRST, RESEND_WITHIN};
 use crate::features::journal::{Fact, Millis};
 
 impl Judge<'_> {
@@ -34,8 +34,14 @@ impl Judge<'_> {
             .skip(1)
             .any(|(number, period)| {
                 let is_held = number > LISTED_RESENDS - 2;
+                // The resend of `resend_absent` has no position in the list, so this one is the list's first.
+                let min_pause = if number == 2 && self.own.row.was_first_resent_on_absence {
+                    RESEND_FIRST
+                } else {
+                    RESEND_WITHIN
+                };
                 is_held && outage.contains(&period.start) && outage.contains(&period.end)
-                    || period.end - period.start < RESEND_WITHIN && !self.skips_time(period)
+                    || period.end - period.start < min_pause && !self.skips_time(period)
             })
     }
 
