@@ -659,7 +659,9 @@ impl Case {
                 channel = channel.setting(line);
             }
         }
-        channel = channel.setting(&format!("resend.first = \"{RESEND_FIRST}ms\"\nresend.longest = \"1s\""));
+        channel = channel.setting(&format!(
+            "resend.first = \"{RESEND_FIRST}ms\"\nresend.longest = \"1s\""
+        ));
         if self.has_refused_senders() {
             // Without a healthy spare, a message in doubt stays with a provider that refuses it, until this limit parks it.
             channel = channel.setting("max_possible_duplicates = 2");

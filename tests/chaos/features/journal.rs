@@ -101,6 +101,8 @@ pub enum Fact {
     Reopening,
     /// That command has ended, with or without an effect.
     Reopened,
+    /// The operator is about to run `forget` for its recipient.
+    Forgetting,
     /// It was final when its recipient's erasure began, and that was acknowledged.
     Forgotten,
     /// The same for another recipient of its message, whom it must no longer show.

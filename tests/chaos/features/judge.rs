@@ -260,6 +260,7 @@ impl<'a> Judge<'a> {
             | Fact::Hidden
             | Fact::OptingIn
             | Fact::OptedIn
+            | Fact::Forgetting
             | Fact::OtherForgotten { .. }
             | Fact::Resending
             | Fact::Reopening

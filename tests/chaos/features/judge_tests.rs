@@ -878,15 +878,17 @@ fn resend_absent_adds_one_resend_to_the_list() {
 #[test]
 fn only_the_first_resend_of_the_list_may_follow_a_resend_on_absence_before_the_deadline() {
     let early = "resend before its time";
-    for (is_absence_first, times, expected) in [
-        (true, [0, 2000, 2768, 5000, 8000, 11_000], ""),
-        (false, [0, 2000, 2768, 5000, 8000, 11_000], early),
-        (true, [0, 2000, 2100, 5000, 8000, 11_000], early),
-        (true, [0, 2000, 3000, 3768, 8000, 11_000], early),
+    let soon = [0, 2000, 2768, 5000, 8000, 11_000];
+    for (is_absence_first, level, times, expected) in [
+        (true, "queue", soon, ""),
+        (false, "queue", soon, early),
+        (true, "fuzzy-log", soon, early),
+        (true, "queue", [0, 2000, 2100, 5000, 8000, 11_000], early),
+        (true, "queue", [0, 2000, 3000, 3768, 8000, 11_000], early),
     ] {
         let mut stream = after_lost_requests(&times, &[], Parked, 5);
         stream[0].row.was_first_resent_on_absence = is_absence_first;
-        let levels = ["at-least-once", "resend-times", "resend-absent"];
+        let levels = ["at-least-once", "resend-times", "resend-absent", level];
         assert_eq!(judge_outcomes(&levels, stream), expected, "{times:?}");
     }
 }

@@ -391,6 +391,7 @@ impl Operator<'_> {
             .workload
             .select(|message| message.recipient == recipient);
         journal.record_each(&messages, &Fact::MayEnd(Cancelled));
+        journal.record_each(&messages, &Fact::Forgetting);
         let is_final = |fact: &Fact| matches!(fact, Fact::Reported(phase) if !matches!(phase, Phase::Queued | Phase::Sending | Phase::Parked));
         let was_final = |index: &usize| !journal.timeline(*index).times(is_final).is_empty();
         let copies = messages

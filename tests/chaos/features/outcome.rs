@@ -196,7 +196,7 @@ impl LedgerDump {
             accepted_at: row.settled_at.filter(|_| row.is_control).map(offset),
             is_erased: row.is_erased,
             traces: [
-                self.traces(workload, &workload.messages[index], row),
+                self.traces(workload, index, row),
                 self.traces_of_others(workload, index),
             ]
             .concat(),
@@ -225,7 +225,11 @@ impl LedgerDump {
 
     /// Searches for an erased message's code, and after `forget` for its recipient. While another message has the same
     /// one, only lines with the notification's id count.
-    fn traces(&self, workload: &Workload, message: &Message, row: &Row) -> Vec<String> {
+    fn traces(&self, workload: &Workload, index: usize, row: &Row) -> Vec<String> {
+        let message = &workload.messages[index];
+        // A key that was cancelled before its message arrived has no recipient either.
+        let timeline = workload.journal.timeline(index);
+        let was_forgotten = row.is_forgotten && timeline.first(&Fact::Forgetting).is_some();
         let (address, id) = (workload.address(message.recipient), row.id.to_string());
         let mut tables = BTreeSet::new();
         let mut search = |secret: &str, sharers: Vec<usize>, is_erased: fn(&Row) -> bool| {
@@ -245,7 +249,7 @@ impl LedgerDump {
                 // A later message brings the name of a stream back, beside the id of its newest message.
                 let is_own = has_id(line, &id) && table != "stream";
                 // Only `forget` erases those.
-                let is_exempt = !row.is_forgotten && self.unmatched_records.contains(line);
+                let is_exempt = !was_forgotten && self.unmatched_records.contains(line);
                 if (is_gone && !is_for_another(line) || is_own)
                     && !is_exempt
                     && contains(line, secret)

@@ -29,8 +29,8 @@
 //!
 //! **An earlier resend was late.** The remaining resends keep their intervals. If a pause delays the order's second
 //! resend until minute 50, the third comes in minute 62. After the resend of `resend_absent`, the interval counts from
-//! that resend. If it preceded the whole list, the first resend follows it as it would the first request: after 1 min,
-//! or after 10 s if no evidence can come.
+//! that resend. If `resend_absent` made the order's first resend, the whole list is still to come, and begins 1 min
+//! later, or 10 s later if no evidence can come.
 //!
 //! **The provider still remembers the idempotency key.** The request is replayed instead. Meanwhile the schedule
 //! applies only if the provider is failing and a healthy spare can take the message.

@@ -21,7 +21,7 @@ impl Judge<'_> {
             && (row.possible_duplicates > max || is_parked_early || is_uncounted)
     }
 
-    /// Whether a resend after the first came sooner than a recovery allows, or one of the last two during a known outage.
+    /// Whether a resend after the first came sooner than its minimum pause allows, or one of the last two during a known outage.
     pub(super) fn has_early_resend(self) -> bool {
         let timeline = &self.own.timeline;
         if !self.case.has("resend-times") || !timeline.restores().is_empty() {
@@ -34,8 +34,7 @@ impl Judge<'_> {
             .skip(1)
             .any(|(number, period)| {
                 let is_held = number > LISTED_RESENDS - 2;
-                // The resend of `resend_absent` has no position in the list, so this one is the list's first.
-                let min_pause = if number == 2 && self.own.row.was_first_resent_on_absence {
+                let min_pause = if number == 2 && self.starts_list_without_evidence() {
                     RESEND_FIRST
                 } else {
                     RESEND_WITHIN
@@ -43,6 +42,14 @@ impl Judge<'_> {
                 is_held && outage.contains(&period.start) && outage.contains(&period.end)
                     || period.end - period.start < min_pause && !self.skips_time(period)
             })
+    }
+
+    /// Whether its second resend is the first of the list, and has no lookup or receipt to wait for. The resend of
+    /// `resend_absent` has no position in the list. If a worker died between a claim and its request, the journal lacks
+    /// that request, and this can apply to the list's second resend instead.
+    fn starts_list_without_evidence(self) -> bool {
+        let evidence = ["log", "replay+log", "fuzzy-log", "receipts"];
+        self.own.row.was_first_resent_on_absence && !evidence.iter().any(|it| self.case.has(it))
     }
 
     /// Whether a request followed a refusal that only the log shows.
