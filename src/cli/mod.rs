@@ -36,9 +36,12 @@ pub mod terminal;
 mod token;
 mod workers;
 
+use std::convert::Infallible;
+use std::ffi::OsStr;
 use std::io::{self, BufRead, IsTerminal};
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{self, ExitCode};
 
 use self::exit::{SOFTWARE, USAGE};
 use self::help::CommandGroup;
@@ -204,6 +207,11 @@ fn program() -> clap::Command {
 
 /// Runs the command in the process's arguments.
 pub fn main() -> ExitCode {
+    if let Some(address) = std::env::var_os("PGHOSTADDR").filter(|it| !it.is_empty()) {
+        let Err(error) = restart_with_default_host(&address);
+        let problem = format!("cannot restart without PGHOSTADDR: {error}. Set PGHOST instead");
+        return fail(&problem, USAGE);
+    }
     let input = help::in_groups(program()).try_get_matches();
     let cli = match input.and_then(|input| Cli::from_arg_matches(&input)) {
         Ok(cli) => cli,
@@ -217,6 +225,16 @@ pub fn main() -> ExitCode {
         Err(error) => return fail(&error, 1),
     };
     runtime.block_on(command(cli))
+}
+
+/// Replaces this process with one that has the address in `PGHOST`, so that it applies only to a database URL without a
+/// host. sqlx prefers `PGHOSTADDR` to a URL's host, and has no option to ignore it. Safe code cannot unset a variable.
+fn restart_with_default_host(address: &OsStr) -> io::Result<Infallible> {
+    let mut arguments = std::env::args_os();
+    let mut command = process::Command::new(std::env::current_exe()?);
+    command.arg0(arguments.next().unwrap_or_default());
+    command.args(arguments).env_remove("PGHOSTADDR");
+    Err(command.env("PGHOST", address).exec())
 }
 
 async fn command(cli: Cli) -> ExitCode {

@@ -10,9 +10,8 @@ use url::{ParseError, Url};
 /// Parses a Postgres URL. As in libpq, `sslrootcert=system` trusts the system's CAs and makes `verify-full` the default.
 /// libpq rejects an explicit weaker mode; earlier releases connected with it, so it only warns.
 pub fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
-    let url = parse_url(url).map_err(sqlx::Error::config)?;
-    let variable = std::env::var("PGHOSTADDR").ok();
-    let mut options = parse_with_address(url.clone(), variable.and_then(|it| it.parse().ok()))?;
+    let url = with_address_as_host(parse_url(url).map_err(sqlx::Error::config)?);
+    let mut options: PgConnectOptions = url.as_str().parse()?;
     if !url
         .query_pairs()
         .any(|(name, _)| name == "statement-cache-capacity")
@@ -39,12 +38,9 @@ pub fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
     })
 }
 
-/// Parses a URL with the value of `PGHOSTADDR`. An address also becomes the host, because sqlx uses only that for
-/// `.pgpass`, the certificate and the choice of a socket.
-fn parse_with_address(mut url: Url, variable: Option<IpAddr>) -> sqlx::Result<PgConnectOptions> {
-    let variable = variable.filter(|_| url.query_pairs().all(|(name, _)| name != "hostaddr"));
-    let default = variable.filter(|_| url.host().is_none());
-    let mut pairs = Vec::from_iter(default.map(|it| ("host".to_owned(), it.to_string())));
+/// Repeats `hostaddr` as `host`, because sqlx uses only that for `.pgpass`, the certificate and the choice of a socket.
+fn with_address_as_host(mut url: Url) -> Url {
+    let mut pairs = Vec::new();
     for (name, value) in url.query_pairs().into_owned() {
         if name == "hostaddr" {
             pairs.push(("host".to_owned(), value.clone()));
@@ -52,14 +48,7 @@ fn parse_with_address(mut url: Url, variable: Option<IpAddr>) -> sqlx::Result<Pg
         pairs.push((name, value));
     }
     url.query_pairs_mut().clear().extend_pairs(pairs);
-    let options: PgConnectOptions = url.as_str().parse()?;
-    let host = options.get_host().trim_matches(['[', ']']);
-    // Earlier releases ignored the variable here. sqlx would follow it, possibly to another database.
-    if variable.is_some_and(|it| options.get_socket().is_none() && host.parse() != Ok(it)) {
-        let problem = "PGHOSTADDR is set, and differs from the URL's host: unset it, or add `hostaddr` to the URL";
-        return Err(sqlx::Error::Configuration(problem.into()));
-    }
-    Ok(options)
+    url
 }
 
 /// Parses a server's URL. libpq also allows credentials and a port without a host, as in Cloud SQL's
@@ -224,22 +213,6 @@ mod tests {
             ("amqp://mq:5672/%2f", None),
         ] {
             assert_eq!(password_terminator(url), cut, "{url}");
-        }
-    }
-
-    #[test]
-    fn pghostaddr_is_a_default_and_cannot_replace_the_host_of_a_url() {
-        for (url, host) in [
-            ("postgres:///nuncio", Some("10.0.0.7")),
-            ("postgres://10.0.0.7/nuncio", Some("10.0.0.7")),
-            ("postgres://db/nuncio?hostaddr=10.0.0.8", Some("10.0.0.8")),
-            ("postgres://db/nuncio?host=/run/postgresql", Some("db")),
-            ("postgres://db/nuncio", None),
-            ("postgres://10.0.0.8/nuncio", None),
-            ("postgres:///nuncio?host=db", None),
-        ] {
-            let options = parse_with_address(url.parse().unwrap(), Some([10, 0, 0, 7].into())).ok();
-            assert_eq!(options.as_ref().map(|it| it.get_host()), host, "{url}");
         }
     }
 

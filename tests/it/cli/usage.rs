@@ -234,14 +234,26 @@ async fn a_command_names_the_address_of_a_proxy_without_a_primary() {
 }
 
 #[tokio::test]
-async fn a_command_refuses_a_pghostaddr_that_differs_from_the_url() {
+async fn pghostaddr_applies_only_to_a_database_url_without_a_host() {
     let world = World::new().await;
+    let variables = [
+        ("PGHOSTADDR", "127.0.0.2".to_owned()),
+        ("PGHOST", "127.0.0.3".to_owned()),
+    ];
+    for (url, address) in [
+        ("postgres://localhost:1/nuncio", "localhost:1"),
+        ("postgres://127.0.0.1:1/nuncio", "127.0.0.1:1"),
+        ("postgres:///nuncio?port=1", "127.0.0.2:1"),
+    ] {
+        let mut config = world.config().channel(channel("sms"));
+        *config.database_url() = url.parse().unwrap();
+        let ended = world.nuncio_with(&config, &["list"], &variables).await;
+        assert_mentions(&ended, 2, &format!("the database at {address}"));
+    }
+    // The server listens only on the URL's address.
     let config = world.config().channel(channel("sms"));
-    let config = config.database_via(([127, 0, 0, 1], 1).into());
-    let variables = [("PGHOSTADDR", "127.0.0.2".to_owned())];
-    let ended = world.nuncio_with(&config, &["list"], &variables).await;
-    assert_ne!(ended.code, Some(0), "{ended:?}");
-    assert!(ended.stderr.contains("PGHOSTADDR is set"), "{ended:?}");
+    let ended = world.nuncio_with(&config, &["migrate"], &variables).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
 #[tokio::test]
