@@ -205,7 +205,9 @@ impl Scheduler {
             }
         }
         .await;
-        self.take_report(result).await
+        let report = self.take_report(result).await;
+        self.resolver.reconciler.suspend_runs().await;
+        report
     }
 
     /// Starts the tasks in the first pass, and later propagates their panics.

@@ -323,7 +323,7 @@ async fn a_log_that_costs_money_is_not_listed_but_searched() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_stops_gives_up_its_listings() {
+async fn a_worker_or_a_job_that_stops_gives_up_its_listings() {
     let shop = Shop::new(AtMostOnce, |it| {
         it.fallbacks.clear();
         it.provider_extra += "reconcile_every = '10m'";
@@ -346,6 +346,14 @@ async fn a_worker_that_stops_gives_up_its_listings() {
     })
     .await;
     worker.stop().await;
+    assert_eq!(leased_runs().await, [""; 0]);
+
+    let job = world.spawn_command(&shop.config, &["reconcile"]);
+    wait_until("the job lists the log", async || {
+        (leased_runs().await == ["gap sms"]).then_some(())
+    })
+    .await;
+    job.stop().await;
     assert_eq!(leased_runs().await, [""; 0]);
 
     world.sandbox.plan(FaultPlan::default()).await;
