@@ -112,7 +112,8 @@ pub async fn run(
                 warning,
             }),
             false => {
-                Vec::from_iter(found.iter().map(render).chain(summaries).chain(note)).join("\n")
+                let explanations = found.iter().map(render).chain(summaries);
+                Vec::from_iter(note.into_iter().chain(explanations)).join("\n")
             }
         })?;
         return Ok(DONE);

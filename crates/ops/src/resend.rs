@@ -3,10 +3,13 @@
 
 use std::collections::{HashMap, HashSet};
 
+use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::decision::{Declined, Remedy, instead_of_resend};
 use super::find::unless_sealed;
+use super::incident::IncidentView;
+use super::offers::ResendOffer;
 use super::suppress::describe_reason;
 use nuncio_config::{ChannelSettings, ConfiguredNames};
 use nuncio_domain::gate::consent::SuppressionReason;
@@ -45,8 +48,26 @@ pub(super) fn lost_resend_warning(gaps: &[RecordedGap], rows: &[&Row]) -> Option
         .filter(|row| row.phase.certainly_not_sent() || row.has_failed_delivery())
         .filter_map(|row| row.settled_at)
         .min()?;
+    warning_since(gaps, ended_at)
+}
+
+/// The warning for what channels and incidents offer to resend, if a gap may have lost an earlier resend of any of it.
+pub async fn lost_offer_warning<F>(
+    ledger: &Ledger,
+    offers: &[ResendOffer],
+    incidents: &[IncidentView<F>],
+) -> Result<Option<&'static str>, LedgerError> {
+    let offering = incidents.iter().filter(|it| it.offers_resend());
+    let times = offering.map(|it| it.began_at);
+    match times.chain(offers.iter().map(|it| it.since)).min() {
+        Some(earliest) => Ok(warning_since(&ledger.gaps().await?, earliest)),
+        None => Ok(None),
+    }
+}
+
+fn warning_since(gaps: &[RecordedGap], since: DateTime<Utc>) -> Option<&'static str> {
     gaps.iter()
-        .any(|it| !it.nothing_lost && it.gap.until >= ended_at)
+        .any(|it| !it.nothing_lost && it.gap.until >= since)
         .then_some(ENDED_BEFORE_GAP)
 }
 

@@ -148,6 +148,8 @@ async fn commands_that_only_read_warn_until_a_restore_is_recorded() {
     assert!(status.stdout.starts_with("UNKNOWN: the ledger has a gap"));
     assert!(status.stderr.contains("not recorded yet"), "{status:?}");
     expect_warning(true).await;
+    let explained = world.nuncio(&config, &["explain", "later"]).await;
+    assert!(explained.stdout.starts_with("Note: "), "{explained:?}");
     let export = world.nuncio(&config, &["list", "--csv"]).await;
     assert!(export.stderr.contains("not recorded yet"), "{export:?}");
 
