@@ -63,6 +63,7 @@ These changes made during the gap are not recovered automatically:
 - Resends of failed, suppressed or undelivered messages. Repeating one can be an uncounted duplicate.
   Once the gap is recorded, and before you resend anything, compare the providers' logs:
   nuncio reconcile --full --since TIME
+  If it says that a log may not show the gap's messages yet, repeat it at the time that it gives.
   Do not resend what it reports as sent or as a copy. It can name a resend only if the log has nuncio's send key.
   If it cannot list a log, or cannot compare some messages, check that provider's dashboard before you resend.
 - Messages that were accepted but not sent. Have their producers republish that period. Messages that

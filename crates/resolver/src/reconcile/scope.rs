@@ -167,6 +167,15 @@ impl Scope {
         })
     }
 
+    /// How much longer the log may lack what was sent in a gap of the period. No row stands for a resend that a gap has
+    /// lost, so only the time shows this.
+    pub(super) fn time_until_gaps_settle(&self) -> Option<TimeDelta> {
+        let Range { start, end } = self.period;
+        let in_period = self.gaps.iter().filter(|gap| gap.0 < end && start < gap.1);
+        let last_send = in_period.map(|gap| gap.1).max()?;
+        (last_send.min(end) > self.settled_before).then(|| last_send - self.settled_before)
+    }
+
     /// The limitations that apply even if no message is known to be affected.
     pub(super) fn limitations(&self) -> impl Iterator<Item = LimitationReason> {
         let cuts_period = |at: Option<DateTime<Utc>>| at.is_some_and(|at| at > self.period.start);
@@ -175,6 +184,10 @@ impl Scope {
             (self.truncated, LimitationReason::Truncated),
             (self.uncovered.is_some(), LimitationReason::NotCovered),
             (self.unreadable > 0, LimitationReason::Unreadable),
+            (
+                self.time_until_gaps_settle().is_some(),
+                LimitationReason::SettleTime,
+            ),
             (
                 cuts_period(self.retained_from),
                 LimitationReason::LogRetention,

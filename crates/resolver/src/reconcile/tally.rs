@@ -32,6 +32,9 @@ const MAY_BE_QUEUED: &str = "Sent messages are not in the log, but may still be 
 const UNIDENTIFIED: &str = "Lines have neither a known id nor a readable recipient, so they may be about any \
     notification. Use --proof-column to=COLUMN or id=COLUMN, or --region for national numbers.";
 
+const UNSETTLED_GAP: &str = "The log may not show recent messages yet, including those from a gap in the ledger. \
+    Before you resend anything, run it again after";
+
 type Country = Option<&'static str>;
 
 pub(super) struct Tally<'s> {
@@ -311,6 +314,12 @@ impl<'s> Tally<'s> {
                     format!("{} {why}", explain(reason))
                 }
                 (LimitationReason::NotCovered, _, Some(why)) => why.clone(),
+                (LimitationReason::SettleTime, ..)
+                    if let Some(left) = scope.time_until_gaps_settle() =>
+                {
+                    let at = report.finished_at + left + TimeDelta::seconds(1);
+                    format!("{UNSETTLED_GAP} {} UTC.", at.format("%F %T"))
+                }
                 (LimitationReason::Ambiguous, ..) if !self.ambiguous_ids.is_empty() => {
                     let ids = self.ambiguous_ids.join(", ");
                     format!("{} Look them up at the provider: {ids}.", explain(reason))

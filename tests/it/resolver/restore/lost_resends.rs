@@ -14,7 +14,9 @@ use serde_json::Value;
 
 use crate::harness::ledger::open;
 use crate::harness::receipts::receipt;
-use crate::harness::{Backup, Channel, Config, Row, Supports, World, execute, recipient};
+use crate::harness::{
+    Backup, Channel, Config, Row, Supports, World, execute, recipient, wait_until,
+};
 
 async fn run(world: &World, config: &Config, line: &str) -> String {
     let exit = world.nuncio(config, &Vec::from_iter(line.split(' '))).await;
@@ -88,9 +90,20 @@ async fn the_log_settles_a_resend_that_a_gap_has_lost() {
     let reconcile = format!("reconcile --full --since {} --json", since.unwrap());
 
     // The second run compares what the first has written.
-    for _ in 0..2 {
-        let report = run(&world, &config, &reconcile).await;
-        let report: Value = serde_json::from_str(&report).unwrap();
+    for (sends_end, code) in [("now() + interval '1 hour'", 2), ("until", 0)] {
+        execute(&world, &format!("update gap set sends_end = {sends_end}")).await;
+        wait_until("the log has settled for the gap's start", async || {
+            let query = sqlx::query_scalar("select until < now() - interval '2 s' from gap");
+            let is_settled: bool = query.fetch_one(&world.database.pool).await.unwrap();
+            is_settled.then_some(())
+        })
+        .await;
+        let exit = world
+            .nuncio(&config, &Vec::from_iter(reconcile.split(' ')))
+            .await;
+        assert_eq!(exit.code, Some(code), "{exit:?}");
+        assert_eq!(exit.stdout.contains("Before you resend"), code == 2);
+        let report: Value = serde_json::from_str(&exit.stdout).unwrap();
         let counts = &report["providers"][0]["counts"];
         let counts = ["matched", "contradicted"].map(|name| counts[name].as_u64());
         assert_eq!(counts, [Some(1), Some(0)], "{report}");
