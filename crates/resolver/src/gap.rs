@@ -27,10 +27,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use uuid::Uuid;
 
-use super::Resolver;
 use super::absent_resend::{MIN_PAUSE, likeness};
 use super::reconcile::{Absences, FINAL_LOOKUPS, GapListing, ReconcileError};
 use super::verdict::CheckResult;
+use super::{Resolver, ResolverReport};
 use nuncio_config::{Channel, ChannelSettings};
 use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
 use nuncio_domain::evidence::absent_resend::{AbsenceCase, settle_time};
@@ -43,6 +43,7 @@ use nuncio_ledger::restore::doubts::{GapDoubt, GapSelection, MAX_COMPARED};
 use nuncio_ledger::transition::takeover::StaleRow;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::{LookupQuery, Provider, ProviderSettings};
+use nuncio_runtime::lock::Mutex;
 use nuncio_runtime::periodic::interval;
 
 /// The longest wait for one page of a log, with its retries. Rows wait for the listing, so a log that hangs must fail.
@@ -163,10 +164,11 @@ impl Resolver {
     pub(super) async fn check_gap(
         &self,
         channel: &Channel,
-    ) -> Result<Vec<CheckResult>, LedgerError> {
+        report: &Mutex<ResolverReport>,
+    ) -> Result<(), LedgerError> {
         let ledger = &self.ledger;
         let Some(settle) = gap_settle(settings(channel)) else {
-            return Ok(Vec::new());
+            return Ok(());
         };
         let started = Instant::now();
         let selection = GapSelection {
@@ -183,14 +185,15 @@ impl Resolver {
         }
         let mut doubts = ledger.gap_doubts(&ids).await?;
         let Some(read_at) = doubts.first().map(|it| it.row.now) else {
-            return Ok(Vec::new());
+            return Ok(());
         };
         let released = doubts.extract_if(.., |it| it.noticed_at.is_none());
         let mut checks = Vec::from_iter(released.map(|it| (it.row.id, None)));
         let Some(logs) = self.list_gap(channel, &doubts, settle).await? else {
             ledger.record_gap_checks(&checks, read_at).await?;
-            return Ok(Vec::new());
+            return Ok(());
         };
+        report.lock().settled_by_listing += logs.iter().map(|(_, log)| log.settled).sum::<u64>();
         let has_failed = logs.iter().any(|(_, log)| log.has_failed);
         doubts.retain(|it| {
             let has_waited = is_urgent(it, settle)
@@ -236,7 +239,10 @@ impl Resolver {
             is_complete = !has_failed,
             "compared the notifications of a gap with the providers' logs"
         );
-        self.resend_from_gap(channel, &absent, &logs).await
+        for result in self.resend_from_gap(channel, &absent, &logs).await? {
+            report.lock().add(result);
+        }
+        Ok(())
     }
 
     /// `None` if there are no rows, or if another process is comparing one of the logs.

@@ -256,11 +256,8 @@ impl Scheduler {
             self.gap_checks.spawn(async move {
                 let check = async {
                     let started = Instant::now();
-                    match resolver.check_gap(&channel).await {
-                        Ok(results) => results.into_iter().for_each(|it| report.lock().add(it)),
-                        Err(error) => {
-                            tracing::error!(channel = %channel.name, %error, "cannot compare a gap with the providers' logs");
-                        }
+                    if let Err(error) = resolver.check_gap(&channel, &report).await {
+                        tracing::error!(channel = %channel.name, %error, "cannot compare a gap with the providers' logs");
                     }
                     tokio::time::sleep(MAX_GAP_PAUSE.min(started.elapsed() * SCAN_SHARE)).await;
                 };
@@ -275,11 +272,8 @@ impl Scheduler {
     async fn check_gaps(&self) -> Result<(), LedgerError> {
         if self.resolver.ledger.has_gap(true).await? {
             for channel in self.resolver.channels.values() {
-                let check = Box::pin(self.resolver.check_gap(channel));
-                let results = self.stop.run_until_cancelled(check).await.transpose()?;
-                for result in results.unwrap_or_default() {
-                    self.report.lock().add(result);
-                }
+                let check = Box::pin(self.resolver.check_gap(channel, &self.report));
+                self.stop.run_until_cancelled(check).await.transpose()?;
             }
         }
         Ok(())

@@ -58,6 +58,8 @@ pub(crate) struct Absences {
     pub(super) gap_rows: HashSet<Uuid>,
     /// Those of them that the log has.
     pub(crate) found: HashSet<Uuid>,
+    /// How many notifications the run has marked as sent.
+    pub(crate) settled: u64,
     /// The notifications that the log lacks, each with the period of its requests and its sender.
     absent: HashMap<Uuid, (Period, String)>,
     /// Those that a record may belong to.

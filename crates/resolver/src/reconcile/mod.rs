@@ -474,6 +474,7 @@ impl Run<'_> {
             self.record_absences(&mut absences, &scope).await?;
         }
         report.finished_at = ledger.now().await?;
+        absences.settled = tally.counts.settled;
         let findings = tally.finish(&mut report);
         (report.counts.keywords, report.export) = (state.keywords, state.summary.take());
         report.counts.skipped_keywords = state.skipped_keywords.values().sum();

@@ -323,6 +323,24 @@ async fn a_log_that_costs_money_is_not_listed_but_searched() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_reconcile_job_reports_what_the_listing_of_a_gap_has_settled() {
+    let shop = Shop::new(AtMostOnce, |_| {}).await;
+    let (world, backup) = (&shop.world, shop.back_up(&["order"]).await);
+    make_due(world).await;
+    let worker = world.start(&shop.config).await;
+    world.wait_until_terminal(1).await;
+    worker.stop().await;
+    world.database.restore(&backup).await;
+    shop.run("restored --yes --by ann").await;
+    let report = wait_until("the job has settled it", async || {
+        let report = shop.run("reconcile").await;
+        (world.row("sms", "order").await.phase == Sent).then_some(report)
+    })
+    .await;
+    assert!(report.contains("1 settled as sent by listing"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_worker_or_a_job_that_stops_gives_up_its_listings() {
     let shop = Shop::new(AtMostOnce, |it| {
         it.fallbacks.clear();
