@@ -66,7 +66,6 @@ fn main() -> ExitCode {
 }
 
 fn run(args: Args) -> anyhow::Result<()> {
-    nuncio::provider::tls::install_crypto_provider();
     // One thread per core, like nuncio.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

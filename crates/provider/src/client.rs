@@ -155,7 +155,6 @@ impl Client {
     /// # Errors
     /// If TLS cannot be set up, usually for lack of CA certificates.
     pub fn new() -> Result<Self, ClientBuildError> {
-        crate::tls::install_crypto_provider();
         let client = Self {
             pools: Arc::default(),
             max_connect_timeout: Duration::MAX,

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ring::hmac;
 use secrecy::{ExposeSecret, SecretString};
 
 use super::settings::CommonSettings;

@@ -8,9 +8,8 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{
     WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -52,8 +51,7 @@ pub fn client_config(
     } else {
         rustls_native_certs::load_native_certs().certs
     };
-    let config =
-        trusting(trusted).map_err(|error| file_error(&authorities.unwrap_or_default(), error))?;
+    let config = trusting(trusted);
     match (&certificate, &key) {
         (None, None) => Ok(config.with_no_client_auth()),
         (None, Some(key)) => Err(file_error(key, "requires a client certificate")),
@@ -96,30 +94,13 @@ fn file_error((setting, path): &TlsFile, why: impl fmt::Display) -> TlsFileError
     }
 }
 
-/// The algorithms of every TLS connection.
-#[must_use]
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange, but aws-lc is a large C library to build"
-)]
-pub fn crypto_provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
-}
-
-/// Makes [`crypto_provider`] the default of the process, which reqwest needs, unless there already is one.
-pub fn install_crypto_provider() {
-    let _ = crypto_provider().install_default();
-}
-
 /// Begins a configuration that trusts these certificates, and those that they issued.
 pub(crate) fn trusting(
     trusted: Vec<CertificateDer<'static>>,
-) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let provider = Arc::new(crypto_provider());
-    Ok(ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
+) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+    ClientConfig::builder()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(TrustStore::new(trusted))))
+        .with_custom_certificate_verifier(Arc::new(TrustStore::new(trusted)))
 }
 
 /// Standard verification, except that a trusted certificate needs no chain. `openssl req -x509` marks a self-signed
@@ -138,7 +119,7 @@ impl TrustStore {
         Self {
             trusted,
             roots,
-            algorithms: crypto_provider().signature_verification_algorithms,
+            algorithms: default_provider().signature_verification_algorithms,
         }
     }
 }

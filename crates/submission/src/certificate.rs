@@ -46,14 +46,9 @@ impl Certificate {
         let expires = expires.ok_or_else(no_certificate)?;
         let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?)
             .map_err(|_| format!("{key_path} has no unencrypted PEM private key"))?;
-        let provider = Arc::new(nuncio_provider::tls::crypto_provider());
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .and_then(|builder| {
-                builder
-                    .with_no_client_auth()
-                    .with_single_cert(chain.clone(), key)
-            })
+        let config = ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(chain.clone(), key)
             .map_err(|error| {
                 format!(
                     "the key {key_path} cannot be used with the certificate {chain_path}: {error}"

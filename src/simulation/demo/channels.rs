@@ -185,7 +185,6 @@ struct Sends {
 impl DemoProviders {
     /// Starts one for each channel, on free ports.
     pub(super) async fn start(args: &DemoArgs) -> anyhow::Result<Self> {
-        nuncio_provider::tls::install_crypto_provider();
         let stop = CancellationToken::new();
         let mut addresses = HashMap::new();
         for channel in &CHANNELS {

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fastrand::Rng;
 use nuncio::domain::message::copies::{envelope_key, listed_key};
 use nuncio::domain::message::identity::notification_id;
 use nuncio::domain::phase::Phase;
-use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;

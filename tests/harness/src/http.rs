@@ -62,7 +62,6 @@ impl HttpClient {
 
 /// A client without the system's certificates, which are slow to load. Only a failing test reaches its timeout.
 pub fn reqwest_client() -> reqwest::Client {
-    nuncio::provider::tls::install_crypto_provider();
     let client = reqwest::Client::builder()
         .tls_certs_only([])
         .timeout(2 * WAIT_TIMEOUT);

@@ -45,7 +45,6 @@ pub async fn receipts_url(worker: &mut Worker) -> String {
 }
 
 pub async fn post_as(url: &str, credentials: Option<(&str, &str)>, body: String) -> u16 {
-    nuncio::provider::tls::install_crypto_provider();
     let request = crate::reqwest_client().post(url).body(body);
     let request = match credentials {
         Some((user, password)) => request.basic_auth(user, Some(password)),

@@ -64,10 +64,7 @@ impl CertificateAuthority {
         let mut roots = RootCertStore::empty();
         let authority = CertificateDer::from_pem_slice(self.pem.as_bytes());
         roots.add(authority.expect("PEM")).expect("a certificate");
-        let provider = Arc::new(nuncio::provider::tls::crypto_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("versions");
+        let config = ClientConfig::builder();
         Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into()
     }
 
@@ -76,17 +73,14 @@ impl CertificateAuthority {
         let pem = self.certificate(until);
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("a key");
         let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate");
-        let provider = Arc::new(nuncio::provider::tls::crypto_provider());
-        let config = ServerConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()
-            .expect("versions");
+        let config = ServerConfig::builder();
         let config = match clients {
             Clients::All => config.with_no_client_auth(),
             Clients::Certified => {
                 let mut roots = RootCertStore::empty();
                 let authority = CertificateDer::from_pem_slice(self.pem.as_bytes());
                 roots.add(authority.expect("PEM")).expect("a certificate");
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
+                let verifier = WebPkiClientVerifier::builder(roots.into());
                 config.with_client_cert_verifier(verifier.build().expect("an authority"))
             }
         };

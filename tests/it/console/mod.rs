@@ -81,7 +81,6 @@ impl Response {
 
 impl ConsoleClient {
     fn new(address: SocketAddr) -> Self {
-        nuncio::provider::tls::install_crypto_provider();
         let client = Client::builder().redirect(Policy::none()).build();
         Self {
             client: client.expect("an HTTP client"),

@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{TimeDelta, Utc};
@@ -19,7 +20,6 @@ use nuncio::provider::{
 use nuncio::telemetry::metrics::Metrics;
 use nuncio::worker::request::attempt;
 use reqwest::header::HeaderMap;
-use ring::hmac;
 use serde_json::Value;
 use url::Url;
 

@@ -155,7 +155,6 @@ async fn an_infobip_rejection_marks_undelivered_but_never_proves_a_send() {
             .await;
         let id = nuncio::domain::message::identity::send_key("c", key, 1);
         let report = json!({ "results": [{ "messageId": id, "status": status }] });
-        nuncio::provider::tls::install_crypto_provider();
         let request = crate::harness::reqwest_client()
             .post(&url)
             .basic_auth("hook", Some("secret"));

@@ -2,13 +2,13 @@
 
 use std::time::SystemTime;
 
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nuncio::domain::evidence::receipt::{FailureCause, Receipt, ReceiptScope};
 use nuncio::domain::gate::consent::{Keyword, SuppressionReason};
 use nuncio::provider::WebhookError;
-use ring::hmac;
-use ring::rand::SystemRandom;
 use serde_json::{Value, json};
 
 use super::account::{Account, seconds, webhook_signature};

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use aws_lc_rs::hmac;
 use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::send::outcome::LookupResult;
 use nuncio::provider::WebhookError;
 use nuncio::provider::client::Client;
 use nuncio::provider::credentials::CredentialsTest;
-use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};

@@ -1,10 +1,10 @@
 //! Every adapter accepts receipts with each secret of a list, and with no other.
 
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nuncio::provider::WebhookError;
-use ring::hmac;
-use ring::rand::SystemRandom;
 use serde_json::json;
 
 use super::account::Account;

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, SystemTime};
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
 use nuncio::domain::send::outcome::LookupResult;
 use nuncio::provider::WebhookError;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};
@@ -28,10 +28,7 @@ pub(super) fn settings(key: &EcdsaKeyPair) -> String {
 }
 
 pub(super) fn key_pair() -> EcdsaKeyPair {
-    let random = SystemRandom::new();
-    let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &random);
-    let key = key.expect("a key can be made");
-    EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, key.as_ref(), &random).expect("a key")
+    EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).expect("a key")
 }
 
 fn sendgrid(state: &mut ServiceState, request: &FakeRequest) -> Reply {

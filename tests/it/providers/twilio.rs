@@ -1,10 +1,10 @@
 //! Twilio: no deduplication, and a log searchable only by recipient and time.
 
+use aws_lc_rs::hmac;
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::domain::send::outcome::LookupResult;
 use nuncio::provider::WebhookError;
-use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, statuses_of};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use aws_lc_rs::hmac;
 use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptScope};
 use nuncio::provider::WebhookError;
-use ring::hmac;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, json_fault, seconds, statuses_of};

@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::sync::{Arc, Mutex};
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use ring::hmac;
 use serde_json::json;
 
 use crate::harness::fake::{Fake, FakeRequest, Reply};

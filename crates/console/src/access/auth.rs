@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
+use aws_lc_rs::hmac::Key;
 use axum::http::header::COOKIE;
 use axum::http::{HeaderMap, StatusCode};
-use ring::hmac::Key;
 
 use super::csrf;
 use super::session::{COOKIE_NAME, SessionCookie};

@@ -1,9 +1,9 @@
 //! Cross-site request forgery (CSRF) protection. A request that changes something must be same-origin and, unless it
 //! has a bearer token, carry the user's CSRF token in the field `form`.
 
+use aws_lc_rs::hmac::{Key, sign, verify};
 use axum::http::header::{HOST, HeaderName, ORIGIN};
 use axum::http::{HeaderMap, HeaderValue};
-use ring::hmac::{Key, sign, verify};
 use url::Url;
 
 /// The CSRF token of a user.
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_csrf_token_is_valid_for_one_user() {
-        let key = Key::new(ring::hmac::HMAC_SHA256, b"one");
+        let key = Key::new(aws_lc_rs::hmac::HMAC_SHA256, b"one");
         let token = token(&key, "ann");
         assert!(is_valid_token(&key, "ann", &token));
         assert!(!is_valid_token(&key, "bob", &token));

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign, verify};
 use chrono::Utc;
-use ring::hmac::{HMAC_SHA256, Key, sign, verify};
 
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_runtime::lock::Mutex;

@@ -1,8 +1,8 @@
 //! The tokens of one-click unsubscribe links. A token is self-contained, so it outlives its notification.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::digest::{SHA256, digest};
 use uuid::Uuid;
 
 use super::key::ListKey;

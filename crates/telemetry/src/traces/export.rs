@@ -156,8 +156,6 @@ fn http_client(tls: ClientConfig) -> Option<reqwest::blocking::Client> {
 }
 
 fn tracer_provider(tls: Option<ClientConfig>) -> Result<SdkTracerProvider, String> {
-    // The exporter's HTTP client panics without one.
-    nuncio_provider::tls::install_crypto_provider();
     let mut builder = opentelemetry_otlp::SpanExporter::builder().with_http();
     if let Some(tls) = tls {
         let client = http_client(tls).ok_or("the exporter's HTTP client cannot be built")?;

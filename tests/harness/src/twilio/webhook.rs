@@ -1,9 +1,9 @@
 //! Twilio's signed webhooks.
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::{Client, RequestBuilder};
-use ring::hmac;
 use url::{Position, Url, form_urlencoded};
 
 /// A webhook for nuncio's public `url`, which goes to the local `address` behind that URL, with or without `http://`.

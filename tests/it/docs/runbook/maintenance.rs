@@ -1,11 +1,11 @@
 //! A lost or rotated suppression secret, a renamed provider, and a copy of the database.
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use nuncio::domain::phase::Phase::{self, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::send::outcome::Doubt;
-use ring::hmac;
 use serde_json::json;
 
 use super::delivery::edit_config;

@@ -1,9 +1,9 @@
 //! The rotation of Twilio's token, with the runbook's settings. Twilio does not retry a rejected request.
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nuncio::domain::policy::Policy::AtMostOnce;
-use ring::hmac;
 
 use crate::harness::receipts::receipts_url;
 use crate::harness::{Channel, Config, Supports, Worker, World};

@@ -1,10 +1,10 @@
 //! `receipts.auth`: how a gateway's webhook proves its origin. There is no unauthenticated mode, because a receipt can
 //! mark a message as sent and suppress its recipient.
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::header::HeaderName;
-use ring::hmac;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest, Sha256};
 use url::form_urlencoded;

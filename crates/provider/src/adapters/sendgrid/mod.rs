@@ -9,10 +9,10 @@ mod receipts;
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{DateTime, SecondsFormat, Utc};
-use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use secrecy::ExposeSecret;
 use serde_json::Value;
 use serde_json::value::RawValue;

@@ -105,11 +105,9 @@ fn read(section: &mut Section<'_, '_>, common: &CommonSettings) -> AdapterSetup 
     let return_path = section.optional("return_path", |value| {
         ReturnPath::parse(&values::string(value)?)
     });
-    let connector = url.clone().and_then(|url| {
-        SmtpConnector::new(&url, plain, auth.flatten(), name, max_emails)
-            .map_err(|error| section.error("url", error))
-            .ok()
-    });
+    let connector = url
+        .as_ref()
+        .map(|url| SmtpConnector::new(url, plain, auth.flatten(), name, max_emails));
     let lookup = section.section("lookup");
     let statuses = section.section("statuses");
     if statuses.is_some() && lookup.is_none() {

@@ -64,27 +64,27 @@ impl SmtpConnector {
         auth: Option<SmtpAuth>,
         name: Option<String>,
         max_emails: Option<u32>,
-    ) -> Result<Self, String> {
+    ) -> Self {
         let host = url
             .host_str()
             .unwrap_or_default()
             .trim_matches(['[', ']'])
             .to_owned();
-        let tls = tls_connector().map_err(|error| format!("TLS cannot be set up: {error}"))?;
+        let tls = trusting(rustls_native_certs::load_native_certs().certs).with_no_client_auth();
         let (security, port) = match url.scheme() {
             "smtps" => (Security::ImplicitTls, 465),
             _ if plain => (Security::Plain, 25),
             _ => (Security::StartTls, 587),
         };
-        Ok(Self {
+        Self {
             host,
             port: url.port().unwrap_or(port),
-            tls,
+            tls: Arc::new(tls).into(),
             security,
             auth,
             name,
             max_emails,
-        })
+        }
     }
 
     /// A relay with implicit TLS waits for the handshake, while the client waits for a greeting.
@@ -214,11 +214,6 @@ impl SmtpConnector {
     }
 }
 
-fn tls_connector() -> Result<TlsConnector, rustls::Error> {
-    let config = trusting(rustls_native_certs::load_native_certs().certs)?.with_no_client_auth();
-    Ok(Arc::new(config).into())
-}
-
 /// Whether a host name is fully qualified.
 fn is_fully_qualified(name: &str) -> bool {
     let is_local = name.starts_with("localhost.") || name.ends_with(".localhost");
@@ -256,7 +251,7 @@ mod tests {
             ("smtp://relay.example", false),
         ] {
             let connector = SmtpConnector::new(&url.parse().unwrap(), false, None, None, None);
-            let hint = connector.unwrap().timeout_hint();
+            let hint = connector.timeout_hint();
             assert_eq!(hint.contains("smtps://"), has_hint, "{url}");
         }
     }

@@ -1,8 +1,8 @@
 //! Twilio's status callbacks and inbound texts, and their signatures.
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ring::hmac;
 use secrecy::{ExposeSecret, SecretString};
 use url::{Position, Url};
 
