@@ -5,11 +5,11 @@
 use nuncio_config::purpose::{Condition, Purpose};
 use nuncio_config::timeout::TIMEOUT_WITHOUT_SPARE;
 use nuncio_config::{Channel, Config, LEASE_MARGIN};
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::evidence::controls::AbsenceTrust;
 use nuncio_provider::Provider;
 use nuncio_provider::email::EmailFeature;
 use nuncio_provider::facts::SuppressionScope;
-use nuncio_toml::values::format_duration;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let of_file = [
@@ -75,8 +75,8 @@ fn missing_purposes(config: &Config) -> Option<String> {
     Some(format!(
         "no `purpose` on {names}: set \"codes\", \"transactional\" or \"marketing\" to get its protections, or \
          `purpose = false`. A purpose may send counted duplicates, erase content, drop reset links or messages over a \
-         limit, and change the bytes of a waiting request. Your own settings override it, so also review `policy`, \
-         `per_recipient` and `resend.latest_only`: see docs/reference/purposes.md"
+         limit, and change the bytes of a waiting request. Your own settings override it, so also review `policy` \
+         and `per_recipient`: see docs/reference/purposes.md"
     ))
 }
 

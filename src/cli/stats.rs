@@ -1,7 +1,5 @@
 //! `nuncio stats`.
 
-use std::time::Duration;
-
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::Serialize;
@@ -242,7 +240,7 @@ fn render(report: &StatsReport, by: &[Dimension]) -> String {
                 .chain([totals.segments])
                 .map(format::number);
             let times = [0.5, 0.95].map(|share| totals.time_to_send.percentile(share));
-            let times = times.map(|time| time.map_or_else(|| "-".to_owned(), short_duration));
+            let times = times.map(|time| time.map_or_else(|| "-".to_owned(), format::latency));
             table.add_row(labels.into_iter().chain(counts).chain(times));
         };
         for group in &report.groups {
@@ -284,14 +282,6 @@ fn render(report: &StatsReport, by: &[Dimension]) -> String {
     }
     let warnings = coverage.warnings().into_iter();
     out + &warnings.map(|warning| warning + "\n").collect::<String>()
-}
-
-fn short_duration(duration: Duration) -> String {
-    match duration.as_millis() {
-        millis @ ..1000 => format!("{millis} ms"),
-        ..10_000 => format!("{:.1} s", duration.as_secs_f64()),
-        _ => format::duration(duration),
-    }
 }
 
 fn csv(report: &StatsReport, by: &[Dimension]) -> String {

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use nuncio_config::Channel;
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::policy::Policy;
 use nuncio_domain::send::attribution::{Attribution, Hint, RUN_LENGTH};
@@ -13,7 +14,6 @@ use nuncio_domain::send::settle::{Attempt, settle};
 use nuncio_engine::worker::request::classify;
 use nuncio_provider::guarantees::settlement_steps;
 use nuncio_provider::{Provider, Response};
-use nuncio_toml::values::format_duration;
 
 /// How nuncio classifies the response to a first request, and what it would do next.
 #[derive(Serialize)]

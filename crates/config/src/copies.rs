@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::types::Channel;
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::evidence::capability::Capability;
 use nuncio_domain::evidence::controls::AbsenceTrust;
 use nuncio_domain::policy::Policy;
 use nuncio_domain::send::resends::ResendSchedule;
 use nuncio_provider::Provider;
-use nuncio_toml::values::format_duration;
 
 /// The maximum number of copies of one notification, not counting manual resends or a log that misleads.
 #[must_use]

@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use super::ChannelSettings;
 use super::purpose::Condition;
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::ordering::stream::Ordering;
 use nuncio_domain::policy::Policy;
 use nuncio_provider::template::as_json;
 use nuncio_toml::Section;
-use nuncio_toml::values::format_duration;
 
 /// Tables whose keys are settings of their own.
 const NESTED: [&str; 2] = ["resend", "retry"];

@@ -6,8 +6,9 @@
 use std::time::Duration;
 
 use super::types::Retention;
+use nuncio_domain::duration::format_duration;
 use nuncio_toml::Section;
-use nuncio_toml::values::{format_duration, long_duration};
+use nuncio_toml::values::long_duration;
 
 const fn days(days: u64) -> Duration {
     Duration::from_secs(days * 86_400)

@@ -7,9 +7,9 @@ use toml_span::Value;
 use super::LEASE_MARGIN;
 use super::effective::{EffectiveSetting, SettingSource};
 use nuncio_domain::duration;
+use nuncio_domain::duration::format_duration;
 use nuncio_provider::settings::{ProviderEntries, ProviderSettings};
 use nuncio_toml::Section;
-use nuncio_toml::values::format_duration;
 
 /// Without a spare, giving up on a slow response only causes doubt and duplicates. This is the most that fits into the
 /// default `shutdown_grace`.

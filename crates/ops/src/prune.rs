@@ -7,10 +7,10 @@ use std::time::Duration;
 use serde::{Serialize, Serializer};
 
 use nuncio_config::{MAX_PRODUCER_CLOCK_SKEW, Retention};
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::phase::Phase;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::plural;
-use nuncio_toml::values::format_duration;
 
 /// Receipts without a notification are kept for a week, so that an operator can investigate them.
 const UNKNOWN_RECEIPTS: Duration = Duration::from_secs(7 * 86_400);

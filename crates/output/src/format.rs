@@ -1,14 +1,13 @@
 //! Formats times, numbers and untrusted strings for display, without control characters.
 
 use std::fmt::Display;
-use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::rich_text::RichText;
 use crate::terminal::{printable, shell_quote};
-pub use nuncio_domain::duration::span;
+pub use nuncio_domain::duration::{approximate as duration, latency, span};
 use nuncio_domain::sanitize::{redact, sanitize};
 
 /// Longer texts, such as a provider's error page, are truncated.
@@ -89,11 +88,6 @@ pub fn since(at: DateTime<Utc>, now: DateTime<Utc>) -> String {
 /// [`RichText::ago`] as a string.
 pub fn ago(at: DateTime<Utc>, now: DateTime<Utc>) -> String {
     RichText::ago(at, now).to_string()
-}
-
-/// [`span`] for a standard duration.
-pub fn duration(duration: Duration) -> String {
-    span(TimeDelta::from_std(duration).unwrap_or(TimeDelta::MAX))
 }
 
 /// A number with thousands separators: `1234567.5` as `1,234,567.5`.

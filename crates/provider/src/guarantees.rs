@@ -7,7 +7,7 @@ use nuncio_domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSup
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::policy::Policy;
 
-use nuncio_toml::values::format_duration;
+use nuncio_domain::duration::format_duration;
 
 /// The column names of [`row`].
 pub const HEADER: [&str; 7] = [

@@ -12,6 +12,7 @@ use super::listing::ReconcileSchedule;
 use super::read_slots::ReadSlots;
 use super::template::{RequestTemplate, as_json};
 use super::{Adapter, Provider, ProviderOverride, SERVICES};
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::evidence::capability::Capability;
 use nuncio_domain::evidence::controls::AbsenceTrust;
 use nuncio_domain::limit::rate::Rate;
@@ -21,8 +22,8 @@ use nuncio_domain::recipient::mailbox;
 use nuncio_domain::recipient::regions::Regions;
 use nuncio_domain::stored_text::{NO_SCOPE, UNKNOWN_SCOPE};
 use nuncio_toml::values::{
-    boolean, choice, duration, format_duration, integer, line, name as check_name, one_or_more,
-    rate, regions, string,
+    boolean, choice, duration, integer, line, name as check_name, one_or_more, rate, regions,
+    string,
 };
 use nuncio_toml::{self as section, ConfigErrors, KeyLocation, ParseContext, Section};
 

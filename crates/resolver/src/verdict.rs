@@ -1,9 +1,9 @@
 //! Converts a verdict to a ledger move and a history message.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use nuncio_domain::change::Change;
+use nuncio_domain::duration::{format_duration, rounded};
 use nuncio_domain::evidence::controls::{AbsenceTrust, ControlResult};
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::evidence::resolve::{Case, Evidence, Verdict};
@@ -19,7 +19,6 @@ use nuncio_domain::stored_text::{self, RESENT_ON_ABSENCE};
 use nuncio_ledger::reconcile::pages::StagedRecord;
 use nuncio_ledger::transition::Move;
 use nuncio_ledger::transition::takeover::StaleRow;
-use nuncio_toml::values::format_duration as exact_duration;
 
 /// The result of checking one row.
 pub(super) struct CheckResult {
@@ -161,7 +160,7 @@ pub(super) fn describe(row: &StaleRow, case: &Case, verdict: &Verdict) -> String
 pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
     let provider = &row.provider;
     let key = row.notification.send_key(row.generation);
-    let age = rounded_duration(case.last_request_age);
+    let age = rounded(case.last_request_age);
     let attempt_end = if case.cause == Doubt::WorkerLost {
         "the worker's lease ended"
     } else {
@@ -172,7 +171,7 @@ pub(super) fn describe_evidence(row: &StaleRow, case: &Case) -> String {
         .look_up
         .times()
         .map_or_else(String::new, |(settle, _)| {
-            format!(" (settle time {})", exact_duration(settle))
+            format!(" (settle time {})", format_duration(settle))
         });
     match &case.evidence {
         Evidence::None => format!("in doubt, {}", describe_doubt(case.cause)),
@@ -290,12 +289,12 @@ fn describe_decision(row: &StaleRow, case: &Case, verdict: &Verdict) -> String {
         ),
         Verdict::SendAgain { .. } if case.is_overdue() && case.cause == Doubt::WorkerLost && case.possible_duplicates == 0 => format!(
             "not settled {} after the worker's claim, which is past its deadline, so {} sends it again: a possible duplicate",
-            rounded_duration(case.doubt_age + case.lost_lease),
+            rounded(case.doubt_age + case.lost_lease),
             case.policy
         ),
         Verdict::SendAgain { .. } if case.is_overdue() => format!(
             "not settled within its deadline of {}{}, so {} sends it again: a possible duplicate",
-            rounded_duration(case.deadline().unwrap_or_default()),
+            rounded(case.deadline().unwrap_or_default()),
             describe_deadline(case, reason),
             case.policy
         ),
@@ -304,26 +303,26 @@ fn describe_decision(row: &StaleRow, case: &Case, verdict: &Verdict) -> String {
             case.policy
         ),
         Verdict::Wait { pause, .. } if case.overtaken => {
-            format!("not sent again, since {OVERTAKEN}; next check in {}", rounded_duration(*pause))
+            format!("not sent again, since {OVERTAKEN}; next check in {}", rounded(*pause))
         }
         Verdict::Wait { pause, .. } if case.awaits_logs.is_some() && !case.is_overdue() => format!(
             "the logs of the channel's providers are yet to be listed for the gap, next check in {}",
-            rounded_duration(*pause)
+            rounded(*pause)
         ),
         Verdict::Wait { pause, .. } if case.paused && !case.lookup_failed() => format!(
             "nothing is sent while the channel is paused or its send window is closed, next check in {}",
-            rounded_duration(*pause)
+            rounded(*pause)
         ),
         Verdict::Wait { pause, .. }
             if case.evidence == Evidence::LookUp(LookupResult::Absent) && case.is_absence_proof() =>
         {
-            format!("a receipt may still arrive, next check in {}", rounded_duration(*pause))
+            format!("a receipt may still arrive, next check in {}", rounded(*pause))
         }
         Verdict::Wait { pause, .. } if reason == Some(ResendReason::Held) => format!(
             "the next resend is held while the provider's API is down; next check in {}",
-            rounded_duration(*pause)
+            rounded(*pause)
         ),
-        Verdict::Wait { pause, .. } => format!("next check in {}", rounded_duration(*pause)),
+        Verdict::Wait { pause, .. } => format!("next check in {}", rounded(*pause)),
         Verdict::Park if case.cause == Doubt::Unclassified => {
             "no configured rule matches the response, and a resend would get the same one: parked \
              until a rule matches or an operator decides"
@@ -387,18 +386,5 @@ fn describe_deadline(case: &Case, reason: Option<ResendReason>) -> &'static str 
         ""
     } else {
         ", which follows from its expiry"
-    }
-}
-
-/// A duration in its largest unit, rounded down once there are two of the next one: `90s`, `6m`, `90d`.
-fn rounded_duration(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    let unit = [86_400, 3600, 60, 1]
-        .into_iter()
-        .find(|unit| seconds >= 2 * unit)
-        .unwrap_or(1);
-    match seconds {
-        0 => exact_duration(Duration::from_millis(u64::from(duration.subsec_millis()))),
-        _ => exact_duration(Duration::from_secs(seconds / unit * unit)),
     }
 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::assessment::{Assessment, Assumption, AssumptionVerdict};
 use super::watch::Observation;
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::evidence::capability::{Dedupe, ReceiptSupport};
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::send::outcome::{Doubt, NotSent, Outcome, describe, label};
 use nuncio_provider::facts::VendorFacts;
-use nuncio_toml::values::format_duration;
 
 /// The error of a listing that could be read, but not to its end.
 pub(super) const TOO_MANY_RECORDS: &str = "the period has more records than can be listed";

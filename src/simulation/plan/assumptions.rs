@@ -5,11 +5,11 @@ use super::predict::predict;
 use super::situation::Situation;
 use super::text::count;
 use nuncio_config::describe_times;
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::evidence::capability::{Capability, Lookup};
 use nuncio_domain::evidence::controls::AbsenceTrust;
 use nuncio_domain::policy::Policy;
 use nuncio_domain::send::resends::ResendSchedule;
-use nuncio_toml::values::format_duration;
 
 const GENERAL: [&str; 8] = [
     "Losses are independent and rates constant. An outage longer than the provider's window or \

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::text::{bytes, grouped, table, wrap};
-use nuncio_domain::evidence::notation::{all_as_text, as_text, compact};
+use nuncio_domain::duration::compact;
+use nuncio_domain::evidence::notation::{all_as_text, as_text};
 
 /// A way in which a message comes again, and how late it can come.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -5,11 +5,12 @@ use std::time::Duration;
 use toml_span::value::ValueInner;
 
 use crate::types::LEASE_MARGIN;
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::recipient::mailbox;
 use nuncio_provider::Provider;
 use nuncio_provider::settings::{ProviderEntries, ProviderEntry};
-use nuncio_toml::values::{boolean, duration, format_duration, line, nearest, string, type_name};
+use nuncio_toml::values::{boolean, duration, line, nearest, string, type_name};
 use nuncio_toml::{Section, inner};
 
 /// The default lease is the request timeout plus this, so that a commit that stalls this long does not put a live

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use toml_span::value::ValueInner;
 
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::policy::Policy;
 use nuncio_domain::send::resends::{ResendTimes, Resends};
 use nuncio_domain::send::schedule::Schedule;
 use nuncio_toml::Section;
-use nuncio_toml::values::{boolean, duration, format_duration, integer, one_or_more};
+use nuncio_toml::values::{boolean, duration, integer, one_or_more};
 
 pub(super) fn schedule(section: &mut Section<'_, '_>, policy: Option<Policy>) -> Schedule {
     let mut schedule = Schedule::DEFAULT;
@@ -32,7 +33,6 @@ pub(super) fn schedule(section: &mut Section<'_, '_>, policy: Option<Policy>) ->
     schedule
 }
 
-/// Reads the key of a channel, or of its `resend`.
 pub(super) fn latest_only(section: &mut Section<'_, '_>, expires: bool) -> bool {
     let is_on = section.optional("latest_only", boolean).unwrap_or_default();
     if is_on && !expires {
@@ -50,7 +50,6 @@ pub(super) fn resends(
     max_sends: Option<u32>,
     expires_after: Option<Duration>,
 ) -> Resends {
-    let expires = section.is_specified("expires_after");
     let mut resends = Resends::DEFAULT;
     let max = section.optional("max_possible_duplicates", integer(0..=1000));
     resends.max = max.unwrap_or(resends.max);
@@ -102,7 +101,7 @@ pub(super) fn resends(
             "must be shorter than `expires_after`, since an expired message is never resent",
         );
     }
-    resends.latest_only = latest_only(&mut pauses, expires);
+    refuse_latest_only(&mut pauses);
     let obstacle = if policy == Some(Policy::AtMostOnce) {
         Some("policy = \"at-most-once\"")
     } else if resends.max == 0 {
@@ -127,6 +126,20 @@ pub(super) fn resends(
     }
     pauses.finish();
     resends
+}
+
+/// `resend.latest_only` is no synonym of the channel's `latest_only`, which drops more messages.
+fn refuse_latest_only(resend: &mut Section<'_, '_>) {
+    let Some(value) = resend.peek("latest_only") else {
+        return;
+    };
+    let advice = if value.as_bool() == Some(false) {
+        "set `latest_only = false` on the channel instead"
+    } else {
+        "delete it, or set `latest_only = true` on the channel, which also drops first attempts of older messages"
+    };
+    resend.error("latest_only", format!("this key was removed: {advice}"));
+    resend.take("latest_only");
 }
 
 fn resend_times(value: ValueInner<'_>) -> Result<ResendTimes, String> {

@@ -112,13 +112,7 @@ impl FigureRow {
     /// `filter` selects the group's notifications in the list, since the given time. It is `None` if the list has no such
     /// filter.
     pub fn new(key: GroupKey, totals: Totals, filter: Option<ListFilter<'_>>) -> Self {
-        let percentile = |share| {
-            let time = totals.time_to_send.percentile(share)?;
-            Some(match time.as_millis() {
-                millis @ 0..1000 => format!("{millis} ms"),
-                _ => format::duration(time),
-            })
-        };
+        let percentile = |share| totals.time_to_send.percentile(share).map(format::latency);
         Self {
             key,
             figures: figures(&totals, filter),

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Serialize, Serializer};
 
-use crate::duration;
+use crate::duration::{self, compact};
 use crate::evidence::capability::{Dedupe, Lookup};
 
 impl fmt::Display for Dedupe {
@@ -95,29 +95,6 @@ impl Serialize for Lookup {
     }
 }
 
-/// Writes a duration as one word so that [`parse_duration`] reads it back, to the millisecond. The units have a
-/// fixed length: with calendar units, 400 days would read as a year, a month and four days.
-pub fn compact(duration: Duration) -> String {
-    let mut left = duration.as_millis();
-    if left == 0 {
-        return "0s".to_owned();
-    }
-    let mut text = String::new();
-    for (unit, name) in [
-        (86_400_000, "d"),
-        (3_600_000, "h"),
-        (60_000, "m"),
-        (1_000, "s"),
-        (1, "ms"),
-    ] {
-        if left >= unit {
-            text += &format!("{}{name}", left / unit);
-            left %= unit;
-        }
-    }
-    text
-}
-
 /// Reads `15m`, `1h30m`, `45d`. The error is a sentence.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     duration::parse(text).map_err(|error| format!("{text:?} is not a duration like 15m: {error}"))
@@ -134,13 +111,6 @@ pub fn all_as_text<S: Serializer>(times: &[Duration], serializer: S) -> Result<S
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_duration_is_written_in_units_of_fixed_length() {
-        for text in ["0s", "250ms", "17m3s", "1h30m", "400d", "7d1s"] {
-            assert_eq!(parse_duration(text).map(compact), Ok(text.to_owned()));
-        }
-    }
 
     #[test]
     fn printed_notation_round_trips() {

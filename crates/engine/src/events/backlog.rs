@@ -8,11 +8,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{EventDispatcher, label};
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::event::Destination;
 use nuncio_ledger::event::EventBacklog;
 use nuncio_runtime::periodic::{repeat, schedule};
 use nuncio_telemetry::log_throttle::LogThrottle;
-use nuncio_toml::values::format_duration;
 
 /// The interval grows so that counting takes at most 1/`COUNT_SHARE` of the time.
 const COUNT_INTERVAL: Duration = schedule::GAUGES.period;

@@ -24,6 +24,7 @@ use super::{cancel, conflict, copies, dropped};
 use crate::worker::attachments::run_blocking;
 use crate::worker::lane::{Job, Lane, Route};
 use crate::worker::slots::Slots;
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::gate::Path;
 use nuncio_domain::message::copies::DroppedRecipient;
 use nuncio_domain::message::notification::Notification;
@@ -35,7 +36,6 @@ use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::Request;
 use nuncio_telemetry::log_throttle::LogThrottle;
 use nuncio_telemetry::metrics::{self, result};
-use nuncio_toml::values::format_duration;
 
 /// The quarantine reason for a message older than the key retention.
 pub const TOO_OLD_TO_KNOW: &str = "too_old_to_know";

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::lane::Lane;
+use nuncio_domain::duration::format_duration;
 use nuncio_domain::ordering::stream::{Gaps, Ordering};
 use nuncio_domain::ordering::strict_order::{Dispatch, STREAM_POLL_INTERVAL, dispatch};
 use nuncio_domain::phase::Phase;
@@ -16,7 +17,6 @@ use nuncio_ledger::stream::strict::{StreamSnapshot, StreamStep};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_runtime::reconnect::Reconnect;
 use nuncio_telemetry::metrics::result;
-use nuncio_toml::values::format_duration;
 
 /// The maximum number of due streams per poll, which bounds what a million blocked streams cost the others.
 const MAX_STREAMS: u32 = 200;

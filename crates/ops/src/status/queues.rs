@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use lapin::Connection;
 
 use nuncio_config::{Broker, Channel, Config, ConfigErrors};
+use nuncio_domain::duration::format_duration;
 use nuncio_engine::broker::connection::{BrokerError, connect};
 use nuncio_engine::broker::pool::close_connection;
 use nuncio_engine::broker::queue_depth::QueueDepth;
 use nuncio_engine::broker::topology::{REFUSAL_TTL, TopologyClient, dead_queue};
 use nuncio_output::format;
-use nuncio_toml::values::format_duration;
 
 /// Short, because an operator may be asking precisely because the broker is down.
 const TIMEOUT: Duration = Duration::from_secs(5);
