@@ -36,12 +36,9 @@ pub mod terminal;
 mod token;
 mod workers;
 
-use std::convert::Infallible;
-use std::ffi::OsStr;
 use std::io::{self, BufRead, IsTerminal};
-use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{self, ExitCode};
+use std::process::ExitCode;
 
 use self::exit::{SOFTWARE, USAGE};
 use self::help::CommandGroup;
@@ -61,9 +58,6 @@ use nuncio_runtime::signals::stop_on_signal;
 use nuncio_sandbox::{self as sandbox, SandboxArgs};
 use nuncio_telemetry as telemetry;
 use tokio_util::sync::CancellationToken;
-
-/// The former path of [`crate::jobs`].
-pub use crate::jobs;
 
 const DEFAULT_CONFIG: &str = "nuncio.toml";
 
@@ -207,11 +201,6 @@ fn program() -> clap::Command {
 
 /// Runs the command in the process's arguments.
 pub fn main() -> ExitCode {
-    if let Some(address) = std::env::var_os("PGHOSTADDR").filter(|it| !it.is_empty()) {
-        let Err(error) = restart_with_default_host(&address);
-        let problem = format!("cannot restart without PGHOSTADDR: {error}. Set PGHOST instead");
-        return fail(&problem, USAGE);
-    }
     let input = help::in_groups(program()).try_get_matches();
     let cli = match input.and_then(|input| Cli::from_arg_matches(&input)) {
         Ok(cli) => cli,
@@ -225,16 +214,6 @@ pub fn main() -> ExitCode {
         Err(error) => return fail(&error, 1),
     };
     runtime.block_on(command(cli))
-}
-
-/// Replaces this process with one that has the address in `PGHOST`, so that it applies only to a database URL without a
-/// host. sqlx prefers `PGHOSTADDR` to a URL's host, and has no option to ignore it. Safe code cannot unset a variable.
-fn restart_with_default_host(address: &OsStr) -> io::Result<Infallible> {
-    let mut arguments = std::env::args_os();
-    let mut command = process::Command::new(std::env::current_exe()?);
-    command.arg0(arguments.next().unwrap_or_default());
-    command.args(arguments).env_remove("PGHOSTADDR");
-    Err(command.env("PGHOST", address).exec())
 }
 
 async fn command(cli: Cli) -> ExitCode {
@@ -574,6 +553,26 @@ mod tests {
         let error = program().try_get_matches_from(line.split(' '));
         let error = error.expect_err("the reason is missing").to_string();
         assert!(error.contains(":\n  --reason <TEXT>\n\n"), "{error}");
+    }
+
+    #[test]
+    fn resolve_rejects_the_options_of_a_proof_that_it_would_ignore() {
+        for (flags, is_valid) in [
+            ("--resend --rest resend", false),
+            ("--resend --proof-complete", false),
+            ("--close --proof-zone UTC", false),
+            ("--sent --proof log --proof-lines 3", false),
+            ("--cancel --region GB", false),
+            ("--lift-bounces --rest close", false),
+            ("--proof-listing --proof-tolerance 5m", false),
+            ("--proof-listing --proof-complete --rest close", true),
+            ("--proof-file log.csv --proof-zone UTC --rest close", true),
+        ] {
+            let line = format!("nuncio resolve --channel sms --reason why {flags}");
+            let error = program().try_get_matches_from(line.split(' ')).err();
+            let conflict = (!is_valid).then_some(clap::error::ErrorKind::ArgumentConflict);
+            assert_eq!(error.map(|error| error.kind()), conflict, "{flags}");
+        }
     }
 
     #[test]

@@ -58,7 +58,7 @@ pub use types::{
     Binding, Broker, Channel, ChannelSettings, Config, Database, HttpConfig, LEASE_MARGIN,
     LogConfig, LogFormat, ReceiptsConfig, ResolverConfig, Retention,
 };
-pub use url::{connect_options, parse_url};
+pub use url::{PostgresUrl, connect_options, parse_url};
 pub use url_file::Login;
 pub use url_file::UrlFile;
 

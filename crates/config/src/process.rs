@@ -10,11 +10,12 @@ use url::Url;
 
 use super::UrlFile;
 use super::types::{Database, HttpConfig, LogConfig, LogFormat, ReceiptsConfig, ResolverConfig};
-use super::url::{insecure_transport, parse_url, password_terminator, split_hosts};
+use super::url::{PostgresUrl, parse_url, password_terminator, split_hosts};
+use nuncio_domain::duration::format_duration;
 use nuncio_provider::settings::ProviderEntries;
 use nuncio_runtime::periodic::schedule;
 use nuncio_toml::secret::{is_stand_in, placeholder};
-use nuncio_toml::values::{boolean, choice, duration, format_duration, integer, line, string};
+use nuncio_toml::values::{boolean, choice, duration, integer, line, string};
 use nuncio_toml::{KeyLocation, Section};
 
 /// One connection is enough to work: nothing is held across a provider call. Four let claims,
@@ -101,7 +102,16 @@ fn check_postgres_url(
         return None;
     }
     let url = check_url(section, key, source, url, &["postgres", "postgresql"])?;
-    if let Some(error) = insecure_transport(&url) {
+    let parsed = PostgresUrl::parse(url.expose_secret())
+        .map_err(|problem| section.malformed_secret(key, format!("{source}{problem}")))
+        .ok()?;
+    for name in &parsed.ignored {
+        section.warn(
+            key,
+            format!("the parameter {name:?} is not supported, and is ignored"),
+        );
+    }
+    if let Some(error) = parsed.insecure_transport() {
         let remedy =
             "add ?sslmode=verify-full to the URL, or ?sslmode=disable if the network is trusted";
         section.warn(key, format!("the connection {error}: {remedy}"));

@@ -360,8 +360,7 @@ impl RuleReader<'_> {
             (Some(_), Some(_)) => {
                 return Err("an attachment takes `content` or `path`, not both".into());
             }
-            // The decoder rejects it for each event. Earlier releases started with it.
-            (None, None) => return Ok(FieldTemplate::Table(fields)),
+            (None, None) => return Err("an attachment needs `content` or `path`".into()),
         };
         let content = content.into();
         Ok(FieldTemplate::Attachment { content, fields })

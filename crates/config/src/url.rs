@@ -1,54 +1,163 @@
-//! Server URLs: several hosts, unencoded passwords and TLS modes.
+//! Server URLs: several hosts, unencoded passwords, and the parameters of Postgres.
 
 use std::net::IpAddr;
 
 use percent_encoding::percent_decode_str;
-use secrecy::{ExposeSecret, SecretString};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use url::{ParseError, Url};
 
-/// Parses a Postgres URL. As in libpq, `sslrootcert=system` trusts the system's CAs and makes `verify-full` the default.
-/// libpq rejects an explicit weaker mode; earlier releases connected with it, so it only warns.
+const SSL_MODE: [&str; 2] = ["sslmode", "ssl-mode"];
+const SSL_ROOTS: [&str; 3] = ["sslrootcert", "ssl-root-cert", "ssl-ca"];
+
+/// The other parameters that sqlx knows, apart from `options[NAME]`.
+const OTHER_PARAMETERS: [&str; 13] = [
+    "application_name",
+    "dbname",
+    "host",
+    "hostaddr",
+    "options",
+    "password",
+    "port",
+    "ssl-cert",
+    "ssl-key",
+    "sslcert",
+    "sslkey",
+    "statement-cache-capacity",
+    "user",
+];
+
+/// The options of a [`PostgresUrl`].
 pub fn connect_options(url: &str) -> sqlx::Result<PgConnectOptions> {
-    let url = with_address_as_host(parse_url(url).map_err(sqlx::Error::config)?);
-    let mut options: PgConnectOptions = url.as_str().parse()?;
-    if !url
-        .query_pairs()
-        .any(|(name, _)| name == "statement-cache-capacity")
-    {
-        // With sqlx's 100, the periodic tasks would displace the statements that send a message.
-        options = options.statement_cache_capacity(200);
-    }
-    let parameter = |names: &[&str], variable: &str| {
-        let pairs = url
-            .query_pairs()
-            .filter(|(name, _)| names.contains(&&**name));
-        let value = pairs.last().map(|(_, value)| value.into_owned());
-        value.or_else(|| std::env::var(variable).ok())
-    };
-    let roots = parameter(&["sslrootcert", "ssl-root-cert", "ssl-ca"], "PGSSLROOTCERT");
-    if roots.as_deref() != Some("system") {
-        return Ok(options);
-    }
-    // sqlx adds these certificates to the system's.
-    let options = options.ssl_root_cert_from_pem(Vec::new());
-    Ok(match parameter(&["sslmode", "ssl-mode"], "PGSSLMODE") {
-        Some(_) => options,
-        None => options.ssl_mode(PgSslMode::VerifyFull),
-    })
+    let url = PostgresUrl::parse(url)
+        .map_err(|problem| sqlx::Error::Configuration(format!("the URL {problem}").into()))?;
+    Ok(url.options)
 }
 
-/// Repeats `hostaddr` as `host`, because sqlx uses only that for `.pgpass`, the certificate and the choice of a socket.
-fn with_address_as_host(mut url: Url) -> Url {
-    let mut pairs = Vec::new();
-    for (name, value) in url.query_pairs().into_owned() {
-        if name == "hostaddr" {
-            pairs.push(("host".to_owned(), value.clone()));
-        }
-        pairs.push((name, value));
+/// A Postgres URL, completed by the `PG…` variables.
+///
+/// As in libpq, `hostaddr` is the address to connect to, while the host selects the certificate and the line of
+/// `.pgpass`. `sslrootcert=system` trusts the system's CAs and requires `verify-full`.
+pub struct PostgresUrl {
+    pub options: PgConnectOptions,
+    address: Option<String>,
+    /// The names of the parameters that have no effect.
+    pub(super) ignored: Vec<String>,
+}
+
+impl PostgresUrl {
+    /// # Errors
+    /// What is wrong with the URL, without quoting any of it.
+    pub fn parse(url: &str) -> Result<Self, String> {
+        Self::parse_with(url, |name| std::env::var(name).ok())
     }
-    url.query_pairs_mut().clear().extend_pairs(pairs);
-    url
+
+    fn parse_with(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        let variable = |name| env(name).filter(|value| !value.is_empty());
+        let mut url = parse_url(url).map_err(|error| format!("is invalid: {error}"))?;
+        // sqlx would log the values of the unknown ones, such as `sslpassword`.
+        let (known, unknown): (Vec<_>, Vec<_>) = url
+            .query_pairs()
+            .into_owned()
+            .partition(|(name, _)| is_known_parameter(name));
+        let parameter = |names: &[&str]| {
+            let last = known.iter().rfind(|(name, _)| names.contains(&&**name));
+            last.map(|(_, value)| value.clone())
+        };
+
+        let host = parameter(&["host"]).unwrap_or_else(|| {
+            let host = percent_decode_str(url.host_str().unwrap_or_default());
+            host.decode_utf8_lossy().into_owned()
+        });
+        let has_tcp_host = !host.is_empty() && !host.starts_with('/');
+        let address = match (parameter(&["hostaddr"]), variable("PGHOSTADDR")) {
+            (None, Some(address)) if host.is_empty() => Some(address),
+            // sqlx cannot ignore the variable, and it would redirect the ledger and every outbox alike.
+            (None, Some(_)) if has_tcp_host => {
+                return Err("names a host, but PGHOSTADDR would connect to another address: unset PGHOSTADDR, or \
+                            add it to the URL as hostaddr"
+                    .into());
+            }
+            (address, _) => address,
+        };
+
+        let mut query = url.query_pairs_mut();
+        // With sqlx's 100, the periodic tasks would displace the statements that send a message. The last of two
+        // parameters wins.
+        query.clear().append_pair("statement-cache-capacity", "200");
+        query.extend_pairs(&known);
+        if let Some(address) = &address {
+            query.append_pair("hostaddr", address);
+            if !has_tcp_host {
+                // Otherwise sqlx would take PGHOST or a local socket.
+                query.append_pair("host", address);
+            }
+        }
+        let mut options: PgConnectOptions = query.finish().as_str().parse().map_err(
+            // sqlx's error may quote a value.
+            |_| "has an invalid sslmode, port, hostaddr or statement-cache-capacity, or is not UTF-8",
+        )?;
+
+        let roots = parameter(&SSL_ROOTS).or_else(|| variable("PGSSLROOTCERT"));
+        if roots.as_deref() == Some("system") {
+            let has_mode = parameter(&SSL_MODE)
+                .or_else(|| variable("PGSSLMODE"))
+                .is_some();
+            if has_mode && !matches!(options.get_ssl_mode(), PgSslMode::VerifyFull) {
+                return Err("has a weak sslmode beside sslrootcert=system: use sslmode=verify-full, or remove \
+                            sslrootcert"
+                    .into());
+            }
+            // sqlx adds these certificates to the system's.
+            options = options
+                .ssl_root_cert_from_pem(Vec::new())
+                .ssl_mode(PgSslMode::VerifyFull);
+        }
+
+        // A name without a value may be the end of a password with an unencoded `&`.
+        let ignored = unknown.into_iter().filter(|(_, value)| !value.is_empty());
+        Ok(Self {
+            options,
+            address,
+            ignored: ignored.map(|(name, _)| name).collect(),
+        })
+    }
+
+    /// Where it connects: the directory of a socket, an address or a host.
+    #[must_use]
+    pub fn server(&self) -> &str {
+        let socket = self.options.get_socket().and_then(|path| path.to_str());
+        socket
+            .or(self.address.as_deref())
+            .unwrap_or(self.options.get_host())
+    }
+
+    /// Why a connection to a remote database could be intercepted.
+    pub(super) fn insecure_transport(&self) -> Option<&'static str> {
+        let server = self.server();
+        let is_local = server.starts_with('/')
+            || server == "localhost"
+            || server
+                .trim_matches(['[', ']'])
+                .parse()
+                .is_ok_and(|address: IpAddr| address.is_loopback());
+        match self.options.get_ssl_mode() {
+            _ if is_local => None,
+            // Secure, or an explicit choice.
+            PgSslMode::Disable | PgSslMode::VerifyFull => None,
+            PgSslMode::Allow => Some("is not encrypted"),
+            PgSslMode::Prefer => Some("is not encrypted if the server offers no TLS"),
+            PgSslMode::Require | PgSslMode::VerifyCa => {
+                Some("is encrypted, but the server's identity is not verified")
+            }
+        }
+    }
+}
+
+fn is_known_parameter(name: &str) -> bool {
+    SSL_MODE.contains(&name)
+        || SSL_ROOTS.contains(&name)
+        || OTHER_PARAMETERS.contains(&name)
+        || name.starts_with("options[") && name.ends_with(']')
 }
 
 /// Parses a server's URL. libpq also allows credentials and a port without a host, as in Cloud SQL's
@@ -127,29 +236,6 @@ pub(super) fn password_terminator(url: &str) -> Option<char> {
     after.contains('@').then_some(cut)
 }
 
-/// Why a connection to a remote database could be intercepted.
-pub(super) fn insecure_transport(url: &SecretString) -> Option<&'static str> {
-    let options = connect_options(url.expose_secret()).ok()?;
-    let host = options.get_host();
-    let is_local = options.get_socket().is_some()
-        || host.starts_with('/')
-        || host == "localhost"
-        || host
-            .trim_matches(['[', ']'])
-            .parse()
-            .is_ok_and(|address: IpAddr| address.is_loopback());
-    match options.get_ssl_mode() {
-        _ if is_local => None,
-        // Secure, or an explicit choice.
-        PgSslMode::Disable | PgSslMode::VerifyFull => None,
-        PgSslMode::Allow => Some("is not encrypted"),
-        PgSslMode::Prefer => Some("is not encrypted if the server offers no TLS"),
-        PgSslMode::Require | PgSslMode::VerifyCa => {
-            Some("is encrypted, but the server's identity is not verified")
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -226,15 +312,83 @@ mod tests {
             ("postgres://ann@db/nuncio?sslmode=disable", true),
             ("postgres://ann@db/nuncio?sslrootcert=system", true),
             ("postgres://ann@db/nuncio?sslrootcert=./system", false),
-            ("postgres://db?sslrootcert=system&sslmode=require", false),
             ("postgres:///nuncio?hostaddr=10.0.0.7", false),
             ("postgres://localhost/nuncio?hostaddr=10.0.0.7", false),
+            ("postgres://db/nuncio?hostaddr=127.0.0.1", true),
             ("postgres://ann@localhost/nuncio", true),
             ("postgres://ann@127.0.0.1:5433/nuncio", true),
             ("postgres://ann@[::1]/nuncio", true),
             ("postgres://ann@db/nuncio?host=/run/postgresql", true),
         ] {
-            assert_eq!(insecure_transport(&url.into()).is_none(), is_safe, "{url}");
+            let parsed = PostgresUrl::parse(url).expect(url);
+            assert_eq!(parsed.insecure_transport().is_none(), is_safe, "{url}");
+        }
+    }
+
+    /// Parses a URL with one variable set.
+    fn parse_with(url: &str, (variable, value): (&str, &str)) -> Result<PostgresUrl, String> {
+        PostgresUrl::parse_with(url, |name| (name == variable).then(|| value.to_owned()))
+    }
+
+    #[test]
+    fn hostaddr_is_the_server_and_stands_in_for_a_missing_host() {
+        #[rustfmt::skip]
+        let table = [
+            // URL, PGHOSTADDR, server, host to verify
+            ("postgres://db/x", "", "db", "db"),
+            ("postgres://db/x?hostaddr=10.0.0.7", "", "10.0.0.7", "db"),
+            ("postgres:///x?host=db&hostaddr=fd00::7", "", "fd00::7", "db"),
+            ("postgres:///x?hostaddr=10.0.0.7", "", "10.0.0.7", "10.0.0.7"),
+            ("postgres:///x?hostaddr=10.0.0.7&host=", "", "10.0.0.7", "10.0.0.7"),
+            ("postgres://db/x?hostaddr=10.0.0.7", "10.0.0.8", "10.0.0.7", "db"),
+            ("postgres:///x", "10.0.0.8", "10.0.0.8", "10.0.0.8"),
+            ("postgres://db/x?host=/run", "10.0.0.8", "/run", "db"),
+            ("postgres://%2Frun/x?hostaddr=10.0.0.7", "", "/run", "10.0.0.7"),
+        ];
+        for (url, variable, server, host) in table {
+            let parsed = parse_with(url, ("PGHOSTADDR", variable)).expect(url);
+            assert_eq!(
+                (parsed.server(), parsed.options.get_host()),
+                (server, host),
+                "{url}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_contradictory_or_invalid_url_is_refused_without_being_quoted() {
+        let (address, none) = (("PGHOSTADDR", "10.0.0.8"), ("", ""));
+        #[rustfmt::skip]
+        let table = [
+            ("postgres://db/x", address, "unset PGHOSTADDR"),
+            ("postgres:///x?host=db", address, "unset PGHOSTADDR"),
+            ("postgres://db?sslrootcert=system&sslmode=verify-ca", none, "weak sslmode"),
+            ("postgres://db?ssl-mode=disable", ("PGSSLROOTCERT", "system"), "weak sslmode"),
+            ("postgres://db?sslrootcert=system", ("PGSSLMODE", "require"), "weak sslmode"),
+            ("postgres://db?sslmode=require?password=MARK", none, "invalid sslmode"),
+        ];
+        for (url, variable, expected) in table {
+            let error = parse_with(url, variable).err().expect(url);
+            assert!(
+                error.contains(expected) && !error.contains("MARK"),
+                "{url}: {error}"
+            );
+        }
+    }
+
+    #[test]
+    fn unknown_parameters_are_named_and_known_ones_apply() {
+        let url = "postgres://db/x?sslpassword=a&options[jit]=off&password=pa&ss&connect_timeout=5\
+                   &statement-cache-capacity=7";
+        let parsed = PostgresUrl::parse(url).expect(url);
+        assert_eq!(parsed.ignored, ["sslpassword", "connect_timeout"]);
+        assert_eq!(parsed.options.get_options(), Some("-c jit=off"));
+        for (url, capacity) in [(url, 7), ("postgres://db/x", 200)] {
+            let options = format!("{:?}", connect_options(url).expect(url));
+            assert!(
+                options.contains(&format!("statement_cache_capacity: {capacity},")),
+                "{options}"
+            );
         }
     }
 }

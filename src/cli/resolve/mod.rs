@@ -172,20 +172,20 @@ struct SharedArgs {
 #[group(required = true, multiple = false)]
 struct ActionArgs {
     /// Mark it as sent; needs --proof.
-    #[arg(long, requires = "proof")]
+    #[arg(long, requires = "proof", conflicts_with_all = flags_of::<ProofFileArgs>())]
     sent: bool,
     /// Send it again, even if that makes a duplicate. It must be parked, failed, suppressed or reported as not
     /// delivered. What the send gate would stop is left as it is. With --incident, resends what failed on all its channels.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = flags_of::<ProofFileArgs>())]
     resend: bool,
     /// Close it without sending it again, whether or not it was sent. You can still use --sent later.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = flags_of::<ProofFileArgs>())]
     close: bool,
     /// Stop it from being sent, or sent again.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = flags_of::<ProofFileArgs>())]
     cancel: bool,
     /// Lift the suppressions that the bounces of the matching notifications caused. Opt-outs and other entries stay.
-    #[arg(long, conflicts_with_all = ["key", "proof"])]
+    #[arg(long, conflicts_with_all = ["key", "proof"], conflicts_with_all = flags_of::<ProofFileArgs>())]
     lift_bounces: bool,
     /// Mark as sent the notifications in this provider export (CSV or xlsx), or in the files of a Postfix log; - reads
     /// standard input. --rest decides about the others.
@@ -193,7 +193,18 @@ struct ActionArgs {
     proof_file: Option<Vec<PathBuf>>,
     /// Like --proof-file, with the log that the provider's API lists. Needs the provider's secrets.
     #[arg(long, conflicts_with_all = ["key", "proof", "provider_id", "suppressed_by"])]
+    #[arg(conflicts_with_all = flags_of::<ExportFormatArgs>())]
     proof_listing: bool,
+}
+
+/// The ids of a struct's arguments. Their `requires = "proof_file"` does not exclude the other actions, because clap waives
+/// it for an argument that another excludes.
+fn flags_of<T: Args>() -> Vec<clap::Id> {
+    let command = T::augment_args(clap::Command::default());
+    command
+        .get_arguments()
+        .map(|arg| arg.get_id().clone())
+        .collect()
 }
 
 /// A key may still need its channel.

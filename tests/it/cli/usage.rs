@@ -234,26 +234,21 @@ async fn a_command_names_the_address_of_a_proxy_without_a_primary() {
 }
 
 #[tokio::test]
-async fn pghostaddr_applies_only_to_a_database_url_without_a_host() {
+async fn pghostaddr_applies_to_a_database_url_without_a_host_and_is_refused_beside_one() {
     let world = World::new().await;
     let variables = [
         ("PGHOSTADDR", "127.0.0.2".to_owned()),
         ("PGHOST", "127.0.0.3".to_owned()),
     ];
-    for (url, address) in [
-        ("postgres://localhost:1/nuncio", "localhost:1"),
-        ("postgres://127.0.0.1:1/nuncio", "127.0.0.1:1"),
-        ("postgres:///nuncio?port=1", "127.0.0.2:1"),
+    for (url, expected) in [
+        ("postgres://localhost:1/nuncio", "unset PGHOSTADDR"),
+        ("postgres:///nuncio?port=1", "the database at 127.0.0.2:1"),
     ] {
         let mut config = world.config().channel(channel("sms"));
         *config.database_url() = url.parse().unwrap();
         let ended = world.nuncio_with(&config, &["list"], &variables).await;
-        assert_mentions(&ended, 2, &format!("the database at {address}"));
+        assert_mentions(&ended, 2, expected);
     }
-    // The server listens only on the URL's address.
-    let config = world.config().channel(channel("sms"));
-    let ended = world.nuncio_with(&config, &["migrate"], &variables).await;
-    assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
 #[tokio::test]

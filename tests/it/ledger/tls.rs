@@ -1,4 +1,4 @@
-//! TLS to the database.
+//! TLS to the database, and the other parameters of its URL.
 
 use std::net::SocketAddr;
 
@@ -11,14 +11,14 @@ use super::privileges::sms;
 use crate::harness::World;
 use crate::harness::tls::{CertificateAuthority, Clients};
 
-/// Terminates TLS in front of the world's database.
-async fn serve(world: &World, acceptor: TlsAcceptor) -> SocketAddr {
+/// Terminates TLS in front of the world's database, on this loopback address.
+async fn serve(world: &World, ip: &str, acceptor: TlsAcceptor) -> SocketAddr {
     let server = world
         .database
         .url
         .socket_addrs(|| Some(5432))
         .expect("an address");
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let listener = TcpListener::bind((ip, 0)).await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
@@ -38,7 +38,7 @@ async fn serve(world: &World, acceptor: TlsAcceptor) -> SocketAddr {
 async fn sslrootcert_system_verifies_the_server_with_the_systems_authorities() {
     let world = World::new().await;
     let (issuer, other) = (CertificateAuthority::new(), CertificateAuthority::new());
-    let address = serve(&world, issuer.server(2999, Clients::All)).await;
+    let address = serve(&world, "127.0.0.1", issuer.server(2999, Clients::All)).await;
     let mut config = sms(&world).database_via(address);
     let roots = world.file(&config).with_extension("pem");
     for (query, variable) in [
@@ -66,7 +66,7 @@ async fn sslrootcert_system_verifies_the_server_with_the_systems_authorities() {
 async fn each_connection_reads_the_certificate_files_again() {
     let world = World::new().await;
     let (issuer, other) = (CertificateAuthority::new(), CertificateAuthority::new());
-    let address = serve(&world, issuer.server(2999, Clients::All)).await;
+    let address = serve(&world, "127.0.0.1", issuer.server(2999, Clients::All)).await;
     let mut config = sms(&world).database_via(address);
     let roots = world.file(&config).with_extension("pem");
     let query = format!("sslmode=verify-full&sslrootcert={}", roots.display());
@@ -76,5 +76,64 @@ async fn each_connection_reads_the_certificate_files_again() {
         std::fs::write(&roots, &trusted.pem).unwrap();
         let result = ledger.connect().await;
         assert_eq!(result.is_ok(), connects, "{result:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hostaddr_is_connected_to_and_the_host_is_verified() {
+    let world = World::new().await;
+    let issuer = CertificateAuthority::new();
+    // The certificate is for 127.0.0.1.
+    let address = serve(&world, "127.0.0.2", issuer.server(2999, Clients::All)).await;
+    let roots = world.file(&sms(&world)).with_extension("pem");
+    std::fs::write(&roots, &issuer.pem).unwrap();
+    let query = format!(
+        "hostaddr=127.0.0.2&sslmode=verify-full&sslrootcert={}",
+        roots.display()
+    );
+    for (host, connects) in [("127.0.0.1", true), ("localhost", false)] {
+        let mut config = sms(&world).database_via(address);
+        let url = config.database_url();
+        url.set_host(Some(host)).unwrap();
+        url.set_query(Some(&query));
+        let mut with_outbox = sms(&world);
+        with_outbox.end = format!("[outbox.shop]\nurl = \"{url}\"\nschema = \"shop\"\n");
+        let install = ["outbox", "install", "--apply", "shop"];
+        for ended in [
+            world.nuncio(&config, &["workers"]).await,
+            world.nuncio(&with_outbox, &install).await,
+        ] {
+            assert_eq!(ended.code == Some(0), connects, "{host}: {ended:?}");
+            let is_refused = ended.stderr.contains("not valid for name \"localhost\"");
+            assert_eq!(is_refused, !connects, "{host}: {ended:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn check_and_run_name_ignored_parameters_without_their_values() {
+    let world = World::new().await;
+    let mut config = sms(&world);
+    let mut outbox = world.database.url.clone();
+    outbox
+        .query_pairs_mut()
+        .append_pair("oauth_client_secret", "MARK");
+    config.end = format!("[outbox.shop]\nurl = \"{outbox}\"\nschema = \"shop\"\n");
+    config
+        .database_url()
+        .query_pairs_mut()
+        .append_pair("sslpassword", "MARK");
+
+    let mut worker = world.spawn_with(&config, &[], &[]);
+    worker.ready().await;
+    for ended in [world.nuncio(&config, &["check"]).await, worker.stop().await] {
+        let output = ended.stdout + &ended.stderr;
+        for warning in [
+            "database.url: the parameter \"sslpassword\" is not supported",
+            "outbox.shop.url: the parameter \"oauth_client_secret\" is not supported",
+        ] {
+            assert!(output.contains(warning), "{output}");
+        }
+        assert!(!output.contains("MARK"), "{output}");
     }
 }

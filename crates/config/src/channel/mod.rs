@@ -229,8 +229,7 @@ fn queue_type(section: &mut Section<'_, '_>) -> (bool, Option<u32>) {
         .unwrap_or(true);
     let delivery_limit = section.optional("delivery_limit", integer(1..=1_000_000));
     if !quorum && section.is_specified("delivery_limit") {
-        // Only a warning, because the first release accepted it.
-        section.warn(
+        section.error(
             "delivery_limit",
             "only applies to queues of type \"quorum\": a classic queue does not count deliveries",
         );

@@ -238,19 +238,18 @@ fn a_resend_deadline_needs_a_channel_that_can_resend() {
 #[test]
 fn resend_keys_that_could_have_no_effect_or_lose_messages_are_errors() {
     const POLICY: &str = "policy = \"at-least-once\"";
-    let keys = "resend = { latest_only = true, undelivered = true, undelivered_after = \"45s\" }";
+    let keys = "resend = { undelivered = true, undelivered_after = \"45s\" }";
     let file = MINIMAL.replace(
         POLICY,
         &format!("{POLICY}\nexpires_after = \"10m\"\n{keys}"),
     );
     let resends = parse_valid(&file).channels[0].resends;
-    assert!(resends.latest_only && resends.undelivered);
+    assert!(resends.undelivered);
     assert_eq!(resends.undelivered_after, Some(Duration::from_secs(45)));
     for (from, to, expected) in [
         ("at-least", "at-most", "undelivered: a channel with"),
         ("at-least", "at-most", "undelivered_after: a channel with"),
         ("10m", "45s", "undelivered_after: must be shorter"),
-        ("expires_after", "#", "latest_only: needs `expires_after`"),
     ] {
         let errors = errors_of(&file.replace(from, to));
         assert!(errors.contains(expected), "{errors}");
@@ -258,16 +257,26 @@ fn resend_keys_that_could_have_no_effect_or_lose_messages_are_errors() {
 }
 
 #[test]
-fn latest_only_needs_an_expiry_and_does_not_set_the_resend_key() {
-    let with = |keys: &str| MINIMAL.replacen("policy =", &format!("{keys}\npolicy ="), 1);
-    for (key, expected) in [("latest_only", true), ("resend.latest_only", false)] {
-        let config = parse_valid(&with(&format!("{key} = true\nexpires_after = \"10m\"")));
-        let channel = &config.channels[0];
-        assert_eq!(
-            (channel.latest_only, channel.resends.latest_only),
-            (expected, !expected)
+fn resend_latest_only_is_refused_with_advice_for_its_value() {
+    for (value, advice) in [
+        (false, "set `latest_only = false` on the channel"),
+        (true, "also drops first attempts"),
+    ] {
+        let keys = format!("purpose = \"codes\"\nresend.latest_only = {value}\npolicy =");
+        let errors = errors_of(&MINIMAL.replacen("policy =", &keys, 1));
+        assert!(
+            errors.contains("resend.latest_only: this key was removed") && errors.contains(advice),
+            "{errors}"
         );
+        assert!(!errors.contains("unknown"), "{errors}");
     }
+}
+
+#[test]
+fn latest_only_needs_an_expiry() {
+    let with = |keys: &str| MINIMAL.replacen("policy =", &format!("{keys}\npolicy ="), 1);
+    let config = parse_valid(&with("latest_only = true\nexpires_after = \"10m\""));
+    assert!(config.channels[0].latest_only);
     let errors = errors_of(&with("latest_only = true"));
     assert!(
         errors.contains("latest_only: needs `expires_after`"),
@@ -287,8 +296,7 @@ fn a_classic_queue_has_no_delivery_limit() {
             Some(5)
         );
     }
-    let warnings = parse_valid(&channel("queue_type = \"classic\"")).warnings;
-    let text = warnings.join(" ");
+    let text = errors_of(&channel("queue_type = \"classic\""));
     assert!(
         text.contains("delivery_limit: only applies to queues"),
         "{text}"

@@ -813,6 +813,11 @@ fn mistakes_are_configuration_errors() {
             "is no template",
         ),
         (
+            when("true") + "attachments = [{ filename = 'a' }]",
+            &[],
+            "needs `content` or `path`",
+        ),
+        (
             when("true") + "attachments = [{ path = 'a' }]",
             &[],
             "a cannot be read",

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use self::post::Post;
-use nuncio_config::{AlertsConfig, connect_options};
+use nuncio_config::{AlertsConfig, PostgresUrl};
 use nuncio_domain::health::history::FindingChange;
 use nuncio_domain::health::incident::Incident;
 use nuncio_provider::Request;
@@ -37,15 +37,10 @@ pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Valu
 
 /// Identifies a deployment by the address and name of its database. Credentials and options change, and are left out.
 pub fn deployment_key(database_url: &str) -> String {
-    let address = connect_options(database_url).map(|it| {
-        let host = it
-            .get_socket()
-            .map_or(it.get_host().into(), |path| path.to_string_lossy());
-        format!(
-            "{host}:{}/{}",
-            it.get_port(),
-            it.get_database().unwrap_or(it.get_username())
-        )
+    let address = PostgresUrl::parse(database_url).map(|url| {
+        let options = &url.options;
+        let database = options.get_database().unwrap_or(options.get_username());
+        format!("{}:{}/{database}", url.server(), options.get_port())
     });
     hex::encode(&Sha256::digest(address.unwrap_or_default())[..8])
 }
@@ -85,6 +80,7 @@ mod tests {
             ("postgresql://bob:two@db:5432/shop?sslmode=require", true),
             ("postgres://ann:one@db:5432/staging", false),
             ("postgres://ann:one@other:5432/shop", false),
+            ("postgres://ann:one@db:5432/shop?hostaddr=10.0.0.7", false),
         ] {
             assert_eq!(deployment_key(url) == key, is_same, "{url}");
         }
