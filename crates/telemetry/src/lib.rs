@@ -9,7 +9,6 @@
 //!
 //! The crate may depend on `nuncio-ledger` and the crates below it. Start with [`start`] for logs, and with [`metrics`].
 
-mod log_targets;
 pub mod log_throttle;
 pub mod metrics;
 pub mod traces;
@@ -49,10 +48,7 @@ pub fn start_for_development() {
 }
 
 fn start_without(format: LogFormat, level: &str, muted: &'static [&'static str]) {
-    let wanted = std::env::var(EnvFilter::DEFAULT_ENV)
-        .ok()
-        .and_then(|directives| EnvFilter::try_new(log_targets::translate(&directives)).ok())
-        .unwrap_or_else(|| EnvFilter::new(level));
+    let wanted = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
     // `nuncio dev` is quieter, and has no operators to audit.
     let audit = (level == "info").then_some((AUDIT_TARGET, Level::INFO));
     let wanted = wanted.or(Targets::new().with_targets(audit));

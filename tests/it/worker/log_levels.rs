@@ -1,15 +1,15 @@
-//! `RUST_LOG` selects modules by the paths that releases had.
+//! `RUST_LOG` selects modules by their paths.
 
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use crate::harness::{Channel, Supports, World};
 
 #[tokio::test]
-async fn a_module_path_of_an_earlier_release_still_raises_that_modules_log_level() {
+async fn a_module_path_raises_the_log_level_of_only_that_module() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
-    let level = [("RUST_LOG", "info,nuncio::worker=debug".to_owned())];
+    let level = [("RUST_LOG", "info,nuncio_engine::worker=debug".to_owned())];
     let mut worker = world.spawn_with(&config, &[], &level);
     worker.ready().await;
     world.publisher(&config).await.send("sms", "order").await;
