@@ -300,6 +300,13 @@ mod tests {
     }
 
     #[test]
+    fn a_post_quantum_key_exchange_is_preferred() {
+        let config = trusting(Vec::new()).with_no_client_auth();
+        let first = config.crypto_provider().kx_groups[0];
+        assert_eq!(first.name(), rustls::NamedGroup::X25519MLKEM768);
+    }
+
+    #[test]
     fn tls_errors_get_a_remedy_and_other_errors_are_unchanged() {
         let plaintext = Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType);
         let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);

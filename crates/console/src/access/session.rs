@@ -107,6 +107,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_cookie_is_signed_with_hmac_sha256() {
+        let cookie =
+            "616e6e.32503680000.b0dc7cea6058b982f74147bacaa15569a62cb403898fc7646f6618d78ad03a97";
+        let session = SessionCookie::parse(cookie).expect("it is one");
+        assert!(session.is_valid(&Key::new(HMAC_SHA256, b"one"), b"token"));
+    }
+
+    #[test]
     fn a_session_is_valid_only_for_its_token_and_key() {
         let key = Key::new(HMAC_SHA256, b"one");
         let session = SessionCookie::new(&key, "ann", b"token");

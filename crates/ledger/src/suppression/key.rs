@@ -303,6 +303,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_key_that_0_10_0_sealed_opens() {
+        // From tests/releases/92026ec/ledger.sql.
+        let key = "52820e91b889112ea52c8e42f172db8212d059d863195527f2335bb4632af350b58adc10986cc7f9426052deab7b1aca";
+        let stored = StoredKey {
+            key: hex::decode(key).expect("hex"),
+            nonce: hex::decode("31d50a0d75e84ed3b18cb946").ok(),
+        };
+        let unsealed = stored.open(&["0123456789abcdef0123456789abcdef".into()]);
+        assert_eq!(
+            hex::encode(unsealed.expect("it opens")),
+            "38bf775a240fb145cfd13d3dfc8abd716f85c9ccaf0c437c8a5568f69adec411"
+        );
+    }
+
+    #[test]
     fn a_key_that_was_sealed_with_a_line_end_still_opens_and_no_other_secret_opens_it() {
         let secret: SecretString = "0123456789abcdef0123456789abcdef".into();
         for end in LINE_ENDS {

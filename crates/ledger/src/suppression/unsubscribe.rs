@@ -1,6 +1,6 @@
 //! The tokens of one-click unsubscribe links. A token is self-contained, so it outlives its notification.
 
-use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
@@ -55,10 +55,7 @@ impl UnsubscribeToken {
     pub fn decode(key: &ListKey, text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (signature, fields) = bytes.split_at_checked(SIGNATURE_BYTES)?;
-        // Compare hashes, so that timing does not reveal a matching prefix.
-        if digest(&SHA256, signature).as_ref() != digest(&SHA256, &sign(key, fields)).as_ref() {
-            return None;
-        }
+        verify_slices_are_equal(signature, &sign(key, fields)).ok()?;
         let (recipient, rest) = fields.split_first_chunk::<32>()?;
         let (notification, category) = rest.split_first_chunk::<16>()?;
         Some(Self {
@@ -106,6 +103,11 @@ mod tests {
             category: "marketing".into(),
         };
         let text = token.encode(&key);
+        // Links in emails that were sent must keep working.
+        assert_eq!(
+            text,
+            "xpYcSlfddkxDLHRPu3JkjRCe8QstBWDWUV_zQ4cifYA89X9PLZQcDVuuC5Cv2HECAAAAAAAAAAAAAAAAAAAAB21hcmtldGluZw"
+        );
         assert_eq!(UnsubscribeToken::decode(&key, &text), Some(token));
         assert_eq!(UnsubscribeToken::decode(&ListKey::new(b"two"), &text), None);
         let mut rng = fastrand::Rng::with_seed(1);
