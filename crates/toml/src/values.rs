@@ -148,23 +148,6 @@ pub fn regions(value: ValueInner<'_>) -> Result<Regions, String> {
     Ok(Regions(codes?.into_iter().collect()))
 }
 
-/// Formats a duration in the largest unit that divides it.
-pub fn format_duration(span: Duration) -> String {
-    const UNITS: [(u128, &str); 5] = [
-        (86_400_000, "d"),
-        (3_600_000, "h"),
-        (60_000, "m"),
-        (1000, "s"),
-        (1, "ms"),
-    ];
-    let millis = span.as_millis();
-    let matching = |(unit, _): &&(u128, &str)| millis >= *unit && millis.is_multiple_of(*unit);
-    match UNITS.iter().find(matching) {
-        Some((unit, name)) => format!("{}{name}", millis / unit),
-        None => format!("{millis}ms"),
-    }
-}
-
 /// One of a fixed set of strings.
 pub fn choice<'de, T: Clone>(
     choices: &'static [(&'static str, T)],
