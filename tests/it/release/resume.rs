@@ -23,6 +23,12 @@ exit 1
 /// The programs of all steps, in order.
 const STEPS: &str = ".ci/run scripts/chaos scripts/chaos .ci/installed .ci/typescript-client .ci/recipes scripts/cluster";
 
+const SEEDS: &str = "# Both steps: with and without --pairs.
+
+NUNCIO_CHAOS_SEED=1 scripts/chaos
+scripts/chaos --pairs --seed 1
+";
+
 struct Repository(PathBuf);
 
 impl Repository {
@@ -30,6 +36,7 @@ impl Repository {
         let own = Self(Path::new(env!("CARGO_TARGET_TMPDIR")).join(environment::unique_name()));
         own.write(".ci/release", include_str!("../../../.ci/release"));
         own.write(".ci/steps", include_str!("../../../.ci/steps"));
+        own.write("tests/chaos/seeds.txt", SEEDS);
         own.write(".gitignore", "/target\n");
         for script in STEPS.split(' ').chain(["scripts/services"]) {
             own.write(script, STEP);
@@ -147,6 +154,16 @@ fn a_fix_repeats_the_tests_and_the_named_steps_and_marks_the_other_results() {
         (true, ".ci/typescript-client .ci/recipes".into()),
         "both named steps have lost their earlier results"
     );
+}
+
+#[test]
+fn fault_rounds_run_every_committed_seed() {
+    let repository = Repository::new();
+    let seeds = format!("{SEEDS}scripts/chaos --pairs --seed 7 --only kill/2\n");
+    repository.commit("tests/chaos/seeds.txt", &seeds);
+    let (succeeded, printed) = repository.output(&["chaos", "pairs"]);
+    let commands = printed.lines().filter_map(|it| it.strip_prefix("== env "));
+    assert!(succeeded && commands.eq(seeds.lines().skip(2)), "{printed}");
 }
 
 #[test]
