@@ -95,10 +95,13 @@ fn file_error((setting, path): &TlsFile, why: impl fmt::Display) -> TlsFileError
 }
 
 /// Begins a configuration that trusts these certificates, and those that they issued.
+#[expect(clippy::expect_used, reason = "it depends on no input")]
 pub(crate) fn trusting(
     trusted: Vec<CertificateDer<'static>>,
 ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-    ClientConfig::builder()
+    ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("the default provider supports the default versions")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(TrustStore::new(trusted)))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::sync::watch;
@@ -46,9 +47,13 @@ impl Certificate {
         let expires = expires.ok_or_else(no_certificate)?;
         let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?)
             .map_err(|_| format!("{key_path} has no unencrypted PEM private key"))?;
-        let config = ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(chain.clone(), key)
+        let config = ServerConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()
+            .and_then(|builder| {
+                builder
+                    .with_no_client_auth()
+                    .with_single_cert(chain.clone(), key)
+            })
             .map_err(|error| {
                 format!(
                     "the key {key_path} cannot be used with the certificate {chain_path}: {error}"

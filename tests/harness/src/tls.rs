@@ -7,6 +7,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     date_time_ymd,
 };
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -64,7 +65,9 @@ impl CertificateAuthority {
         let mut roots = RootCertStore::empty();
         let authority = CertificateDer::from_pem_slice(self.pem.as_bytes());
         roots.add(authority.expect("PEM")).expect("a certificate");
-        let config = ClientConfig::builder();
+        let config = ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("versions");
         Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into()
     }
 
@@ -73,14 +76,19 @@ impl CertificateAuthority {
         let pem = self.certificate(until);
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("a key");
         let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate");
-        let config = ServerConfig::builder();
+        let config = ServerConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("versions");
         let config = match clients {
             Clients::All => config.with_no_client_auth(),
             Clients::Certified => {
                 let mut roots = RootCertStore::empty();
                 let authority = CertificateDer::from_pem_slice(self.pem.as_bytes());
                 roots.add(authority.expect("PEM")).expect("a certificate");
-                let verifier = WebPkiClientVerifier::builder(roots.into());
+                let verifier = WebPkiClientVerifier::builder_with_provider(
+                    roots.into(),
+                    default_provider().into(),
+                );
                 config.with_client_cert_verifier(verifier.build().expect("an authority"))
             }
         };
