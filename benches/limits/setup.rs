@@ -28,7 +28,7 @@ pub struct Setup {
 
 impl Setup {
     pub async fn new() -> Self {
-        let world = World::new().await;
+        let world = World::new().await.with_real_intervals();
         let queues = world.config();
         let toml = format!(
             "[database]\nurl = \"{}\"\n[broker]\nurl = \"{}\"\nexchange = \"{}\"\n[http]\nlisten = \"127.0.0.1:0\"\n",

@@ -27,7 +27,7 @@ struct RestoreRound {
 
 impl RestoreRound {
     async fn new(policy: Policy, has_spare: bool) -> Self {
-        let world = World::with_short_intervals().await;
+        let world = World::new().await;
         let spare = Sandbox::serve(Settings::default()).await;
         let mut channel = Channel::new("sms", policy, Supports::Lookup)
             .timeouts("4s", "10s")
@@ -42,7 +42,7 @@ impl RestoreRound {
             message
         };
         Self {
-            config: world.config().channel(channel),
+            config: world.config().channel(channel).pool(4),
             world,
             spare,
             messages: (0..MESSAGES).map(message).collect(),

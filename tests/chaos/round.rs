@@ -42,7 +42,9 @@ pub async fn run(schedule: &Schedule) -> Tally {
 }
 
 async fn run_and_save(name: &str, schedule: &Schedule) -> Tally {
-    let world = World::with_sandbox(provider(schedule)).await;
+    let world = World::with_sandbox(provider(schedule))
+        .await
+        .with_real_intervals();
     let mut journal = schedule.to_string();
     let mut history = History::new(format!(
         "scripts/chaos --schedule '{}'",

@@ -262,7 +262,7 @@ async fn queue_counts(channel: &AmqpChannel, queue: &str) -> lapin::Result<(u32,
 }
 
 /// Evaluates Erlang on the broker. `erl_call` takes milliseconds, whereas `rabbitmqctl` starts a virtual machine.
-async fn eval(expression: &str) -> Option<String> {
+pub(super) async fn eval(expression: &str) -> Option<String> {
     let Some(erl_call) = environment::command("NUNCIO_ERL_CALL") else {
         let value = run(&environment::rabbitmqctl()?, &["eval", expression]).await;
         return Some(value.trim().to_owned());

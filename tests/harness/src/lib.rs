@@ -16,7 +16,8 @@
 //! world.audit(&config).await;                         // checks the invariants
 //! ```
 //!
-//! Nothing here sleeps for a fixed time. [`wait_until`] polls a condition, and names it on timeout.
+//! Nothing here sleeps for a fixed time. [`wait_until`] polls a condition, and names it on timeout. Workers shorten their
+//! periodic intervals, and [`Worker::trigger_tasks`] ends the current pauses.
 
 #![allow(
     clippy::print_stdout,

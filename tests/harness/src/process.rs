@@ -235,6 +235,11 @@ impl Worker {
         self.signal(signal);
     }
 
+    /// Makes each periodic task start a pass at once, or after the one in progress. Does not wait for the passes.
+    pub fn trigger_tasks(&self) {
+        self.terminate_with(Signal::USR1);
+    }
+
     /// Whether the process has a handler for the signal, or has exited.
     fn handles(&self, signal: Signal) -> bool {
         let Some(id) = self.child.id() else {

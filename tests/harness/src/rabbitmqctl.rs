@@ -1,15 +1,28 @@
 //! Administration of the shared broker with `rabbitmqctl`.
 
-use crate::World;
+use crate::{World, broker};
 
 /// Adds a user with full permissions on the world's virtual host.
 pub async fn add_user(world: &World, name: &str, password: &str) {
-    rabbitmqctl(&["add_user", name, password]).await;
-    ctl(world, &["set_permissions", name, ".*", ".*", ".*"]).await;
+    manage_users("add_user", &[name, password]).await;
+    set_permissions(world, name, [".*"; 3]).await;
+}
+
+/// Sets the patterns of what a user may configure, write and read on the world's virtual host.
+pub async fn set_permissions(world: &World, user: &str, [configure, write, read]: [&str; 3]) {
+    let arguments = [user, world.broker.vhost(), configure, write, read];
+    manage_users("set_permissions", &arguments).await;
 }
 
 pub async fn delete_user(name: &str) {
-    rabbitmqctl(&["delete_user", name]).await;
+    manage_users("delete_user", &[name]).await;
+}
+
+/// Calls the broker's function behind the command of that name, which saves a second of CPU time.
+async fn manage_users(function: &str, arguments: &[&str]) {
+    let arguments = String::from_iter(arguments.iter().map(|it| format!("<<{it:?}>>, ")));
+    let call = format!(r#"rabbit_auth_backend_internal:{function}({arguments}<<"tests">>)."#);
+    assert_eq!(broker::eval(&call).await.as_deref(), Some("ok"), "{call}");
 }
 
 /// Runs rabbitmqctl on the world's virtual host.

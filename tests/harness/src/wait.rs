@@ -4,11 +4,14 @@ use std::time::{Duration, Instant};
 
 /// The timeout for a condition. It is far longer than anything takes on a busy machine, so only a failing test reaches
 /// it.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+pub const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A poll often costs a query or a connection, so the pause grows to a tenth of the time waited, within these bounds.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A poll that runs a program would otherwise occupy a core. It pauses twice as long as it took, up to this.
+const MAX_SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most time that one poll can deduct from the timeout. If the machine is suspended, so is whatever the test is
 /// waiting for.
@@ -50,6 +53,7 @@ impl Deadline {
 pub async fn wait_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let (mut patience, began) = (Deadline::new(), Instant::now());
     loop {
+        let polled = Instant::now();
         if let Some(found) = poll().await {
             return found;
         }
@@ -58,8 +62,9 @@ pub async fn wait_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>)
             "timed out after {} s waiting until: {what}",
             WAIT_TIMEOUT.as_secs()
         );
-        tokio::time::sleep((began.elapsed() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL))
-            .await;
+        let pause = (began.elapsed() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
+        let after_slow_poll = (polled.elapsed() * 2).min(MAX_SLOW_POLL_INTERVAL);
+        tokio::time::sleep(pause.max(after_slow_poll)).await;
     }
 }
 

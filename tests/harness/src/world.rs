@@ -45,13 +45,6 @@ impl World {
         Self::with_sandbox(Settings::default()).await
     }
 
-    /// A world whose workers shorten their [fixed intervals](nuncio::periodic::interval).
-    pub async fn with_short_intervals() -> Self {
-        let mut world = Self::new().await;
-        world.has_short_intervals = true;
-        world
-    }
-
     /// A world with custom sandbox settings.
     pub async fn with_sandbox(settings: Settings) -> Self {
         let name = environment::unique_name();
@@ -75,8 +68,14 @@ impl World {
             published: Published::default(),
             folder,
             configs: AtomicU32::new(1),
-            has_short_intervals: false,
+            has_short_intervals: true,
         }
+    }
+
+    /// Makes workers keep the [intervals](nuncio::periodic::interval) of production, which they otherwise shorten.
+    pub fn with_real_intervals(mut self) -> Self {
+        self.has_short_intervals = false;
+        self
     }
 
     /// A configuration for this world, without channels yet.

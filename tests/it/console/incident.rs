@@ -98,13 +98,14 @@ async fn the_resend_of_an_incident_is_previewed_and_confirmed_like_any_bulk_deci
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incident_shows_the_step_of_status_as_its_only_primary_button_even_without_a_name() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let (h, config) = (harness(&world), config(&world, ""));
     let mut process = world.start_with_roles(&config, "console").await;
     let console = ConsoleClient::new(address(&mut process).await);
     park(&world, "timeout", &[Parked::new("lost")]).await;
     let incident = wait_until("its incident is recorded", async || {
         age(&h, 1).await;
+        process.trigger_tasks();
         let status = world.nuncio(&config, &["status", "--json"]).await.stdout;
         let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
         let mut incidents = status["incidents"].as_array()?.iter();

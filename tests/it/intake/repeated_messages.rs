@@ -13,7 +13,7 @@ use crate::harness::{Channel, Supports, World};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loop_is_reported_without_personal_data_and_nothing_is_dropped() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
@@ -28,6 +28,7 @@ async fn a_loop_is_reported_without_personal_data_and_nothing_is_dropped() {
         }
         let rows = world.wait_until_terminal(20 * round).await;
         assert!(rows.iter().all(|row| row.phase == Sent), "{rows:?}");
+        worker.trigger_tasks();
         let finding = wait_for_findings(&world, &config, "repeated_messages", 1)
             .await
             .remove(0);
@@ -55,7 +56,7 @@ fn only_copies_that_were_sent_to_one_person_within_ten_minutes_count() {
     on_a_fresh_ledger(async |h| {
         let channels = ["sms".to_owned()];
         h.ledger
-            .record_monitored_channels(&channels, Duration::from_secs(86_400))
+            .record_monitored_channels(&channels, Duration::from_hours(24))
             .await
             .unwrap();
         let detect = async || {

@@ -109,7 +109,7 @@ async fn a_cancel_beyond_the_slots_of_a_batch_stops_its_first_message() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_posted_batch_may_outlast_the_timeout_while_its_slices_are_committed() {
     let world = World::new().await;
-    let mut config = config(&world, "");
+    let mut config = config(&world, "").pool(4);
     config.end = "[intake]\nlisten = '127.0.0.1:0'\n".into();
     let mut worker = world.start_with_roles(&config, "intake").await;
     let line = worker.wait_for_log("listening for notifications").await;

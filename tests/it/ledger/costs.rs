@@ -170,7 +170,8 @@ async fn rows_claimed_together_switch_provider_in_one_commit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn claims_do_not_rescan_a_backlog_during_a_long_transaction() {
-    let world = World::new().await;
+    // Each pass of the gauges adds to the count.
+    let world = World::new().await.with_real_intervals();
     // They have expired, so that no requests are needed.
     execute(
         &world,

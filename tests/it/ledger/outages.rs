@@ -76,13 +76,13 @@ async fn one_timeout_replaces_every_connection_to_a_vanished_server() {
     assert!(matches!(failed, Err(LedgerError::Timeout)), "{failed:?}");
     use_each_connection().await;
     // Closing waits for every connection, including that of the cancelled statement.
-    let closed = timeout(Duration::from_secs(120), ledger.close()).await;
+    let closed = timeout(Duration::from_mins(2), ledger.close()).await;
     closed.expect("no connection is left waiting");
 }
 
 #[tokio::test]
 async fn a_worker_without_the_database_returns_its_deliveries_and_resumes_later() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let proxy = Proxy::for_url(&world.database.url).await;
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts("30s", "10m");
     let config = world.config().grace("1m").channel(channel);

@@ -103,7 +103,7 @@ impl Rotation {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotated_password_needs_no_restart_and_an_unusable_file_keeps_the_last_login() {
-    let (mut world, server) = tokio::join!(World::with_short_intervals(), Server::primary());
+    let (mut world, server) = tokio::join!(World::new(), Server::primary());
     let _route = server.host(&mut world).await;
     server.require_password(PASSWORD_USERS).await;
     let (rotation, mut worker) = Rotation::start(world).await;
@@ -145,7 +145,7 @@ async fn a_rotated_password_needs_no_restart_and_an_unusable_file_keeps_the_last
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_user_without_grants_does_not_replace_the_last_login() {
-    let (mut world, server) = tokio::join!(World::with_short_intervals(), Server::primary());
+    let (mut world, server) = tokio::join!(World::new(), Server::primary());
     let _route = server.host(&mut world).await;
     server.require_password(PASSWORD_USERS).await;
     let (rotation, mut worker) = Rotation::start(world).await;
@@ -161,7 +161,7 @@ async fn a_new_user_without_grants_does_not_replace_the_last_login() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_user_can_change_before_and_after_a_failover() {
-    let (mut world, primary) = tokio::join!(World::with_short_intervals(), Server::primary());
+    let (mut world, primary) = tokio::join!(World::new(), Server::primary());
     let route_to = primary.host(&mut world).await;
     let standby = primary.standby().await;
     for server in [&primary, &standby] {
@@ -199,7 +199,7 @@ async fn the_user_can_change_before_and_after_a_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_that_postgres_refuses_behind_pgbouncer_is_a_warning_while_sending_goes_on() {
-    let (mut world, server) = tokio::join!(World::with_short_intervals(), Server::primary());
+    let (mut world, server) = tokio::join!(World::new(), Server::primary());
     let _route = server.host(&mut world).await;
     // `outbox install` sends that parameter.
     let settings = "max_prepared_statements = 50\nignore_startup_parameters = extra_float_digits\n";
@@ -262,7 +262,7 @@ async fn check_prints_the_statements_that_repair_a_session_behind_pgbouncer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_recipe_for_short_lived_users_ends_the_ownership_warning_and_outlasts_a_lease() {
     const WARNING: &str = "the ledger's tables, but not the database";
-    let (mut world, server) = tokio::join!(World::with_short_intervals(), Server::primary());
+    let (mut world, server) = tokio::join!(World::new(), Server::primary());
     let _route = server.host(&mut world).await;
     let rotation = Rotation::new(world, None).await;
     let world = &rotation.world;

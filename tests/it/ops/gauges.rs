@@ -16,7 +16,7 @@ const LEDGER_GAUGES: [&str; 6] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ledger_gauges_disappear_during_an_outage_and_return_after_it() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let proxy = Proxy::for_postgres(&world.database.url).await;
     let config = world
         .config()

@@ -74,7 +74,7 @@ fn the_stuck_list_counts_by_cause_and_sorts_oldest_first() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_says_that_all_is_well_only_while_a_process_runs() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));

@@ -217,8 +217,13 @@ async fn only_a_confirmed_rejection_is_a_finding_and_a_passed_test_ends_it() {
 
 #[test]
 fn one_worker_claims_each_hours_test_and_only_recent_sends_replace_it() {
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
     on_a_fresh_ledger(async |h| {
+        execute(
+            &h,
+            "alter table credentials_test alter tested_at set default '-infinity'",
+        )
+        .await;
         let claim = async || {
             h.ledger
                 .claim_credentials_test("spare", HOUR, true)

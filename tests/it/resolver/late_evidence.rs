@@ -15,7 +15,7 @@ const SHORT_TIMES: (&str, &str) = ("8s", "13100ms");
 
 #[tokio::test]
 async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing)
         .timeouts(SHORT_TIMES.0, SHORT_TIMES.1)
@@ -55,7 +55,7 @@ async fn a_live_worker_can_record_its_outcome_at_the_end_of_its_lease() {
 
 #[tokio::test]
 async fn a_late_acceptance_settles_a_parked_row_as_sent() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let ledger_proxy = Proxy::for_url(&world.database.url).await;
     let channel =
         Channel::new("sms", AtMostOnce, Supports::Nothing).timeouts(SHORT_TIMES.0, SHORT_TIMES.1);
@@ -134,7 +134,7 @@ async fn block_due_claims(
 async fn due_rows_whose_claim_commits_after_its_timeout_are_sent_once() {
     let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
-    let config = world.config().channel(channel);
+    let config = world.config().channel(channel).pool(4);
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.expect("a session");
     let worker = block_due_claims(&world, &config, &mut lock).await;
@@ -148,9 +148,10 @@ async fn due_rows_whose_claim_commits_after_its_timeout_are_sent_once() {
 
 #[tokio::test]
 async fn a_stopping_worker_requeues_its_unconfirmed_claims() {
-    let world = World::new().await;
+    // The wait for an unconfirmed claim must outlast the statement timeout.
+    let world = World::new().await.with_real_intervals();
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
-    let config = world.config().channel(channel).grace("40s");
+    let config = world.config().channel(channel).pool(4).grace("40s");
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.expect("a session");
     let mut worker = block_due_claims(&world, &config, &mut lock).await;

@@ -165,7 +165,7 @@ async fn a_crash_between_acceptance_and_response_is_settled_by_evidence_or_polic
 #[tokio::test]
 async fn a_crash_between_response_and_commit_is_settled_by_evidence_or_policy() {
     let world = World::new().await;
-    let config = channels(&world, &ACCEPTED);
+    let config = channels(&world, &ACCEPTED).pool(4);
     let mut worker = start_hanging_sends(&world, &config).await;
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.unwrap();
@@ -194,7 +194,8 @@ async fn an_outcome_already_sent_to_the_database_survives_a_crash() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtLeastOnce, Nothing));
+        .channel(Channel::new("sms", AtLeastOnce, Nothing))
+        .pool(4);
     let mut worker = start_hanging_sends(&world, &config).await;
     let mut holder = world.database.session().await;
     let mut lock = holder.begin().await.unwrap();
@@ -221,7 +222,7 @@ async fn an_outcome_already_sent_to_the_database_survives_a_crash() {
 const KEY: &str = "order-1";
 
 /// The lease of [`channels`].
-const LEASE: Duration = Duration::from_secs(60);
+const LEASE: Duration = Duration::from_mins(1);
 
 /// One channel for each case.
 fn channels(world: &World, table: &[Case]) -> Config {

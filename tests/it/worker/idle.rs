@@ -4,7 +4,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
-use crate::harness::{Channel, Supports, World, body, wait_until};
+use crate::harness::{Channel, Supports, World, body, execute, wait_until};
 
 const CHANNELS: i64 = 10;
 
@@ -63,5 +63,22 @@ async fn idle_channels_share_one_poll_that_finds_a_due_row() {
     let due = sqlx::query("update entry set due_at = now()");
     due.execute(pool).await.unwrap();
     assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn an_idle_worker_marks_its_templates_as_in_use() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    let worker = world.start(&world.config().channel(channel)).await;
+    let age = "update request_form set last_used = now() - interval '1 day'";
+    assert_eq!(execute(&world, age).await, 1);
+    // Even the shortened period exceeds the timeout of a test.
+    worker.trigger_tasks();
+    wait_until("the template is marked", async || {
+        let fresh = "select from request_form where last_used > now() - interval '1 hour'";
+        (execute(&world, fresh).await == 1).then_some(())
+    })
+    .await;
     worker.stop().await;
 }

@@ -44,7 +44,7 @@ async fn the_oldest_running_process_that_is_configured_for_a_task_holds_its_leas
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_worker_starts_housekeeping_only_when_the_first_has_stopped() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world
         .config()

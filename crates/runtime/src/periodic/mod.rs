@@ -1,4 +1,4 @@
-//! The [`schedule`] and the loop of periodic tasks, and shorter intervals for tests.
+//! The [`schedule`] and the loop of periodic tasks, which tests can shorten and trigger.
 
 pub mod schedule;
 
@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::time::sleep;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// One pass of a periodic task over its state. Returns the pause before the next pass.
@@ -21,17 +22,40 @@ pub fn repeat<'a, S: Send + 'a>(
     mut state: S,
     pass: Pass<S>,
 ) -> BoxFuture<'a, ()> {
+    let mut timer = Timer::new();
     let passes = async move {
-        sleep(interval(delay)).await;
+        timer.wait(delay).await;
         loop {
             let pause = pass(&mut state).await;
-            sleep(interval(pause)).await;
+            timer.wait(pause).await;
         }
     };
     until(stop, Box::pin(passes))
 }
 
-/// Makes a debug build shorten every [`interval`]. Release builds ignore it.
+/// Times the pauses of one task.
+struct Timer {
+    /// It remembers a signal that arrives during a pass.
+    trigger: Option<Signal>,
+}
+
+impl Timer {
+    fn new() -> Self {
+        let trigger = has_short_intervals().then(|| signal(SignalKind::user_defined1()).ok());
+        Self {
+            trigger: trigger.flatten(),
+        }
+    }
+
+    async fn wait(&mut self, pause: Duration) {
+        match &mut self.trigger {
+            Some(trigger) => drop(timeout(interval(pause), trigger.recv()).await),
+            None => sleep(pause).await,
+        }
+    }
+}
+
+/// Makes a debug build shorten every [`interval`], and end the pauses of [`repeat`] on SIGUSR1. Release builds ignore it.
 pub const SHORT_INTERVALS_VARIABLE: &str = "NUNCIO_TEST_SHORT_INTERVALS";
 
 /// A fixed interval that tests may shorten to a fifth, but not below a second, where polling would load the machine.
@@ -39,13 +63,17 @@ pub const SHORT_INTERVALS_VARIABLE: &str = "NUNCIO_TEST_SHORT_INTERVALS";
 /// Not for leases and timeouts: a busy machine needs all of their time.
 #[must_use]
 pub fn interval(normal: Duration) -> Duration {
-    static IS_SHORT: LazyLock<bool> =
-        LazyLock::new(|| std::env::var_os(SHORT_INTERVALS_VARIABLE).is_some());
-    if cfg!(debug_assertions) && *IS_SHORT {
+    if has_short_intervals() {
         (normal / 5).max(Duration::from_secs(1)).min(normal)
     } else {
         normal
     }
+}
+
+fn has_short_intervals() -> bool {
+    static IS_SET: LazyLock<bool> =
+        LazyLock::new(|| std::env::var_os(SHORT_INTERVALS_VARIABLE).is_some());
+    cfg!(debug_assertions) && *IS_SET
 }
 
 /// Not generic, so that it is compiled once.

@@ -1,6 +1,5 @@
 //! A fresh ledger, row fixtures, and commands run in process from their arguments.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,16 +18,16 @@ use nuncio::ledger::transition::due::DueQuery;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use nuncio::ledger::{Ledger, LedgerSettings};
 use nuncio::ops::OpsError;
-use sqlx::{AssertSqlSafe, Connection as _, PgConnection, PgPool};
+use sqlx::{AssertSqlSafe, PgPool};
 use uuid::Uuid;
 
 use crate::ledger::first;
-use crate::{HasPool, execute_in};
+use crate::{Database, HasPool, environment};
 
 /// Message content that no command may print unless asked to.
 pub const SECRET: &str = "code 918273";
 pub const TO: &str = "+49171234567";
-const LEASE: Duration = Duration::from_secs(600);
+const LEASE: Duration = Duration::from_mins(10);
 
 pub struct Harness {
     pub ledger: Ledger,
@@ -46,38 +45,17 @@ impl HasPool for Harness {
 
 /// Runs a test on its own database, which is dropped even if the test panics.
 pub fn on_a_fresh_ledger(test: impl AsyncFnOnce(Harness)) {
-    let server = std::env::var("NUNCIO_DATABASE_URL")
-        .expect("NUNCIO_DATABASE_URL names the server; scripts/test sets it");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
-    let name = format!("nuncio_ops_{}", Uuid::new_v4().simple());
-    runtime.block_on(execute_on_server(
-        &server,
-        format!("create database {name}"),
-    ));
-    let mut url = url::Url::parse(&server).unwrap();
-    url.set_path(&name);
-    let result = catch_unwind(AssertUnwindSafe(|| {
-        runtime.block_on(async {
-            let ledger = Ledger::open(LedgerSettings::with_pool(url.as_str(), 4)).unwrap();
-            ledger.migrate().await.unwrap();
-            let pool = PgPool::connect(url.as_str()).await.unwrap();
-            let url = url.to_string();
-            test(Harness { ledger, pool, url }).await;
-        });
-    }));
-    runtime.block_on(execute_on_server(
-        &server,
-        format!("drop database {name} with (force)"),
-    ));
-    result.unwrap_or_else(|panic| resume_unwind(panic));
-}
-
-async fn execute_on_server(server: &str, statement: String) {
-    let mut connection = PgConnection::connect(server).await.unwrap();
-    execute_in(&mut connection, statement).await;
+    runtime.block_on(async {
+        let database = Database::create(&environment::unique_name()).await;
+        let url = database.url.to_string();
+        let ledger = Ledger::open(LedgerSettings::with_pool(url.as_str(), 4)).unwrap();
+        let pool = database.pool.clone();
+        test(Harness { ledger, pool, url }).await;
+    });
 }
 
 pub fn notification(channel: &str, key: &str) -> Notification {
@@ -105,7 +83,7 @@ pub fn terms(channel: Arc<str>) -> ClaimTerms {
         provider: "gateway".into(),
         lease: LEASE,
         suppression: Some(Kind::Sms),
-        retention: Duration::from_secs(90 * 86_400),
+        retention: Duration::from_hours(90 * 24),
         queued: false,
         records_recipients: false,
         is_from_caller: false,
@@ -192,7 +170,7 @@ impl Harness {
         let change = Move::new(id, attempt, Phase::Sending, Phase::Sending).unwrap();
         let change = change
             .doubt(DoubtAfter::Because(Doubt::Timeout))
-            .wait(Duration::from_secs(3600));
+            .wait(Duration::from_hours(1));
         let change = if attempt == 1 {
             change.requested()
         } else {

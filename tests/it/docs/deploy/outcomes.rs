@@ -83,7 +83,7 @@ fn value(series: &Value) -> f64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_top_row_agrees_with_the_console_and_stats_when_several_processes_report() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let [sms, codes] =
         ["sms", "codes"].map(|name| Channel::new(name, AtMostOnce, Supports::Nothing));
     let mut config = world.config().channel(sms).channel(codes);

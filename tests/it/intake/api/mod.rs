@@ -353,7 +353,7 @@ async fn a_claim_is_sent_even_if_the_client_disconnects() {
 
 #[tokio::test]
 async fn rows_claimed_before_a_lost_database_connection_are_sent() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let proxy = Proxy::for_postgres(&world.database.url).await;
     let mut config = config(&world).database_via(proxy.address);
     // The poller holds up to 200 slots during its statement, and a post without a slot is queued instead of claimed.

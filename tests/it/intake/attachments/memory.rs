@@ -157,7 +157,7 @@ async fn prefetch_and_claims_are_limited_by_the_size_of_the_files() {
         format!(r#"{{"id": "{}"}}"#, uuid::Uuid::new_v4())
     };
     let url = serve(axum::Router::new().fallback(respond)).await;
-    let config = config(&world, "7MB", &[("resend", &url)]);
+    let config = config(&world, "7MB", &[("resend", &url)]).pool(4);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     // Each file appears to need the whole budget.

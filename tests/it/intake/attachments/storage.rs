@@ -111,6 +111,7 @@ async fn keep_content_also_erases_files_and_stored_responses() {
          where key = 'old'",
     )
     .await;
+    worker.trigger_tasks();
     let is_erased = async || (stored_files(&world).await == [b"recent"]).then_some(());
     wait_until("the old file is erased", is_erased).await;
     worker.stop().await;

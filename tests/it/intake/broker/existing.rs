@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{
     IsolatedWorld, add_restricted_user, assert_output, replace_exchange, sms, wait_for_findings,
 };
-use crate::harness::rabbitmqctl::{ctl, delete_user, rabbitmqctl};
+use crate::harness::rabbitmqctl::{ctl, delete_user, rabbitmqctl, set_permissions};
 use crate::harness::wording::stdout_json;
 use crate::harness::{Channel, Supports, World, wait_until};
 
@@ -164,7 +164,7 @@ async fn the_example_definitions_match_and_lose_nothing_under_a_catch_all_policy
 
     config.declare = false;
     let (user, reader) = add_restricted_user(world, &config).await;
-    ctl(world, &["set_permissions", &user, "^$", "^$", "sms$"]).await;
+    set_permissions(world, &user, ["^$", "^$", "sms$"]).await;
     let _worker = world.start(&reader).await;
     let redrive = ["redrive", "--channel", "sms", "--limit", "1"];
     assert_output(&world.nuncio(&config, &redrive).await, 0, &["1 rejected"]);

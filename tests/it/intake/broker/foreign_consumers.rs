@@ -8,7 +8,7 @@ use crate::harness::{World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_foreign_consumer_is_reported_after_five_minutes_and_can_be_acknowledged() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let config = sms(&world);
     let worker = world.start(&config).await;
     let (_connection, amqp) = world.broker.channel().await;
@@ -20,6 +20,7 @@ async fn a_foreign_consumer_is_reported_after_five_minutes_and_can_be_acknowledg
         Default::default(),
     );
     let _consumer = consume.await.expect("subscribed");
+    worker.trigger_tasks();
     wait_until("the worker has seen the consumer", async || {
         let age = "update monitored_channel set foreign_consumers_since = foreign_consumers_since - interval '5 min'
             where foreign_consumers_since is not null";
@@ -42,7 +43,7 @@ fn only_a_lasting_surplus_over_the_running_workers_is_reported() {
     on_a_fresh_ledger(async |h| {
         let channels = ["sms".to_owned()];
         h.ledger
-            .record_monitored_channels(&channels, Duration::from_secs(86_400))
+            .record_monitored_channels(&channels, Duration::from_hours(24))
             .await
             .unwrap();
         // Two running workers, whose heartbeats outlast the test.

@@ -27,7 +27,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::Value;
 
-use crate::harness::rabbitmqctl::{rabbitmqctl, rabbitmqctl_command};
+use crate::harness::rabbitmqctl::{add_user, rabbitmqctl, rabbitmqctl_command};
 use crate::harness::wording::stdout_json;
 use crate::harness::{
     AMPLE_CONCURRENCY, Broker, Channel, Config, Depth, Exit, Flow, Proxy, Supports, WAIT_TIMEOUT,
@@ -107,10 +107,10 @@ async fn replace_exchange(world: &World, name: &str, kind: ExchangeKind) {
         .expect("declared");
 }
 
-/// Adds a user without permissions. Returns its name, and a configuration that logs in with it.
+/// Adds a user whose permissions the caller restricts. Returns its name, and a configuration that logs in with it.
 async fn add_restricted_user(world: &World, config: &Config) -> (String, Config) {
     let (user, mut config) = (format!("{}reader", world.broker.prefix), config.clone());
-    rabbitmqctl(&["add_user", &user, "reader"]).await;
+    add_user(world, &user, "reader").await;
     let url = config.broker_url();
     url.set_username(&user).expect("a host");
     url.set_password(Some("reader")).expect("a host");
@@ -293,7 +293,7 @@ async fn a_delivery_is_never_acked_on_a_later_connection() {
         Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(AMPLE_CONCURRENCY);
     // A classic queue reports its unacked count without delay.
     channel.queue_type = "classic";
-    let config = world.config().channel(channel);
+    let config = world.config().channel(channel).pool(4);
     let publisher = world.publisher(&config).await;
     let mut worker = world.start(&config).await;
     // Block the claims before their commit while the connection of their deliveries is closed.

@@ -4,7 +4,7 @@ use lapin::options::BasicGetOptions;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::{IsolatedWorld, add_restricted_user, assert_output, sms};
-use crate::harness::rabbitmqctl::{ctl, delete_user};
+use crate::harness::rabbitmqctl::{ctl, delete_user, set_permissions};
 use crate::harness::{Channel, Supports};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -14,8 +14,8 @@ async fn check_tests_each_permission_without_creating_or_delivering_anything() {
     let mut config = sms(world);
     config.end = format!("[events]\nexchange = \"{}.events\"\n", config.exchange());
     let (user, restricted) = add_restricted_user(world, &config).await;
-    let check = async |[configure, write, read]: [&str; 3], code, parts: &[&str]| {
-        ctl(world, &["set_permissions", &user, configure, write, read]).await;
+    let check = async |patterns: [&str; 3], code, parts: &[&str]| {
+        set_permissions(world, &user, patterns).await;
         assert_output(&world.nuncio(&restricted, &["check"]).await, code, parts);
     };
     check(

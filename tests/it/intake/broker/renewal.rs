@@ -11,7 +11,7 @@ use super::{
     add_restricted_user, assert_output, replace_exchange, sms, wait_for_findings,
     wait_for_reconnects,
 };
-use crate::harness::rabbitmqctl::{ctl, delete_user};
+use crate::harness::rabbitmqctl::{delete_user, set_permissions};
 use crate::harness::{Proxy, World};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,6 +38,7 @@ async fn a_paused_worker_recreates_what_was_deleted_and_warns_for_a_day() {
     for queue in world.broker.queues().await.keys() {
         world.broker.delete_queue(queue).await;
     }
+    worker.trigger_tasks();
     crate::harness::wait_until("all are back", async || {
         (world.count_log_lines("recreated a deleted") == 3).then_some(())
     })
@@ -117,7 +118,7 @@ async fn a_refused_declaration_is_critical_until_repaired_and_stops_no_consumer(
     let config = sms(&world);
     let publisher = world.publisher(&config).await;
     let (user, restricted) = add_restricted_user(&world, &config).await;
-    ctl(&world, &["set_permissions", &user, "^$", ".*", ".*"]).await;
+    set_permissions(&world, &user, ["^$", ".*", ".*"]).await;
     let proxy = Proxy::for_url(&world.broker.url).await;
     let mut worker = world.start(&restricted.broker_via(proxy.address)).await;
     world
@@ -148,11 +149,7 @@ async fn a_recreated_queue_that_may_not_be_bound_is_a_problem() {
     let config = sms(&world);
     drop(world.publisher(&config).await);
     let (user, restricted) = add_restricted_user(&world, &config).await;
-    ctl(
-        &world,
-        &["set_permissions", &user, ".*", ".*", "(sms|dead)$"],
-    )
-    .await;
+    set_permissions(&world, &user, [".*", ".*", "(sms|dead)$"]).await;
     let loaded = nuncio::config::load(&world.file(&restricted), &|_| None)
         .unwrap_or_else(|errors| panic!("{errors}"));
     let topology = Topology::new(loaded.broker.clone());

@@ -3,7 +3,7 @@
 use nuncio::domain::phase::Phase;
 
 use super::{IsolatedWorld, sms};
-use crate::harness::rabbitmqctl::{ctl, rabbitmqctl};
+use crate::harness::rabbitmqctl::{add_user, delete_user, rabbitmqctl};
 use crate::harness::wait_until;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -12,8 +12,7 @@ async fn every_connection_takes_a_rotated_login_and_a_refused_one_keeps_the_last
     let world = &isolated.world;
     let [first, second] = ["first", "second"].map(|it| format!("{}{it}", world.broker.prefix));
     for user in [&first, &second] {
-        rabbitmqctl(&["add_user", user, "MARK1"]).await;
-        ctl(world, &["set_permissions", user, ".*", ".*", ".*"]).await;
+        add_user(world, user, "MARK1").await;
     }
     let mut config = sms(world);
     config.end = "[events]\n[console]\nlisten = \"127.0.0.1:0\"\n".into();
@@ -54,7 +53,7 @@ async fn every_connection_takes_a_rotated_login_and_a_refused_one_keeps_the_last
 
     write(&second, "MARK1");
     // This also closes the user's connections.
-    rabbitmqctl(&["delete_user", &first]).await;
+    delete_user(&first).await;
     send("new-user").await;
     wait_until("all connections are back", async || {
         let listed = rabbitmqctl(&["list_connections", "user", "client_properties"]).await;
@@ -66,5 +65,5 @@ async fn every_connection_takes_a_rotated_login_and_a_refused_one_keeps_the_last
     })
     .await;
     assert!(!worker.stop().await.stderr.contains("MARK"));
-    rabbitmqctl(&["delete_user", &second]).await;
+    delete_user(&second).await;
 }

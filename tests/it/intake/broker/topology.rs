@@ -6,7 +6,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 
 use super::{IsolatedWorld, add_restricted_user, sms};
-use crate::harness::rabbitmqctl::{ctl, delete_user};
+use crate::harness::rabbitmqctl::{delete_user, set_permissions};
 use crate::harness::wording::lines_with;
 use crate::harness::{Channel, Config, Proxy, Supports, World};
 
@@ -92,7 +92,7 @@ async fn without_configure_permission_a_worker_waits_for_its_queue_to_exist() {
     let world = &isolated.world;
     let config = sms(world);
     let (user, as_reader) = add_restricted_user(world, &config).await;
-    ctl(world, &["set_permissions", &user, "^$", ".*", ".*"]).await;
+    set_permissions(world, &user, ["^$", ".*", ".*"]).await;
     let mut worker = world.spawn(&as_reader, &[]);
     let line = worker.wait_for_log("the queue is not available").await;
     assert!(line.contains("ACCESS_REFUSED"), "{line}");

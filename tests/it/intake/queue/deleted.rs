@@ -16,7 +16,7 @@ use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let publisher = world.publisher(&config).await;
@@ -53,7 +53,8 @@ async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_deleted_while_deliveries_wait_for_a_slot_is_redeclared() {
-    let world = World::new().await;
+    // The cancellation must cause the repair, before a renewal does.
+    let world = World::new().await.with_real_intervals();
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(1);
     let config = world.config().channel(channel);
     let proxy = cancel_proxy(&world.broker.url, CancelMode::Pass).await;

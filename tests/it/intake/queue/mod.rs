@@ -348,7 +348,7 @@ async fn of_two_conflicting_messages_one_is_sent_and_one_quarantined() {
 #[tokio::test(flavor = "multi_thread")]
 async fn twenty_publishes_of_one_key_to_four_workers_are_one_send() {
     let world = World::new().await;
-    let mut config = sms(&world);
+    let mut config = sms(&world).pool(4);
     config.prefetch = 5;
     config.channels[0].concurrency = AMPLE_CONCURRENCY;
     let publisher = world.publisher(&config).await;
@@ -489,7 +489,7 @@ async fn a_worker_recognizes_its_own_claim_after_an_unconfirmed_commit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_with_data_that_postgres_refuses_sends_the_rest_once() {
     let world = World::new().await;
-    let mut config = sms(&world);
+    let mut config = sms(&world).pool(4);
     config.channels[0].concurrency = AMPLE_CONCURRENCY;
     let publisher = world.publisher(&config).await;
     let mut barrier = world.database.session().await;

@@ -22,7 +22,7 @@ async fn post(address: &str, key: &str) -> u16 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_draining_process_queues_new_submissions_and_replies_to_the_last_one() {
     let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
-    let mut config = config(&world, &relay, LOCAL).grace("5m");
+    let mut config = config(&world, &relay, LOCAL).grace("5m").pool(4);
     config
         .end
         .insert_str(0, "[intake]\nlisten = \"127.0.0.1:0\"\n");

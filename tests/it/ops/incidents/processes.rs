@@ -31,7 +31,7 @@ impl Site {
     }
 
     async fn with_policy(policy: Policy, supports: Supports) -> Self {
-        let (world, chat) = tokio::join!(World::with_short_intervals(), Chat::serve());
+        let (world, chat) = tokio::join!(World::new(), Chat::serve());
         let mut channel = Channel::new("sms", policy, supports)
             .timeouts("200s", "300s")
             .with_punctual_log();
@@ -83,7 +83,7 @@ impl Site {
             world.sandbox.wait_for_requests(reference, 1).await;
         }
         worker.kill().await;
-        world.advance_time(Duration::from_secs(360)).await;
+        world.advance_time(Duration::from_mins(6)).await;
     }
 
     /// Crashes with two messages that the log lacks, and waits until the finding `in_doubt` is recorded.
@@ -120,7 +120,7 @@ impl Site {
             "select count(*) = 2 from entry where due_at > now() + interval '10 min'",
         )
         .await;
-        self.world.advance_time(Duration::from_secs(2100)).await;
+        self.world.advance_time(Duration::from_mins(35)).await;
     }
 
     /// Waits until both messages have this phase, and `in_doubt` has ended.
@@ -400,7 +400,7 @@ async fn only_a_recent_and_lasting_loss_of_all_heartbeats_dates_an_outage() {
         for statement in ["delete from process", LOST_WORKER, change] {
             execute(&site.world, statement).await;
         }
-        let at = ledger.heartbeats_lost_at(Duration::from_secs(60)).await;
+        let at = ledger.heartbeats_lost_at(Duration::from_mins(1)).await;
         assert_eq!(at.unwrap().is_some(), expected, "{change}");
     }
 }

@@ -18,7 +18,7 @@ struct Shop {
 
 impl Shop {
     async fn new(policy: Policy, edit: fn(&mut Channel)) -> Self {
-        let world = World::with_short_intervals().await;
+        let world = World::new().await;
         let spare = Sandbox::serve(Settings::default()).await;
         let mut channel = Channel::new("sms", policy, Supports::Lookup)
             .timeouts("2s", "8s")

@@ -15,7 +15,7 @@ fn repeat_of(channel: &str, original: &Value) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeat_that_precedes_its_lost_original_is_counted_or_under_at_most_once_suppressed() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let channel = |name, policy| {
         Channel::new(name, policy, Supports::Lookup).setting("same_text_within = \"1h\"")
     };

@@ -26,7 +26,7 @@ fn config(world: &World) -> Config {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_short_failover_reminders_are_sent_and_counted_and_a_campaign_is_held() {
-    let mut world = World::with_short_intervals().await;
+    let mut world = World::new().await;
     let primary = Server::primary().await;
     let route_to = primary.host(&mut world).await;
     let config = config(&world);

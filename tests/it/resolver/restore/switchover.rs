@@ -20,7 +20,7 @@ struct Pair {
 
 impl Pair {
     async fn start(synchronous: bool) -> Self {
-        let mut world = World::with_short_intervals().await;
+        let mut world = World::new().await;
         let primary = Server::primary().await;
         let route_to = Box::new(primary.host(&mut world).await);
         let mut config = world

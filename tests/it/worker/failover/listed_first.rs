@@ -43,7 +43,7 @@ async fn the_spare_resends_once_what_only_the_log_reports_as_undelivered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_logged_lack_of_credit_queues_a_resend_that_waits_and_an_unknown_code_awaits_its_receipt()
 {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let twilio = Twilio::serve(TwilioAccount::tidy()).await;
     let config = world.config().channel(channel(&twilio)).receipts();
     let mut worker = world.start_with_roles(&config, "worker,receipts").await;

@@ -102,7 +102,7 @@ async fn resends_under_one_key_have_a_record_each_and_replays_have_none() {
 
 /// Leaves `k` in doubt after one request with each of these faults, each under its own send key at the same provider.
 async fn in_doubt_under_two_keys(faults: [Fault; 2]) -> (World, Config) {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let channel = Channel {
         provider_extra: "trust_absence = \"never\"\n".into(),
         ..Channel::new("sms", AtLeastOnce, Supports::Lookup)

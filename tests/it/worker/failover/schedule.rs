@@ -16,7 +16,7 @@ use super::routes::ledger;
 use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Channel, Supports, World, execute, wait_until};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 pub(super) async fn wait_for_any(world: &World, query: &'static str) {
     wait_until(query, async || {
@@ -47,7 +47,7 @@ async fn each_listed_time_makes_one_counted_resend_and_then_the_message_is_parke
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resend_is_held_while_the_api_is_down_and_released_when_it_returns() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let is_up = Arc::new(AtomicBool::new(false));
     let responds = is_up.clone();
     let provider =
@@ -99,7 +99,7 @@ async fn a_resend_is_held_while_the_api_is_down_and_released_when_it_returns() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_pause_wakes_the_resend_that_it_held() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let channel = Channel::new("sms", AtLeastOnce, Supports::Nothing);
     let config = world.config().channel(channel);
     let lost = (crate::harness::recipient("k"), vec![Fault::Drop]);

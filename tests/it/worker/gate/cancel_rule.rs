@@ -28,7 +28,7 @@ async fn cancel(world: &World, config: &Config, worker: &mut Worker) {
 async fn a_cancel_event_stops_a_claim_that_waits_and_the_retry_of_a_request_in_flight() {
     for requests in [0, 1] {
         let world = World::new().await;
-        let config = config(&world, Supports::Nothing);
+        let config = config(&world, Supports::Nothing).pool(4);
         let faults = vec![Fault::Refuse503, Fault::Ok];
         let reference = World::reference("sms", "k");
         world.sandbox.script([(reference, faults)]).await;

@@ -69,7 +69,7 @@ async fn lose_requests(world: &World, config: &Config, messages: &[Value]) {
             .await;
     }
     worker.stop().await;
-    world.advance_time(Duration::from_secs(600)).await;
+    world.advance_time(Duration::from_mins(10)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,7 +147,7 @@ async fn an_opt_out_stops_a_replay_that_waits_for_the_limiter() {
     let world = World::new().await;
     let mut channel = Channel::new("sms", AtLeastOnce, Supports::Replay);
     channel.provider_extra = "rate = \"10/s\"".into();
-    let config = world.config().channel(channel);
+    let config = world.config().channel(channel).pool(4);
     lose_requests(&world, &config, &[message("k", json!({ "to": ANN }))]).await;
     let pace = lock(&world, "lock provider_pace in exclusive mode").await;
     let resolver = world.start_with_roles(&config, "resolver").await;
@@ -162,7 +162,7 @@ async fn an_opt_out_stops_a_message_that_waits_after_its_claim() {
     let world = World::new().await;
     let channel =
         Channel::new("sms", AtLeastOnce, Supports::Nothing).setting("same_text_within = \"10m\"");
-    let config = world.config().channel(channel);
+    let config = world.config().channel(channel).pool(4);
     let worker = world.start(&config).await;
     let texts = lock(&world, "lock recent_text in exclusive mode").await;
     world

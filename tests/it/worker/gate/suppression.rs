@@ -176,7 +176,7 @@ async fn the_resolver_looks_up_but_never_replays_to_a_suppressed_recipient() {
     }
     worker.stop().await;
     suppress(&world, &config, &["add", ANN]).await;
-    world.advance_time(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_mins(1)).await;
     world.reconcile(&config, &[]).await;
 
     for (key, phase) in [("sent", Phase::Sent), ("lost", Phase::Suppressed)] {
@@ -193,7 +193,8 @@ async fn an_opt_out_survives_a_crash_before_the_outcome_is_recorded() {
     let world = World::new().await;
     let config = world
         .config()
-        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
+        .channel(Channel::new("sms", AtMostOnce, Supports::Nothing))
+        .pool(4);
     let hanging = [(World::reference("sms", "1"), vec![Fault::HangBefore])];
     world.sandbox.script(hanging).await;
     let publisher = world.publisher(&config).await;

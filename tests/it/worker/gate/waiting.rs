@@ -197,7 +197,7 @@ async fn a_message_is_sent_although_every_snapshot_is_stale_when_it_arrives() {
     let world = World::new().await;
     let channel =
         Channel::new("sms", AtLeastOnce, Supports::Nothing).setting("category = \"news\"");
-    let config = world.config().channel(channel);
+    let config = world.config().channel(channel).pool(4);
     let worker = world.start_with_roles(&config, "worker").await;
     let slow_down = sqlx::raw_sql(
         "alter table pause rename to fast_pause;
