@@ -138,7 +138,7 @@ impl Workload {
         }
     }
 
-    /// The targets in a comparison with `other`. Those for nuncio assume release 3d2f146 as the baseline.
+    /// The targets in a comparison with `other`. Those for nuncio assume release 92026ec as the baseline.
     ///
     /// A release has met each target, so a miss is a regression.
     pub(super) fn targets(self, other: &Subject) -> Vec<(Figure, Target)> {
@@ -150,10 +150,9 @@ impl Workload {
             (Self::Backlog, Subject::Peer(Peer::Celery)) => vec![(Figure::Rate, MinRatio(10.0))],
             (Self::Backlog, Subject::Peer(Peer::Node)) => vec![(Figure::Rate, MinRatio(2.5))],
             (_, Subject::Peer(_)) => vec![(Figure::TotalCpu, SAME)],
-            // A saturated channel trades commits for its rate, which costs 1.7 times the baseline's time in Postgres.
             (Self::SlowBacklog | Self::Orders, _) => vec![
-                (Figure::Rate, MinRatio(1.05)),
-                (Figure::PostgresCpu, MaxRatio(1.8)),
+                AS_FAST,
+                (Figure::PostgresCpu, SAME),
                 (Figure::Commits, Max(0.5)),
             ],
             (Self::Backlog, _) => {

@@ -53,7 +53,7 @@ pub struct Release {
     /// When the release's last worker stopped.
     stopped_at: &'static str,
     channels: &'static [(&'static str, Policy)],
-    /// Commands that together print all of its `--json` fields.
+    /// Commands that read what its ledger has.
     pub commands: &'static [&'static str],
 }
 
@@ -86,7 +86,7 @@ impl Release {
             .unwrap_or_else(|errors| panic!("{errors}"))
     }
 
-    /// Replaces the world's ledger with the release's dump.
+    /// Replaces the world's ledger with the release's dump. No process in it counts as running, so it can be migrated at once.
     pub async fn restore(&self, world: &World) {
         let mut session = world.database.session().await;
         let mut statements = "drop schema public cascade; create schema public;\n".to_owned();
@@ -169,13 +169,7 @@ pub const FIRST: Release = Release {
         ("strict", AtLeastOnce),
         ("mail", AtMostOnce),
     ],
-    commands: &[
-        "list",
-        "explain fault/6",
-        "quarantine list",
-        "plan",
-        "providers",
-    ],
+    commands: &["list", "explain fault/6", "quarantine list"],
 };
 
 pub const SECOND: Release = Release {
@@ -193,8 +187,6 @@ pub const SECOND: Release = Release {
         "decisions",
         "workers",
         "quarantine list",
-        "plan",
-        "providers",
     ],
 };
 
@@ -210,8 +202,6 @@ pub const THIRD: Release = Release {
         "stats --by channel",
         "events list",
         "quarantine list",
-        "plan",
-        "providers",
     ],
 };
 
@@ -228,8 +218,6 @@ pub const FOURTH: Release = Release {
         "explain order/1",
         "events list",
         "quarantine list",
-        "plan",
-        "providers",
     ],
 };
 
@@ -246,9 +234,7 @@ pub const FIFTH: Release = Release {
         "explain order/1",
         "events list",
         "quarantine list",
-        "plan",
         "plan --channel codes",
-        "providers",
         "workers",
         "list --stuck",
     ],
@@ -263,7 +249,6 @@ pub const SIXTH: Release = Release {
         "explain login/0",
         "find +442079460201",
         "stats --by channel",
-        "plan",
         "plan --channel codes",
         "workers",
         "reconcile",
@@ -280,7 +265,6 @@ pub const SEVENTH: Release = Release {
         "find +442079460201",
         "findings",
         "stats --by channel",
-        "plan",
         "plan --channel alerts",
         "workers",
         "reconcile",
@@ -297,35 +281,19 @@ pub const EIGHTH: Release = Release {
         "find +442079460301",
         "findings",
         "stats --by channel",
-        "plan",
         "plan --channel codes",
         "workers",
         "reconcile",
     ],
 };
+
+/// Two reminders have failed, but one of them was cancelled afterwards.
+pub const RESEND_FAILED: &str =
+    "resolve --channel paced --phase failed --resend --expect 1 --yes --by ann --reason repaired";
 
 pub const NINTH: Release = Release {
     commit: "25dd1e2",
     stopped_at: "2027-01-02 00:33:22+00",
-    channels: &[],
-    commands: &[
-        "check",
-        "list",
-        "explain login/1/1",
-        "explain offer/3",
-        "find +442079460401",
-        "findings",
-        "stats --by channel",
-        "plan",
-        "plan --channel codes",
-        "workers",
-        "reconcile",
-    ],
-};
-
-pub const TENTH: Release = Release {
-    commit: "2188bc3",
-    stopped_at: "2027-01-02 16:05:25+00",
     channels: &[],
     commands: &[
         "check",
@@ -336,16 +304,17 @@ pub const TENTH: Release = Release {
         "find +442079460401",
         "findings",
         "stats --by channel",
-        "plan",
         "plan --channel codes",
         "workers",
         "reconcile",
     ],
 };
 
-/// Two reminders have failed, but one of them was cancelled afterwards.
-pub const RESEND_FAILED: &str =
-    "resolve --channel paced --phase failed --resend --expect 1 --yes --by ann --reason repaired";
+pub const TENTH: Release = Release {
+    commit: "2188bc3",
+    stopped_at: "2027-01-02 16:05:25+00",
+    ..NINTH
+};
 
 pub const ELEVENTH: Release = Release {
     commit: "3d2f146",
@@ -360,7 +329,6 @@ pub const ELEVENTH: Release = Release {
         "find +442079460401",
         "findings",
         "stats --by channel",
-        "plan",
         "plan --channel codes",
         "workers",
         "reconcile",
@@ -370,6 +338,15 @@ pub const ELEVENTH: Release = Release {
     ],
 };
 
-pub const RELEASES: [Release; 11] = [
-    FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH,
+pub const TWELFTH: Release = Release {
+    commit: "92026ec",
+    stopped_at: "2027-01-08 17:57:29+00",
+    ..ELEVENTH
+};
+
+pub const RELEASES: [Release; 12] = [
+    FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH, TWELFTH,
 ];
+
+/// The release whose documented interfaces must keep working. Only its folder has their fixtures.
+pub const PREVIOUS: Release = TWELFTH;

@@ -1,4 +1,5 @@
-//! Released commands, flags, JSON fields, columns, metrics and configurations still work.
+//! What the previous release's manual shows still works: commands, flags, JSON fields, routes, columns, metrics, alerts and
+//! configurations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -9,6 +10,7 @@ use nuncio::domain::event::Destination;
 use nuncio::domain::health::balance::ChannelOutcomes;
 use nuncio::domain::health::outbox::{OutboxStatus, RelayReport, WaitingRows};
 use nuncio::domain::health::rates::Cohort;
+use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
 use nuncio::domain::stats::{Count, Totals};
 use nuncio::ledger::process::health::{InDoubt, OpenRows};
@@ -17,26 +19,14 @@ use nuncio::telemetry::metrics::{
     ByApi, ByOutbox, ByProvider, ByProviderCause, ByProviderReason, ByProviderResult, ByReason,
     Metrics, channel, events, result,
 };
-use serde_json::Value;
+use serde_json::json;
 
-use crate::harness::World;
-use crate::harness::releases::{EIGHTH, ELEVENTH, NINTH, RELEASES, SEVENTH, SIXTH, TENTH};
-
-/// The `surface.txt` lines of one kind, from all releases.
-fn lines(kind: &str) -> BTreeSet<String> {
-    RELEASES
-        .iter()
-        .flat_map(|release| release.surface(kind))
-        .collect()
-}
-
-pub fn assert_present(released: impl IntoIterator<Item = String>, found: &BTreeSet<String>) {
-    let missing: Vec<String> = released
-        .into_iter()
-        .filter(|name| !found.contains(name))
-        .collect();
-    assert!(missing.is_empty(), "{missing:#?}");
-}
+use super::ledger::command_outputs;
+use super::upgraded::{
+    assert_present, call, field_paths, fields, post_incident_again, report, start,
+};
+use crate::harness::releases::PREVIOUS;
+use crate::harness::{World, openapi};
 
 fn help(command: &str) -> String {
     let mut words = command.split(' ');
@@ -56,7 +46,7 @@ fn help(command: &str) -> String {
 fn every_released_command_and_flag_still_exists() {
     let mut helps = BTreeMap::new();
     for program in ["nuncio", "reconcile", "prune"] {
-        for rest in lines(program) {
+        for rest in PREVIOUS.surface(program) {
             let line = format!("{program} {rest}");
             let (command, flag) = line.split_once(" --").unwrap_or((line.trim(), "help"));
             let text = helps
@@ -69,81 +59,60 @@ fn every_released_command_and_flag_still_exists() {
     }
 }
 
-/// Collects the path of every field in a JSON value.
-pub fn fields(value: &Value, path: String, found: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(all) => {
-            for (name, value) in all {
-                let path = format!("{path}.{name}");
-                found.insert(path.clone());
-                fields(value, path, found);
-            }
-        }
-        Value::Array(all) => {
-            for value in all {
-                fields(value, format!("{path}[]"), found);
-            }
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
-pub fn field_paths(value: &Value) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    fields(value, String::new(), &mut found);
-    found
-}
-
-/// Every part of a release's OpenAPI description must still be served, though it may have moved behind a reference.
-/// Only the unions of one message and a batch are gone: batches have their own path.
-pub fn assert_described(released: &str, served: &Value) {
-    const POST: &str = "./v1/notifications.post";
-    let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
-    fields(
-        &serde_json::from_str(released).expect("JSON"),
-        String::new(),
-        &mut old,
-    );
-    let served = crate::harness::openapi::expand(served, served);
-    fields(&served, String::new(), &mut new);
-    fields(
-        &served["paths"]["/v1/notifications/batch"]["post"],
-        format!(".paths{POST}"),
-        &mut new,
-    );
-    old.retain(|path| !(path.contains(POST) && path.contains(".oneOf")));
-    assert_present(old, &new);
-}
-
 #[tokio::test]
 async fn every_released_json_field_and_view_column_still_exists() {
-    for release in RELEASES {
-        let world = World::new().await;
-        release.restore(&world).await;
-        let ledger = crate::harness::ledger::open(&world, 1);
-        ledger.migrate().await.expect("the migrations succeed");
-        let config = release.config(&world);
-        let mut found = BTreeSet::new();
-        for command in release.commands {
-            let command: Vec<&str> = command.split(' ').chain(["--json"]).collect();
-            let output = world.nuncio(&config, &command).await;
-            let json = serde_json::from_str(&output.stdout);
-            let json = json.unwrap_or_else(|error| panic!("{command:?}: {error}: {output:?}"));
-            fields(&json, command[0].to_owned(), &mut found);
-            // `surface.txt` lists this part of `list --stuck` under its own name.
-            fields(&json["balance"], "balance".to_owned(), &mut found);
-        }
-        let columns: Vec<String> = sqlx::query_scalar(
-            "select table_name || '.' || column_name from information_schema.columns
-         where table_schema = 'public'",
-        )
-        .fetch_all(&world.database.pool)
-        .await
-        .expect("the catalog can be read");
-        found.extend(columns);
-        assert_present(release.surface("json "), &found);
-        assert_present(release.surface("column "), &found);
+    let world = World::new().await;
+    let mut found = BTreeSet::new();
+    for (command, output) in command_outputs(&PREVIOUS, &world).await {
+        fields(&output, command.to_owned(), &mut found);
     }
+    let columns: Vec<String> = sqlx::query_scalar(
+        "select table_name || '.' || column_name from information_schema.columns
+         where table_schema = 'public'",
+    )
+    .fetch_all(&world.database.pool)
+    .await
+    .expect("the catalog can be read");
+    found.extend(columns);
+    assert_present(PREVIOUS.surface("json "), &found);
+    assert_present(PREVIOUS.surface("column "), &found);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_api_and_the_alert_webhook_keep_their_fields() {
+    let (upgraded, receiver) = start(&PREVIOUS).await;
+    let code =
+        json!({ "channel": "codes", "key": "login/9/1", "to": "+442079460409", "text": "123456" });
+    let search = |to| ("search", "notifications/search", Some(json!({ "to": to })));
+    let mut found = BTreeSet::new();
+    for (name, path, body) in [
+        ("get", "notifications?channel=codes&key=login/1/1", None),
+        search("+442079460401"),
+        search("bob@example.org"),
+        ("wait", "notifications", Some(code.clone())),
+    ] {
+        fields(&call(&upgraded, path, body).await, name.into(), &mut found);
+    }
+    upgraded
+        .world
+        .wait_for_row("is sent", "codes", "login/9/1", |row| {
+            row.phase == Phase::Sent
+        })
+        .await;
+    let repeated = call(&upgraded, "notifications", Some(code)).await;
+    fields(&repeated, "wait".into(), &mut found);
+    fields(&report(&upgraded, 3).await, "list".into(), &mut found);
+    assert_present(PREVIOUS.surface("http "), &found);
+
+    // A part of the description may have moved behind a reference.
+    let served = call(&upgraded, "openapi.json", None).await;
+    let served = field_paths(&openapi::expand(&served, &served));
+    let released_fields = |file| field_paths(&serde_json::from_str(&PREVIOUS.read(file)).unwrap());
+    assert_present(released_fields("openapi.json"), &served);
+
+    let alert = post_incident_again(&PREVIOUS, &upgraded.world, &receiver, &["/finding/id"]).await;
+    assert_present(released_fields("alert.json"), &field_paths(&alert));
+    upgraded.worker.stop().await;
 }
 
 /// Renders the metrics, with a sample for each so that none is omitted.
@@ -274,7 +243,7 @@ fn metrics() -> String {
 #[test]
 fn every_released_metric_still_exists() {
     let text = metrics();
-    for name in lines("metric ") {
+    for name in PREVIOUS.surface("metric ") {
         let type_line = format!("# TYPE {name} ");
         assert!(
             text.contains(&type_line),
@@ -290,15 +259,30 @@ fn every_released_alert_still_exists() {
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
         .map(str::to_owned)
         .collect();
-    for release in [SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH] {
-        assert_present(release.surface("alert "), &alerts);
-    }
+    assert_present(PREVIOUS.surface("alert "), &alerts);
 }
 
 #[test]
-fn released_configurations_are_still_accepted() {
-    for release in RELEASES {
-        release.load("nuncio.toml");
-        release.load("example.toml");
+fn the_released_example_configuration_is_still_accepted() {
+    PREVIOUS.load("example.toml");
+}
+
+#[test]
+fn the_file_that_init_wrote_keeps_its_policies_and_first_resends() {
+    let config = PREVIOUS.load("init.toml");
+    assert_eq!(config.channels.len(), 6);
+    for channel in &config.channels {
+        let expected = match channel.name.split_once('-').unwrap().1 {
+            "codes" => (true, Some(20)),
+            "transactional" => (true, Some(60)),
+            _ => (false, None),
+        };
+        let within = channel.resends.within.map(|time| time.as_secs());
+        assert_eq!(
+            (channel.allows_duplicates(), within),
+            expected,
+            "{}",
+            channel.name
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Features of 0d731e0 survive an upgrade: events, outbox, pauses, erasure and the HTTP API.
+//! Features of 0d731e0 survive an upgrade: events, outbox, pauses and erasure.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,9 @@ use nuncio::domain::phase::Phase::{Sent, Suppressed};
 use serde_json::{Value, json};
 
 use super::ledger::{entries, message};
-use super::surface::{assert_described, assert_present, fields};
-use super::upgraded::Receiver;
+use super::upgraded::{Receiver, assert_outcome_fields};
 use crate::harness::releases::SECOND;
-use crate::harness::{HttpClient, World, wait_until};
+use crate::harness::{World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn phases_keys_and_guards_survive_the_upgrade() {
@@ -77,13 +76,13 @@ async fn phases_keys_and_guards_survive_the_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_work_is_finished_and_reported_with_the_released_fields() {
+async fn waiting_work_is_finished_and_every_outcome_is_reported() {
     let world = World::new().await;
     SECOND.restore(&world).await;
     let webhook = Receiver::serve().await;
     let mut config = SECOND.config(&world);
     config.whole = Some(config.toml().replace("127.0.0.1:20027", &webhook.address));
-    let mut worker = world
+    let worker = world
         .start_with_roles(&config, "worker,resolver,intake,outbox,events")
         .await;
 
@@ -101,26 +100,7 @@ async fn waiting_work_is_finished_and_reported_with_the_released_fields() {
         let arrived = async || webhook.bodies("hook").iter().any(reports).then_some(());
         wait_until(&format!("the event of {}", row.key), arrived).await;
     }
-    let mut found = BTreeSet::new();
-    for event in &webhook.bodies("hook") {
-        fields(event, String::new(), &mut found);
-    }
-    let line = worker.wait_for_log("listening for notifications").await;
-    let api = format!(
-        "http://{}/v1",
-        line.split_once("address=").unwrap().1.trim()
-    );
-    let get = async |path: &str| HttpClient::new().get(&format!("{api}/{path}")).await.json();
-    fields(
-        &get("notifications?channel=amo&key=fault/0").await,
-        "get".into(),
-        &mut found,
-    );
-    let released = ["event ", "http "]
-        .into_iter()
-        .flat_map(|kind| SECOND.surface(kind));
-    assert_present(released, &found);
-    assert_described(&SECOND.read("openapi.json"), &get("openapi.json").await);
+    assert_outcome_fields(&webhook.bodies("hook"), &["metadata.order"]);
     worker.stop().await;
     assert_eq!(world.sandbox.summary().await["sent"], 2);
 }

@@ -1,56 +1,43 @@
-//! A channel with a `rate`, its refused messages and a cancel after a refusal of 3d2f146 survive an upgrade.
+//! A channel with a `rate`, its refused messages and a cancel after a refusal of 3d2f146 and 92026ec survive an upgrade.
 
 use std::time::Duration;
 
 use nuncio::domain::phase::Phase;
 
-use super::upgrade_4d73411::{run, start};
-use super::upgrade_25dd1e2::{
-    assert_api_and_incident_keep_fields, assert_init_file_keeps_policies, report,
-};
-use super::upgraded::lines;
-use crate::harness::releases::{ELEVENTH, RESEND_FAILED};
+use super::upgraded::{lines, report, run, start};
+use crate::harness::releases::{ELEVENTH, RESEND_FAILED, TWELFTH};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_row_is_kept_and_the_refused_reminder_is_resent_but_not_the_cancelled_reminder() {
-    let (upgraded, receiver) = start(&ELEVENTH).await;
-    assert_eq!(report(&upgraded, 1).await["duplicate"], true);
-    let (world, config) = (&upgraded.world, &upgraded.config);
-    let rows = "select concat_ws('|', channel, recipient, phase) from notification order by 1";
-    assert_eq!(
-        lines(world, rows).await.join("\n"),
-        ELEVENTH.read("rows.txt").trim_end()
-    );
+    for release in [ELEVENTH, TWELFTH] {
+        let (upgraded, receiver) = start(&release).await;
+        assert_eq!(report(&upgraded, 1).await["duplicate"], true);
+        let (world, config) = (&upgraded.world, &upgraded.config);
+        let rows = "select concat_ws('|', channel, recipient, phase) from notification order by 1";
+        assert_eq!(
+            lines(world, rows).await.join("\n"),
+            release.read("rows.txt").trim_end()
+        );
 
-    // No request may be in flight while the time advances.
-    upgraded.worker.stop().await;
-    for channel in ["alarms", "teams", "orders", "paced"] {
-        let resume = format!("resume --channel {channel} --by ann");
-        run(world, config, &resume).await;
+        // No request may be in flight while the time advances.
+        upgraded.worker.stop().await;
+        for channel in ["alarms", "teams", "orders", "paced"] {
+            let resume = format!("resume --channel {channel} --by ann");
+            run(world, config, &resume).await;
+        }
+        run(world, config, RESEND_FAILED).await;
+        world.advance_time(Duration::from_mins(2)).await;
+        let mut worker = world.spawn(config, &[]);
+        worker.ready().await;
+        world.wait_until_terminal(13).await;
+        worker.stop().await;
+        assert_eq!(world.row("offers", "offer/3").await.phase, Phase::Parked);
+        assert_eq!(world.row("paced", "reminder/7").await.phase, Phase::Failed);
+        let mut reminders = receiver.texts("picky");
+        reminders.sort_by_key(ToString::to_string);
+        assert_eq!(reminders, ["paced", "refused"]);
+        assert_eq!(receiver.texts("flaky"), ["waiting"]);
+        assert_eq!(receiver.texts("gateway"), ["down"]);
+        assert_eq!(receiver.texts("mailer"), ["report 2", "report 2"]);
     }
-    run(world, config, RESEND_FAILED).await;
-    world.advance_time(Duration::from_secs(120)).await;
-    let mut worker = world.spawn(config, &[]);
-    worker.ready().await;
-    world.wait_until_terminal(13).await;
-    worker.stop().await;
-    assert_eq!(world.row("offers", "offer/3").await.phase, Phase::Parked);
-    assert_eq!(world.row("paced", "reminder/7").await.phase, Phase::Failed);
-    let texts = |path| Vec::from_iter(receiver.bodies(path).iter().map(|it| it["text"].clone()));
-    let mut reminders = texts("picky");
-    reminders.sort_by_key(ToString::to_string);
-    assert_eq!(reminders, ["paced", "refused"]);
-    assert_eq!(texts("flaky"), ["waiting"]);
-    assert_eq!(texts("gateway"), ["down"]);
-    assert_eq!(texts("mailer"), ["report 2", "report 2"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_api_and_the_incident_of_a_crash_keep_their_fields() {
-    assert_api_and_incident_keep_fields(&ELEVENTH).await;
-}
-
-#[test]
-fn the_file_that_its_init_wrote_keeps_its_policies_and_first_resends() {
-    assert_init_file_keeps_policies(&ELEVENTH);
 }

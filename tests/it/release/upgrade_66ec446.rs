@@ -1,11 +1,8 @@
 //! Resent codes, undelivered events and a waiting email of 66ec446 survive an upgrade.
 
-use std::collections::BTreeSet;
-
 use mailparse::MailHeaderMap as _;
 
-use super::surface::{assert_present, fields};
-use super::upgraded::{Receiver, Upgraded};
+use super::upgraded::{Receiver, Upgraded, assert_outcome_fields};
 use crate::harness::releases::SIXTH;
 use crate::harness::{HttpClient, Mailpit, SmtpClient};
 
@@ -63,7 +60,7 @@ async fn rows_are_kept_and_the_waiting_email_keeps_its_return_path_and_literal_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_events_are_delivered_with_the_released_fields() {
+async fn refused_events_are_delivered_with_all_their_fields() {
     let webhook = Receiver::serve().await;
     let upgraded = Upgraded::start_edited(&SIXTH, |file, sandbox| {
         file.replace(
@@ -74,9 +71,7 @@ async fn refused_events_are_delivered_with_the_released_fields() {
     .await;
     let events = webhook.refused_events(&upgraded.world, 4).await;
     upgraded.worker.stop().await;
-    for event in &events {
-        let mut found = BTreeSet::new();
-        fields(event, String::new(), &mut found);
-        assert_present(SIXTH.surface("event"), &found);
+    for event in events {
+        assert_outcome_fields(&[event], &[]);
     }
 }

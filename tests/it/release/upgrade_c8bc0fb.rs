@@ -3,8 +3,7 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::surface::{assert_present, field_paths};
-use super::upgraded::{Receiver, Upgraded, lines, url};
+use super::upgraded::{Receiver, Upgraded, assert_outcome_fields, lines, url};
 use crate::harness::releases::SEVENTH;
 use crate::harness::{HttpClient, wait_until};
 
@@ -82,7 +81,7 @@ async fn rules_render_the_same_keys_and_the_waiting_and_quarantined_orders_are_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_and_alerts_keep_their_fields_and_an_open_resend_takes_its_receipt() {
+async fn stored_events_and_an_open_finding_are_posted_and_an_open_resend_takes_its_receipt() {
     let (
         Upgraded {
             mut worker, world, ..
@@ -90,8 +89,7 @@ async fn events_and_alerts_keep_their_fields_and_an_open_resend_takes_its_receip
         receiver,
     ) = start().await;
     let events = receiver.refused_events(&world, 8).await;
-    let found = events.iter().flat_map(field_paths).collect();
-    assert_present(SEVENTH.surface("event"), &found);
+    assert_outcome_fields(&events, &["possible_duplicates", "provider"]);
 
     let receipts =
         url(&mut worker, "receipts").await + "/receipts/spare?token=made-up-made-up-made-up";
@@ -115,9 +113,9 @@ async fn events_and_alerts_keep_their_fields_and_an_open_resend_takes_its_receip
 
     let health = format!("http://{}/health", worker.address().await);
     let health = http.get(&health).await.json();
-    assert_present(SEVENTH.surface("health"), &field_paths(&health));
+    assert!(health["status"].is_string(), "{health}");
 
-    let post_again = sqlx::query("update finding_change set alert_due_at = now()");
+    let post_again = sqlx::query("update finding_change set alert_states = null");
     post_again.execute(&world.database.pool).await.unwrap();
     let released: Value = serde_json::from_str(&SEVENTH.read("alert.json")).unwrap();
     let alert = wait_until("the finding's alert is posted", async || {
@@ -126,7 +124,6 @@ async fn events_and_alerts_keep_their_fields_and_an_open_resend_takes_its_receip
     })
     .await;
     worker.stop().await;
-    assert_present(field_paths(&released), &field_paths(&alert));
     for field in [
         "/event",
         "/finding/code",

@@ -12,9 +12,8 @@ use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::surface::{assert_described, assert_present, fields};
-use crate::harness::releases::{FIFTH, FOURTH, Release, SEVENTH, SIXTH, THIRD};
-use crate::harness::{Config, HttpClient, Worker, World, wait_until};
+use crate::harness::releases::Release;
+use crate::harness::{Config, Worker, World, wait_until};
 
 /// The current program, running on a release's ledger.
 pub struct Upgraded {
@@ -107,6 +106,12 @@ impl Receiver {
         posts.map(|(_, body)| body.clone()).collect()
     }
 
+    /// The `text` of each request to a gateway.
+    pub fn texts(&self, path: &str) -> Vec<Value> {
+        let bodies = self.bodies(path);
+        bodies.iter().map(|body| body["text"].clone()).collect()
+    }
+
     /// Waits for the `count` events that the release could not deliver, and returns them.
     pub async fn refused_events(&self, world: &World, count: usize) -> Vec<Value> {
         let retry = sqlx::raw_sql(
@@ -134,28 +139,111 @@ pub async fn url(worker: &mut Worker, listener: &str) -> String {
     format!("http://{}", line.split_once("address=").unwrap().1.trim())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn released_http_routes_and_fields_still_exist() {
-    let queries = ["channel=codes&key=lost", "channel=mail&key=order/1"];
-    for (release, queries) in [
-        (THIRD, &queries[..1]),
-        (FOURTH, &queries),
-        (FIFTH, &queries),
-        (SIXTH, &["channel=codes&key=login/0"]),
-        (SEVENTH, &["channel=alerts&key=alert/1"]),
-    ] {
-        let upgraded = Upgraded::start(&release, None).await;
-        let get = async |path: &str| {
-            let url = format!("{}/{path}", upgraded.api);
-            HttpClient::new().get(&url).await.json()
-        };
-        let mut found = BTreeSet::new();
-        for query in queries {
-            let status = get(&format!("notifications?{query}")).await;
-            fields(&status, "get".into(), &mut found);
-        }
-        assert_present(release.surface("http "), &found);
-        assert_described(&release.read("openapi.json"), &get("openapi.json").await);
-        upgraded.worker.stop().await;
+/// Starts with a receiver for both gateways, events and alerts.
+pub async fn start(release: &Release) -> (Upgraded, Receiver) {
+    let receiver = Receiver::serve().await;
+    let upgraded = Upgraded::start_edited(release, |file, sandbox| {
+        file.replace(&sandbox.to_string(), &receiver.address)
+    });
+    (upgraded.await, receiver)
+}
+
+/// Calls the API with the release's token. A request with a body is a POST.
+pub async fn call(upgraded: &Upgraded, path: &str, body: Option<Value>) -> Value {
+    let (client, url) = (reqwest::Client::new(), format!("{}/{path}", upgraded.api));
+    let request = match body {
+        Some(body) => client.post(url).body(body.to_string()),
+        None => client.get(url),
+    };
+    let request = request
+        .bearer_auth("made-up-made-up-made-up-made-up-token")
+        .header("content-type", "application/json")
+        .header("prefer", "wait=1")
+        .header("x-kind", "booked");
+    let response = request.send().await.unwrap();
+    let (status, text) = (response.status(), response.text().await.unwrap());
+    assert!(status.is_success(), "{path}: {status} {text}");
+    serde_json::from_str(&text).unwrap()
+}
+
+/// Posts the event from which the rule of `teams` renders a report, in the ledgers since 25dd1e2.
+pub async fn report(upgraded: &Upgraded, id: u32) -> Value {
+    let event = json!({ "id": id, "owners": ["ann@example.org", null, "bob@example.org"] });
+    call(upgraded, "notifications/event?channel=teams", Some(event)).await
+}
+
+pub async fn run(world: &World, config: &Config, command: &str) {
+    let done = world
+        .nuncio(config, &Vec::from_iter(command.split(' ')))
+        .await;
+    assert_eq!(done.code, Some(0), "{done:?}");
+}
+
+/// Has the release's open incident posted again, and returns the post. It must agree with `alert.json` in the `same`
+/// fields, of which the first identifies it.
+pub async fn post_incident_again(
+    release: &Release,
+    world: &World,
+    receiver: &Receiver,
+    same: &[&str],
+) -> Value {
+    let post_again = sqlx::raw_sql(
+        "update incident set alert_states = null; update finding_change set alert_states = null",
+    );
+    post_again.execute(&world.database.pool).await.unwrap();
+
+    let released: Value = serde_json::from_str(&release.read("alert.json")).unwrap();
+    let alert = wait_until("the incident is posted", async || {
+        let mut alerts = receiver.bodies("alerts").into_iter();
+        alerts.find(|alert| alert.pointer(same[0]) == released.pointer(same[0]))
+    })
+    .await;
+    for field in same {
+        assert_eq!(alert.pointer(field), released.pointer(field), "{field}");
     }
+    alert
+}
+
+/// Asserts that events which a release stored together have the fields of an outcome, and `more` in their `data`.
+pub fn assert_outcome_fields(events: &[Value], more: &[&str]) {
+    let envelope = "datacontenttype id source specversion time type".split(' ');
+    let data = "accepted_at channel id key phase proof settled_at".split(' ');
+    let data = data.chain(more.iter().copied());
+    let expected = envelope
+        .map(|name| format!(".{name}"))
+        .chain(data.map(|name| format!(".data.{name}")));
+    assert_present(expected, &events.iter().flat_map(field_paths).collect());
+}
+
+pub fn assert_present(released: impl IntoIterator<Item = String>, found: &BTreeSet<String>) {
+    let missing: Vec<String> = released
+        .into_iter()
+        .filter(|name| !found.contains(name))
+        .collect();
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
+/// Collects the path of every field in a JSON value.
+pub fn fields(value: &Value, path: String, found: &mut BTreeSet<String>) {
+    match value {
+        Value::Object(all) => {
+            for (name, value) in all {
+                let path = format!("{path}.{name}");
+                found.insert(path.clone());
+                fields(value, path, found);
+            }
+        }
+        Value::Array(all) => {
+            for value in all {
+                fields(value, format!("{path}[]"), found);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+pub fn field_paths(value: &Value) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    fields(value, String::new(), &mut found);
+    found
 }
