@@ -12,7 +12,7 @@ pub struct Fleet<'w> {
     config: Config,
     /// Clock skew in minutes.
     clocks: u32,
-    /// More variables for the workers of this release.
+    /// More variables for the workers.
     pub environment: Vec<(&'static str, String)>,
     running: Vec<Worker>,
     /// Signalled to stop, but not yet seen to exit.
@@ -43,17 +43,6 @@ impl<'w> Fleet<'w> {
             let worker = self.spawn(index);
             self.running.push(worker);
         }
-    }
-
-    /// Adds a worker of the previous release. Its replacement is a current one.
-    pub async fn start_previous_release(&mut self, config: &Config) {
-        let binary = std::env::var_os("NUNCIO_PREVIOUS_RELEASE")
-            .expect("NUNCIO_PREVIOUS_RELEASE is set, as by `scripts/chaos --pairs`");
-        let worker = self
-            .world
-            .start_binary(binary.as_ref(), config, &self.environment)
-            .await;
-        self.running.push(worker);
     }
 
     /// Sets the configuration of workers that start from now on.

@@ -10,8 +10,8 @@ import time
 from pathlib import Path
 
 from . import report
-from .build import ROOT, TARGET, build_current, build_previous_release
-from .deployment import Binaries, Deployment
+from .build import ROOT, TARGET, build_current
+from .deployment import Deployment
 from .host import Host
 from .load import publishing
 from .options import Options, parse
@@ -54,14 +54,13 @@ def main() -> int:
 
 def start_deployment(options: Options, cleanup: contextlib.ExitStack) -> Deployment:
     subprocess.run([ROOT / "scripts/test-tools", "cluster"], check=True)
-    old = (options.old or build_previous_release()) if "upgrade" in options.only else None
-    binaries = Binaries(options.nuncio or build_current(), old)
+    nuncio = options.nuncio or build_current()
     # Not in the checkout, which the user postgres may be unable to reach.
     directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="nuncio-cluster-")))
     directory.chmod(0o711)
     cleanup.callback(save_logs, directory)
     log(f"starting the servers and workers in {directory}")
-    deployment = Deployment(Host(directory, cleanup), binaries, synchronous=not options.asynchronous)
+    deployment = Deployment(Host(directory, cleanup), nuncio, synchronous=not options.asynchronous)
     deployment.start()
     return deployment
 

@@ -1,4 +1,4 @@
-"""Builds the nuncio binaries that the caller did not supply."""
+"""Builds nuncio, unless the caller supplied a binary."""
 
 import os
 import subprocess
@@ -16,10 +16,3 @@ def build_current() -> Path:
         if subprocess.run(command, cwd=ROOT, env=environment, check=False).returncode:
             raise ClusterError(f"could not build nuncio in {ROOT}")
     return TARGET / "debug/nuncio"
-
-
-def build_previous_release() -> Path:
-    built = subprocess.run([ROOT / "scripts/previous-release", "dev"], stdout=subprocess.PIPE, text=True, check=False)
-    if built.returncode:
-        raise ClusterError("could not build the previous release; pass --old BINARY")
-    return Path(built.stdout.strip())

@@ -3,31 +3,23 @@
 import contextlib
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from .host import Host
 from .postgres import Database
 from .provider import Provider
-from .rabbitmq import NODES, Broker, amqp_url
+from .rabbitmq import Broker, amqp_url
 from .verdict import Message, Row
 from .wait import WaitTimeoutError, wait_for
 from .workers import WORKERS, Worker
 
 
-@dataclass(frozen=True)
-class Binaries:
-    current: Path
-    # The release to upgrade from. With `None`, the workers start on the current version.
-    old: Path | None
-
-
 class Deployment:
-    def __init__(self, host: Host, binaries: Binaries, *, synchronous: bool) -> None:
-        self.binaries = binaries
+    def __init__(self, host: Host, nuncio: Path, *, synchronous: bool) -> None:
+        self.nuncio = nuncio
         self.database = Database(host, synchronous=synchronous)
         self.broker = Broker(host)
-        self.provider = Provider(host, binaries.current)
+        self.provider = Provider(host, nuncio)
         self.workers = [Worker(host, f"worker{n}", self.database.url, self.provider) for n in range(1, WORKERS + 1)]
 
     def start(self) -> None:
@@ -35,25 +27,16 @@ class Deployment:
         self.broker.start()
         self.database.wait_until_healthy()
         for worker in self.workers:
-            if self.binaries.old:
-                self.start_with_old_settings(worker, self.binaries.old)
-            else:
-                self.start_with_cluster_settings(worker)
+            self._start_worker(worker)
         self.wait_until_healthy()
 
-    def start_with_old_settings(self, worker: Worker, nuncio: Path) -> None:
-        """Uses settings that every release accepts, such as a single broker host."""
-        node = self.broker.nodes[self.workers.index(worker) % NODES]
-        worker.start(nuncio, amqp_url([node]), synchronous_replication=False)
-
-    def start_with_cluster_settings(self, worker: Worker) -> None:
-        url = amqp_url(self.broker.nodes)
-        worker.start(self.binaries.current, url, synchronous_replication=self.database.synchronous)
+    def _start_worker(self, worker: Worker) -> None:
+        worker.start(self.nuncio, amqp_url(self.broker.nodes), synchronous_replication=self.database.synchronous)
 
     def restart(self, worker: Worker, database_url: str) -> None:
         worker.stop()
         worker.database_url = database_url
-        self.start_with_cluster_settings(worker)
+        self._start_worker(worker)
 
     def wait_until_healthy(self) -> None:
         self.database.wait_until_healthy()

@@ -10,7 +10,6 @@ from .scenarios import SCENARIOS
 class Options(argparse.Namespace):
     only: list[str]
     nuncio: Path | None
-    old: Path | None
     rate: int
     asynchronous: bool
     json: bool
@@ -25,7 +24,6 @@ def parse() -> Options:
     add = parser.add_argument
     add("--only", type=scenarios, default=list(SCENARIOS), metavar="NAME,...", help=f"of {', '.join(SCENARIOS)}")
     add("--nuncio", type=binary, metavar="BINARY", help="the version to test (default: build this checkout)")
-    add("--old", type=binary, metavar="BINARY", help="the version to upgrade from (default: the previous release)")
     add("--rate", type=rate, default=100, metavar="N", help="messages per second, 1 to 1000 (default: 100)")
     add("--asynchronous", action="store_true", help="use asynchronous standbys, with which kill-primary fails")
     add("--json", action="store_true", help="print JSON")

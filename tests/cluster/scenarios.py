@@ -15,19 +15,15 @@ SETTLE_SECONDS = 2
 CUT_OFF_SECONDS = 70
 
 
-def upgrade(deployment: Deployment) -> None:
-    """Follows the changelog: first the new version on every worker, and then the new settings."""
-    for worker in deployment.workers:
-        worker.stop()
-        deployment.start_with_old_settings(worker, deployment.binaries.current)
-    for worker in deployment.workers:
-        worker.stop()
-        deployment.start_with_cluster_settings(worker)
-
-
 def no_fault(_: Deployment) -> None:
     """Measures the pauses that the machine's own load causes."""
     time.sleep(DOWNTIME_SECONDS)
+
+
+def restart_workers(deployment: Deployment) -> None:
+    """One after the other, as after a change of the configuration."""
+    for worker in deployment.workers:
+        deployment.restart(worker, worker.database_url)
 
 
 def kill_queue_leader(deployment: Deployment) -> None:
@@ -121,10 +117,9 @@ def cut_off_worker(deployment: Deployment) -> None:
     relay.resume()
 
 
-# The upgrade is first, because under the old settings every promotion is a gap.
 SCENARIOS: dict[str, Callable[[Deployment], None]] = {
-    "upgrade": upgrade,
     "no-fault": no_fault,
+    "restart-workers": restart_workers,
     "kill-queue-leader": kill_queue_leader,
     "restart-nodes": restart_nodes,
     "switchover": switchover,

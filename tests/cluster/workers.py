@@ -27,8 +27,7 @@ class Worker:
             self.name,
             port=self._port,
             provider_port=self._provider.port,
-            # Omitted rather than false, because early releases reject the key.
-            replication="synchronous_replication = true" if synchronous_replication else "",
+            synchronous_replication=str(synchronous_replication).lower(),
         )
         environment = {"NUNCIO_DATABASE_URL": self.database_url, "NUNCIO_AMQP_URL": broker_url}
         self._process = self._host.start(self.name, [nuncio, "run", "--config", config], environment)

@@ -25,8 +25,6 @@ pub enum Fault {
     Disconnect,
     Restore,
     RestoreAlone,
-    /// Like `Kill`, and the other worker is of the previous release.
-    Upgrade,
 }
 
 impl fmt::Display for Fault {
@@ -38,20 +36,18 @@ impl fmt::Display for Fault {
             Self::Disconnect => "disconnect",
             Self::Restore => "restore",
             Self::RestoreAlone => "restore-alone",
-            Self::Upgrade => "upgrade",
         })
     }
 }
 
 impl Fault {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 6] = [
         Self::Kill,
         Self::Stop,
         Self::Rolling,
         Self::Disconnect,
         Self::Restore,
         Self::RestoreAlone,
-        Self::Upgrade,
     ];
 
     pub(super) async fn inject(self, stage: &Stage<'_>, fleet: &mut Fleet<'_>, mut rng: Rng) {
@@ -59,7 +55,7 @@ impl Fault {
         let listeners = &stage.application.listeners;
         clock.sleep_until(rng.i64(1500..3000)).await;
         match self {
-            Self::Kill | Self::Upgrade | Self::Rolling => {
+            Self::Kill | Self::Rolling => {
                 for turn in 0..3 {
                     if self == Self::Rolling {
                         fleet.restart(turn % fleet.size(), Signal::TERM);

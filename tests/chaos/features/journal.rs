@@ -47,8 +47,6 @@ pub enum Fact {
     AccountLimit,
     /// Its first resend, or one after a recovery, was minutes away when the round skipped time.
     AwaitsEvidence,
-    /// A worker of the previous release shares the ledger.
-    PreviousReleaseStarted,
     /// The provider will report the latest copy as undelivered.
     Undelivered,
     /// A receipt with a failure that allows a resend was acknowledged.

@@ -113,7 +113,7 @@ impl Round {
     async fn run_and_save(&self, name: &str) -> Tally {
         let load = LOAD.lock().await;
         let mut rng = self.rng.clone();
-        let world = World::new().await;
+        let world = World::new().await.with_real_intervals();
         let draw = |(index, case)| Arc::new(Workload::draw(format!("c{index}"), case, &mut rng));
         let workloads: Vec<_> = self.cases.iter().cloned().enumerate().map(draw).collect();
         let mut history = History::new(self.to_string());
@@ -149,7 +149,7 @@ impl Round {
 
         let mut servers = JoinSet::new();
         let webhook = serve(&mut servers, event_receiver(workloads.to_vec())).await;
-        let mut config = world.config();
+        let mut config = world.config().pool(4);
         config.resolve_every = "1s".into();
         config.end = format!(
             "[intake]\nlisten = \"127.0.0.1:0\"\n\
@@ -169,7 +169,7 @@ impl Round {
         if self.part == KEYLESS_PART {
             config = config.channel(keyless::channel());
         }
-        let [mut previous, mut redeployed, mut funded] = [(); 3].map(|()| config.clone());
+        let [mut redeployed, mut funded] = [(); 2].map(|()| config.clone());
         housekeeping::prepare(world).await;
         let mut first_providers = Vec::new();
         for workload in workloads {
@@ -183,7 +183,6 @@ impl Round {
                     .case
                     .channel(&workload.channel, addresses, deployment)
             };
-            previous = previous.channel(channel(Deployment::PreviousRelease));
             config = config.channel(channel(Deployment::First));
             redeployed = redeployed.channel(channel(Deployment::Changed));
             funded = funded.channel(channel(Deployment::Funded));
@@ -206,8 +205,7 @@ impl Round {
             collector: serve(&mut servers, collector.router()).await,
             tally: Tally::default().into(),
         };
-        let previous = (self.fault == Fault::Upgrade).then_some(&previous);
-        let mut fleet = stage.start(previous, &redeployed).await;
+        let mut fleet = stage.start(&redeployed).await;
 
         let producers = join_all(
             workloads

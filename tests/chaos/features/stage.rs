@@ -30,7 +30,7 @@ use crate::tally::Tally;
 const IDLE: Millis = 7000;
 
 /// Longer than any lease, and than the wait for a receipt.
-const TIME_SKIP: Duration = Duration::from_secs(16 * 60);
+const TIME_SKIP: Duration = Duration::from_mins(16);
 
 /// The interval of the probes, and the delay that counts as a stall.
 const PROBE: Millis = 250;
@@ -56,9 +56,8 @@ pub struct Stage<'a> {
 }
 
 impl<'a> Stage<'a> {
-    /// Starts two workers, then the clocks. Later workers use the `redeployed` configuration. With `previous`, the
-    /// first worker is of the previous release.
-    pub async fn start(&self, previous: Option<&Config>, redeployed: &Config) -> Fleet<'a> {
+    /// Starts two workers, then the clocks. Later workers use the `redeployed` configuration.
+    pub async fn start(&self, redeployed: &Config) -> Fleet<'a> {
         sqlx::query("insert into suppression_key (key) values ($1) on conflict (one) do update set key = $1")
             .bind(&LIST_KEY[..])
             .execute(&self.world.database.pool)
@@ -93,9 +92,6 @@ impl<'a> Stage<'a> {
         assert_eq!(installed.code, Some(0), "{installed:?}");
         let mut fleet = Fleet::new(self.world, &self.proxied(self.config), 0);
         fleet.environment = traces::environment(self.collector);
-        if let Some(config) = previous {
-            fleet.start_previous_release(&self.proxied(config)).await;
-        }
         while fleet.size() < 2 {
             fleet.start(1);
             fleet.ready().await;
@@ -104,9 +100,6 @@ impl<'a> Stage<'a> {
         self.application.listeners.discover(&mut fleet).await;
         for workload in self.workloads {
             workload.journal.now();
-        }
-        if previous.is_some() {
-            self.record(&Fact::PreviousReleaseStarted);
         }
         fleet
     }
