@@ -8,12 +8,9 @@ site_dir: target/site
 hooks: [scripts/site_hooks.py]
 watch: [README.md, runbook.md, CHANGELOG.md, CONTRIBUTING.md]
 
-# The pages of the test suites and benchmarks need no entry in the contents. Nor do the two pointers, which
-# remain because released versions print their paths.
+# The pages of the test suites and benchmarks need no entry in the contents.
 not_in_nav: |
   /benches/
-  /docs/reference/http-provider.md
-  /docs/reference/rules.md
   /tests/
 
 validation:

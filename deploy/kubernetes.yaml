@@ -8,6 +8,8 @@
 # secret only at startup, so after changing either:
 #
 #   kubectl -n nuncio rollout restart deployment/nuncio
+#
+# Before you change the image to a new release, scale to zero and take a backup: see docs/operations/upgrading.md.
 
 apiVersion: v1
 kind: ConfigMap
@@ -92,7 +94,8 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: nuncio }
   strategy:
-    # A new worker is ready before an old one stops.
+    # A new worker is ready before an old one stops. A new release waits for the old one to stop, so its rollout would
+    # never finish.
     type: RollingUpdate
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   template:

@@ -100,33 +100,6 @@ fn every_critical_finding_pages() {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Operators keep their copy of the rules across upgrades.
-#[test]
-fn the_runbook_keeps_every_anchor_that_released_alerts_link_to() {
-    for task in [
-        "a-channel-or-provider-is-not-configured-any-more",
-        "a-provider-is-closed",
-        "a-receipt-contradicts-a-decision",
-        "a-worker-dies-again-and-again",
-        "a-worker-is-not-ready",
-        "duplicates-are-rising",
-        "events-wait",
-        "messages-in-a-dead-letter-queue",
-        "messages-in-quarantine",
-        "most-messages-are-refused",
-        "no-request-can-be-built-for-messages",
-        "no-rule-fits-an-answer",
-        "receipts-do-not-come",
-        "settle-a-parked-notification",
-        "the-database-is-away",
-        "the-resolver-stands-still",
-        "why-is-it-still-in-doubt",
-    ] {
-        let anchor = format!("task-{task}");
-        assert!(link_resolves(Path::new("runbook.md"), &anchor), "{anchor}");
-    }
-}
-
 /// The text of each alert rule, including its annotations.
 fn rules() -> impl Iterator<Item = &'static str> {
     ALERTS.split("- alert: ").skip(1)
