@@ -122,7 +122,6 @@ fn destination(mut section: Section<'_, '_>, earlier: &[AlertsConfig]) -> Option
         path,
         queue: AlertQueue {
             name: format!("{kind} {number}"),
-            is_first: earlier.is_empty(),
             by_incident: format.is_some(),
             level: level.unwrap_or(if is_pagerduty {
                 Level::Critical

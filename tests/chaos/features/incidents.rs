@@ -83,7 +83,7 @@ impl Pagers {
             if is_posted && !has_post(&self.accepted, incident.id, "trigger") {
                 found.push(format!("recorded as posted, but not received: {record}"));
             }
-            let Some(fault) = incident.fault() else {
+            let Some(fault) = incident.fault.clone() else {
                 continue;
             };
             tally.count(

@@ -30,6 +30,7 @@ mod same_text;
 mod search_path;
 mod sequences;
 mod staging;
+mod stored_incidents;
 mod tls;
 
 use std::sync::Arc;
@@ -74,9 +75,9 @@ fn terms() -> ClaimTerms {
     ClaimTerms {
         channel: "sms".into(),
         provider: "sms".into(),
-        lease: Duration::from_secs(60),
+        lease: Duration::from_mins(1),
         suppression: None,
-        retention: Duration::from_secs(90 * 86_400),
+        retention: Duration::from_hours(90 * 24),
         queued: false,
         records_recipients: false,
         is_from_caller: false,
@@ -90,7 +91,7 @@ async fn take_over(ledger: &Ledger, channel: &str, limit: u32, token: Uuid) -> V
     let channels = [(channel.to_owned(), None)];
     let extended = ledger.grant_lease_grace(&channels, Duration::ZERO).await;
     extended.expect("the query succeeds");
-    let lease = Duration::from_secs(60);
+    let lease = Duration::from_mins(1);
     let due = ledger
         .peek_stale(&channels, limit, lease)
         .await

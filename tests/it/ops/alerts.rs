@@ -242,7 +242,7 @@ async fn a_finding_is_logged_posted_and_remembered_once_for_all_processes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_fails_without_a_process_or_a_ledger_and_not_for_one_parked_message() {
-    let (world, chat) = tokio::join!(World::with_short_intervals(), Chat::serve());
+    let (world, chat) = tokio::join!(World::new(), Chat::serve());
     let proxy = Proxy::for_postgres(&world.database.url).await;
     let mut config = chat.config(&world, "sms").database_via(proxy.address);
     let pager = Chat::serve().await;
@@ -333,8 +333,7 @@ async fn simultaneous_evaluations_open_one_record() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_destination_has_its_own_format_level_and_retries() {
-    let (world, chat, pager) =
-        tokio::join!(World::with_short_intervals(), Chat::serve(), Chat::serve());
+    let (world, chat, pager) = tokio::join!(World::new(), Chat::serve(), Chat::serve());
     let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let mut config = chat.config(&world, "sms");
     config.end = format!(
@@ -370,7 +369,6 @@ async fn each_destination_has_its_own_format_level_and_retries() {
 pub fn queues(by_incident: bool, level: Level) -> [AlertQueue; 3] {
     [1, 2, 3].map(|number| AlertQueue {
         name: format!("slack {number}"),
-        is_first: number == 1,
         by_incident,
         level,
     })
@@ -384,7 +382,7 @@ fn alerts_are_leased_in_order_from_their_least_level_and_for_an_hour() {
             let due = h.ledger.due_alerts(&[queue]).await.unwrap().pop()?;
             let claim = async || {
                 h.ledger
-                    .claim_alert(queue, &due, Duration::from_secs(600))
+                    .claim_alert(queue, &due, Duration::from_mins(10))
                     .await
                     .unwrap()
             };
@@ -412,7 +410,7 @@ fn alerts_are_leased_in_order_from_their_least_level_and_for_an_hour() {
             claim(warnings).await.unwrap().change.event,
             FindingEvent::Began
         );
-        let old = "update finding_change set alert_due_at = now(), at = at - interval '1 hour'";
+        let old = "update finding_change set alert_states = null, at = at - interval '1 hour'";
         sqlx::query(old).execute(&h.pool).await.unwrap();
         assert!(claim(warnings).await.is_none());
     });

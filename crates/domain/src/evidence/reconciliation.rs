@@ -146,7 +146,7 @@ pub struct Limitation {
     pub detail: String,
 }
 
-/// Why something could not be compared. Earlier releases read stored results, and fail on a new variant.
+/// Why something could not be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitationReason {

@@ -15,15 +15,13 @@ pub const DATABASE_UNREACHABLE: &str = "database_unreachable";
 pub const HEALTH_UNKNOWN: &str = "health_unknown";
 
 /// An older change is no longer posted. This also keeps a new webhook or a restored ledger from replaying the past.
-pub const MAX_ALERT_AGE: Duration = Duration::from_secs(3600);
+pub const MAX_ALERT_AGE: Duration = Duration::from_hours(1);
 
 /// What one destination is sent, and under which name the ledger tracks that.
 #[derive(Clone, Debug, Serialize)]
 pub struct AlertQueue {
     /// Its format, and its number among those with that format. Unlike its URL, this is no secret and is never rotated.
     pub name: String,
-    /// It is `[alerts]`, or the first of `[[alerts]]`.
-    pub is_first: bool,
     /// Posts are about incidents, and not about findings.
     pub by_incident: bool,
     /// The least level that is posted.

@@ -1,7 +1,6 @@
 //! The queues of alerts. Each destination has its own lease and retries on each incident, or on each change of a finding.
 //!
-//! All destinations write their state to `alert_states`, so that they can be reordered. For the first one, the columns
-//! `alert_due_at` and `posted` decide, which it shares with earlier releases.
+//! That state is in `alert_states`, under the destination's name, so destinations can be reordered.
 
 use std::time::Duration;
 
@@ -50,17 +49,15 @@ impl Ledger {
         let query = sqlx::query_as!(
             DueAlert,
             r#"select name as "destination!", id as "id!", at as "changed_at!"
-             from jsonb_to_recordset($1::text::jsonb) q(name text, is_first bool, by_incident bool, level text), lateral (
+             from jsonb_to_recordset($1::text::jsonb) q(name text, by_incident bool, level text), lateral (
                 (select id, changed_at as at from incident
                  where by_incident and changed_at > now() - make_interval(secs => $2)
-                    and case when is_first then alert_due_at else alert_due_at(alert_states, name) end <= now()
-                    and case when is_first then posted else coalesce((alert_states->name->'posted')::int, 0) end
-                        < jsonb_array_length(record->'changes')
+                    and alert_due_at(alert_states, name) <= now()
+                    and coalesce((alert_states->name->'posted')::int, 0) < jsonb_array_length(record->'changes')
                  order by changed_at, began_at limit 1)
                 union all
                 (select finding_id, at from (
-                    select distinct on (finding_id) finding_id, at, due_at from finding_change,
-                        lateral (select case when is_first then alert_due_at else alert_due_at(alert_states, name) end) own(due_at)
+                    select distinct on (finding_id) finding_id, at, due_at from finding_change, alert_due_at(alert_states, name) due_at
                     where not by_incident and due_at is not null and at > now() - make_interval(secs => $2)
                         and (was_critical or level = 'warning')
                     order by finding_id, at) first
@@ -81,16 +78,14 @@ impl Ledger {
         let query = named_query!(
             "claim the alert of a finding",
             {
-                "name": "text" = queue.name, "is_first": "bool" = queue.is_first,
+                "name": "text" = queue.name,
                 "id": "uuid" = due.id, "changed_at": "timestamptz" = due.changed_at, "lease": "float8" = seconds(lease),
             },
             r#"update finding_change set
-                alert_due_at = case when is_first then now() + make_interval(secs => lease) else alert_due_at end,
                 alert_states = with_alert_state(alert_states, name, jsonb_build_object(
                     'due_at', now() + make_interval(secs => lease),
                     'attempts', coalesce((alert_states->name->'attempts')::int, 0) + 1))
-             from arg where finding_id = arg.id and at = changed_at
-                and case when is_first then alert_due_at else alert_due_at(alert_states, name) end <= now()
+             from arg where finding_id = arg.id and at = changed_at and alert_due_at(alert_states, name) <= now()
              returning (alert_states->name->'attempts')::int as "attempts!""#,
         );
         let Some(row) = self.fetch_optional(query).await? else {
@@ -116,14 +111,12 @@ impl Ledger {
         let query = named_query!(
             "finish the alert of a finding",
             {
-                "name": "text" = queue.name, "is_first": "bool" = queue.is_first,
+                "name": "text" = queue.name,
                 "id": "uuid" = change.finding.id, "changed_at": "timestamptz" = change.at, "pause": "float8" = retry_in.map(seconds),
             },
             "update finding_change set
-                alert_due_at = case when is_first then now() + make_interval(secs => pause) else alert_due_at end,
                 alert_states = with_alert_state(alert_states, name, jsonb_build_object('due_at', now() + make_interval(secs => pause)))
-             from arg where finding_id = arg.id and at = changed_at
-                and case when is_first then alert_due_at else alert_due_at(alert_states, name) end is not null",
+             from arg where finding_id = arg.id and at = changed_at and alert_due_at(alert_states, name) is not null",
         );
         self.execute(query).await?;
         Ok(())
@@ -138,15 +131,14 @@ impl Ledger {
     ) -> Result<Option<ClaimedIncident>, LedgerError> {
         let query = named_query!(
             "claim the alert of an incident",
-            { "name": "text" = queue.name, "is_first": "bool" = queue.is_first, "id": "uuid" = id, "lease": "float8" = seconds(lease), },
+            { "name": "text" = queue.name, "id": "uuid" = id, "lease": "float8" = seconds(lease), },
             r#"update incident i set
-                alert_due_at = case when is_first then now() + make_interval(secs => lease) else alert_due_at end,
                 alert_states = with_alert_state(alert_states, name, jsonb_build_object(
                     'due_at', now() + make_interval(secs => lease),
                     'attempts', coalesce((alert_states->name->'attempts')::int, 0) + 1))
-             from arg where i.id = arg.id and case when is_first then alert_due_at else alert_due_at(alert_states, name) end <= now()
+             from arg where i.id = arg.id and alert_due_at(alert_states, name) <= now()
              returning record::text as "record!", (alert_states->name->'attempts')::int as "attempts!", now() as "now!",
-                case when is_first then posted else coalesce((alert_states->name->'posted')::int, 0) end as "posted!""#,
+                coalesce((alert_states->name->'posted')::int, 0) as "posted!""#,
         );
         Ok(self.fetch_optional(query).await?.and_then(|row| {
             Some(ClaimedIncident {
@@ -169,12 +161,10 @@ impl Ledger {
         let query = named_query!(
             "finish the alert of an incident",
             {
-                "name": "text" = queue.name, "is_first": "bool" = queue.is_first, "id": "uuid" = id,
+                "name": "text" = queue.name, "id": "uuid" = id,
                 "done": "int" = i32::try_from(posted).unwrap_or(i32::MAX), "pause": "float8" = retry_in.map(seconds),
             },
             "update incident i set
-                posted = case when is_first then greatest(posted, done) else posted end,
-                alert_due_at = case when is_first then now() + make_interval(secs => coalesce(pause, 0)) else alert_due_at end,
                 alert_states = with_alert_state(alert_states, name, jsonb_build_object(
                     'posted', greatest((alert_states->name->'posted')::int, done),
                     'due_at', now() + make_interval(secs => coalesce(pause, 0)),

@@ -128,29 +128,3 @@ fn parse(records: Vec<String>) -> Vec<Incident> {
         .filter_map(|record| serde_json::from_str(record).ok())
         .collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use nuncio_domain::health::Level;
-    use nuncio_domain::health::history::FindingKey;
-    use nuncio_domain::health::incident::fault::Fault;
-
-    #[test]
-    fn an_unposted_crash_of_0_8_0_is_read_as_a_crash() {
-        let incident = Incident {
-            fault: Some(Fault::Crash {
-                process: "a".into(),
-            }),
-            ..Incident::new(
-                Uuid::nil(),
-                FindingKey::default(),
-                Level::Warning,
-                DateTime::UNIX_EPOCH,
-            )
-        };
-        let mut record = json!(incident);
-        record["fault"]["kind"] = "unposted_crash".into();
-        assert_eq!(parse(vec![record.to_string()]), [incident]);
-    }
-}

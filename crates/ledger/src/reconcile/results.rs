@@ -82,7 +82,7 @@ impl Ledger {
         limit: u32,
     ) -> Result<Vec<Finding>, LedgerError> {
         let query = sqlx::query!(
-            r#"select (finding::jsonb || jsonb_build_object('kind', kind))::text as "finding!",
+            r#"select finding::text as "finding!",
                     (select key from entry where id = page.notification_id) as key
                from (
                     select * from reconciliation_finding

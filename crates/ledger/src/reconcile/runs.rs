@@ -16,7 +16,7 @@ use nuncio_domain::health::runs::limitation;
 pub const RUN_LEASE: Duration = Duration::from_secs(30);
 
 /// How long an interrupted run can be resumed. A daily job must not continue yesterday's period.
-const RESUMABLE_FOR: Duration = Duration::from_secs(6 * 3600);
+const RESUMABLE_FOR: Duration = Duration::from_hours(6);
 
 /// Working rows deleted per statement.
 const DELETE_BATCH: i64 = 20_000;
@@ -218,10 +218,7 @@ impl Ledger {
                 returning provider
             ), listed as (
                 insert into reconciliation_finding (reconciliation_id, number, kind, notification_id, finding)
-                select arg.run_id, number, finding->>'kind', (finding->>'notification_id')::uuid,
-                    -- Earlier releases read the kind from the JSON, and fail on one that they do not know.
-                    ((finding - 'key') || case finding->>'kind'
-                        when 'extra_segments' then '{"kind": "uncounted_copies"}' else '{}' end::jsonb)::json
+                select arg.run_id, number, finding->>'kind', (finding->>'notification_id')::uuid, (finding - 'key')::json
                 from arg, stored, jsonb_array_elements(arg.new_findings::jsonb) with ordinality as f(finding, number)
             ),
             -- Delete the earlier findings. The last broken guarantees stay until a run finds others.

@@ -64,7 +64,7 @@ impl Post {
             parts.extend(describe_remaining(incident));
         } else if incident.failing_provider().is_some() && incident.ended_at.is_none() {
             parts.extend(cost.map(IncidentCost::describe_waiting));
-        } else if incident.fault().is_some_and(|it| it.is_doubt())
+        } else if incident.fault.as_ref().is_some_and(|it| it.is_doubt())
             || incident.cause.is_some() && incident.ended_at.is_none()
         {
             // A crash or doubt is posted because of its counts, even if it has ended while the webhook was failing.

@@ -105,7 +105,7 @@ impl IncidentCost {
             is_partial: messages.len() >= MAX_AFFECTED
                 || incident.messages.len() >= MAX_NAMED_MESSAGES,
             refused_requests: incident.refused_requests,
-            was_intake_down: matches!(incident.fault(), Some(Fault::Database | Fault::Broker)),
+            was_intake_down: matches!(incident.fault, Some(Fault::Database | Fault::Broker)),
             remaining: RemainingWork {
                 can_resend,
                 unsettled: messages

@@ -64,7 +64,7 @@ impl<F> IncidentView<F> {
             key: incident.key.clone(),
             level: incident.highest_level,
             title: title(incident, now).replace('`', ""),
-            fault: incident.fault(),
+            fault: incident.fault.clone(),
             cause: incident.cause.clone(),
             channels: incident.channels.keys().cloned().collect(),
             is_group: incident.is_group(),
@@ -196,7 +196,7 @@ pub async fn current<F: From<HealthFinding>>(
             // The record learns of a repair only with the next evaluation.
             incident.absent_since.get_or_insert(now);
         }
-        let is_doubt = incident.fault().is_some_and(|it| it.is_doubt());
+        let is_doubt = incident.fault.as_ref().is_some_and(Fault::is_doubt);
         // Parked messages wait for an operator, whereas the resolver has the others.
         own.sort_by_key(|it| {
             if is_doubt {
@@ -274,7 +274,7 @@ fn title(incident: &Incident, now: DateTime<Utc>) -> String {
 /// "twilio has answered 502 since 14:59 UTC". `None` if the title of its finding says as much.
 pub(super) fn describe_fault(incident: &Incident, now: DateTime<Utc>) -> Option<String> {
     let began = minute(incident.began_at, now);
-    match incident.fault()? {
+    match incident.fault.as_ref()? {
         Fault::Provider { .. } | Fault::Route { .. } => {
             let cause = incident.cause.clone().unwrap_or(Cause::UNKNOWN).describe();
             let how = if incident.is_intermittent {
@@ -302,7 +302,7 @@ pub(super) fn describe_end(incident: &Incident, event: FindingEvent) -> Option<S
         incident.subject(),
         format::span(incident.ended_at? - incident.began_at),
     );
-    Some(match (incident.fault()?, event) {
+    Some(match (incident.fault.as_ref()?, event) {
         (Fault::Provider { .. } | Fault::Route { .. }, FindingEvent::Expired) => {
             format!("{subject} has had no message for a day that shows a recovery")
         }

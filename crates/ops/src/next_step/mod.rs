@@ -210,7 +210,10 @@ async fn repair(
     leading: Option<&HealthFinding>,
 ) -> Result<NextStep, LedgerError> {
     // Whichever finding shows a failing provider or route, the remedy is the same.
-    let has_provider = incident.fault().is_some_and(|it| it.provider().is_some());
+    let has_provider = incident
+        .fault
+        .as_ref()
+        .is_some_and(|it| it.provider().is_some());
     let key = leading
         .filter(|_| !has_provider)
         .map_or_else(|| incident.key.clone(), HealthFinding::key);

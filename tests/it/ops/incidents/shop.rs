@@ -30,8 +30,11 @@ const AGE: &str = "
     update provider_request set requested_at = requested_at - T, ended_at = ended_at - T, recorded_at = recorded_at - T;
     update finding set counted_since = counted_since - T;
     update finding set began_at = began_at - T, milder_since = milder_since - T, absent_since = absent_since - T;
-    update finding_change set alert_due_at = alert_due_at - T;
-    update incident set alert_due_at = alert_due_at - T, record = record || jsonb_build_object(
+    update finding_change set alert_states = (select jsonb_object_agg(key, value
+        || jsonb_build_object('due_at', (value->>'due_at')::timestamptz - T)) from jsonb_each(alert_states));
+    update incident set alert_states = (select jsonb_object_agg(key, value
+        || jsonb_build_object('due_at', (value->>'due_at')::timestamptz - T)) from jsonb_each(alert_states));
+    update incident set record = record || jsonb_build_object(
         'began_at', (record->>'began_at')::timestamptz - T, 'recovered_at', (record->>'recovered_at')::timestamptz - T)";
 
 pub struct Shop {
@@ -76,7 +79,7 @@ impl Shop {
         let channel = "kind = 'sms'\nproviders = ['twilio']\nfrom = '+15005550006'\npolicy = 'at-least-once'\nresend.within = '5m'";
         let mut config = world.config();
         config.whole = Some(format!(
-            "database.url = '{}'\nbroker.enabled = false\nresolver.every = '200ms'\n\
+            "database.url = '{}'\ndatabase.pool = 2\nbroker.enabled = false\nresolver.every = '200ms'\n\
              http.listen = '127.0.0.1:0'\nintake.listen = '127.0.0.1:0'\n\
              [receipts]\nlisten = '127.0.0.1:0'\nurl = 'https://hooks.example.com'\n\
              [console]\nlisten = '127.0.0.1:0'\n{console}\n[alerts]\nurl = '{}'\n{alerts}\n\

@@ -148,8 +148,6 @@ async fn extra_segments_lead_the_report_and_only_a_log_with_segments_clears_them
         .map(|it| (it.kind, it.expected, it.messages))
         .collect();
     assert_eq!(stored, [(FindingKind::ExtraSegments, 1, 3)]);
-    let unknown_to_releases = "reconciliation_finding where finding->>'kind' = 'extra_segments'";
-    assert_eq!(count(&world, unknown_to_releases).await, 0);
 
     for (segments, is_reported) in [("", true), ("1", false)] {
         write(segments);

@@ -39,7 +39,7 @@ impl Incident {
         now: DateTime<Utc>,
     ) {
         let posted_at = self.changes.last().map(|change| change.at);
-        // It was posted for its level, or by an earlier release.
+        // It was posted for its level, or its last post did not record the decisions.
         if posted_at == Some(now) || posted_at.is_some() && self.reported.is_none() {
             self.reported = pending;
         }

@@ -61,7 +61,7 @@ codes! {
         Refused = "refused",
         Deferred = "deferred",
         Crash = "crash",
-        /// Also what another release has recorded.
+        /// Also a stored kind that is not in this list.
         #[serde(other)]
         Unknown = "unknown",
     }
@@ -151,7 +151,7 @@ impl Cause {
         Self { kind, code }
     }
 
-    /// What a circuit breaker's row says. That is all that workers of earlier releases record.
+    /// What a circuit breaker's row says. It stands in for a failure whose cause was not recorded.
     #[must_use]
     pub fn of_trip(cause: TripCause, detail: &str) -> Self {
         match (cause, detail) {

@@ -68,8 +68,7 @@ pub enum Fault {
         provider: String,
         destination: Option<String>,
     },
-    /// The process with this id died while it was sending. 0.8.0 writes the alias until it has posted the incident.
-    #[serde(alias = "unposted_crash")]
+    /// The process with this id died while it was sending.
     Crash {
         process: String,
     },

@@ -11,8 +11,7 @@
 //! A database outage cannot be recorded while it lasts. Once the database is back, one incident is recorded, which
 //! absorbs the findings of the next 5 minutes. If no process is running by then, nothing is recorded.
 //!
-//! The decisions depend on the findings' records, not on their changes, because a process of an earlier release may
-//! have recorded those.
+//! The decisions depend on the findings' records, not on their changes, because a stored finding may have no incident.
 
 use std::mem::discriminant;
 
@@ -92,7 +91,7 @@ impl Evaluation {
                     incident.record(FindingEvent::Began, now);
                 }
             }
-            match incident.fault() {
+            match &incident.fault {
                 Some(Fault::Database) => {
                     incident.refused_requests += std::mem::take(&mut refused_requests)
                 }
@@ -100,7 +99,7 @@ impl Evaluation {
                     let is_notable = self
                         .signs
                         .iter()
-                        .any(|it| it.fault == fault && it.is_notable);
+                        .any(|it| it.fault == *fault && it.is_notable);
                     incident.request_attention(self.pending_decisions(incident), is_notable, now);
                 }
                 Some(_) | None => {}
@@ -325,7 +324,7 @@ impl Evaluation {
     /// Whether `earlier` has spread to `new`, or was a symptom that appeared before its cause.
     fn is_continued_by(&self, earlier: &Incident, new: &Incident) -> bool {
         let key = &earlier.key;
-        let has_spread = match earlier.fault() {
+        let has_spread = match earlier.fault {
             None => {
                 key.is_continued_by(&new.key) && !self.findings.contains_key(key)
                     || self.signs_of(key).iter().any(|sign| new.is_shown_by(sign))
@@ -383,7 +382,7 @@ impl Evaluation {
             .and_then(|name| self.providers.get(name))
         {
             incident.update(provider);
-        } else if matches!(incident.fault(), Some(Fault::Database | Fault::Broker)) {
+        } else if matches!(incident.fault, Some(Fault::Database | Fault::Broker)) {
             incident.add_backlogs(&self.backlogs);
         } else if let Some(channel) = &incident.key.channel
             && incident.key.code == ChannelFailing.as_str()
@@ -417,7 +416,7 @@ impl Evaluation {
 
     /// The level that a finding gives one of its incidents. `None` if it is gone, or now shows only other faults of that kind.
     fn level_for(&self, incident: &Incident, record: &FindingRecord) -> Option<Level> {
-        let Some(fault) = incident.fault() else {
+        let Some(fault) = &incident.fault else {
             return Some(record.level);
         };
         // The most urgent level sorts first.
@@ -430,7 +429,7 @@ impl Evaluation {
         };
         let mut signs = self.signs_of(&record.key);
         signs.retain(|sign| {
-            discriminant(&sign.fault) == discriminant(&fault)
+            discriminant(&sign.fault) == discriminant(fault)
                 || sign.fault.is_doubt() && fault.is_doubt()
         });
         let own = signs.iter().filter(|sign| fault.covers(&sign.fault));

@@ -41,13 +41,13 @@ pub const MAX_NAMED_MESSAGES: usize = 1000;
 /// How many messages a queue held, and when.
 pub type QueueBacklog = (u64, DateTime<Utc>);
 
-/// Findings with one cause, from the first failure to the recovery. It is stored as JSON, so fields may only be added.
+/// Findings with one cause, from the first failure to the recovery. It is stored as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
     pub id: Uuid,
     /// The finding that stands for its cause. For a provider that is `provider_unavailable`, whichever showed it.
     pub key: FindingKey,
-    /// 0.6.0 neither writes nor keeps this, so read it with [`Incident::fault`].
+    /// `None` if it only follows one finding.
     pub fault: Option<Fault>,
     pub cause: Option<Cause>,
     /// The commonest reason of its finding `channel_failing`, or the latest of its failing intake.
@@ -146,13 +146,13 @@ pub struct ProviderState {
 }
 
 impl Incident {
-    /// Without findings.
+    /// Without findings, and with the fault that its key shows.
     #[must_use]
-    pub const fn new(id: Uuid, key: FindingKey, level: Level, began_at: DateTime<Utc>) -> Self {
+    pub fn new(id: Uuid, key: FindingKey, level: Level, began_at: DateTime<Utc>) -> Self {
         Self {
             id,
+            fault: Fault::of_key(&key),
             key,
-            fault: None,
             cause: None,
             failure_reason: None,
             account: None,
@@ -180,13 +180,7 @@ impl Incident {
         }
     }
 
-    /// `None` if it only follows one finding.
-    #[must_use]
-    pub fn fault(&self) -> Option<Fault> {
-        self.fault.clone().or_else(|| Fault::of_key(&self.key))
-    }
-
-    /// The provider and the destination to which its messages are limited. In a record of 0.6.0, only its key names them.
+    /// The provider and the destination to which its messages are limited. Without a fault, its key names them.
     #[must_use]
     pub fn route(&self) -> Option<(&str, Option<&str>)> {
         match &self.fault {
@@ -194,15 +188,15 @@ impl Incident {
                 provider,
                 destination,
             }) => Some((provider, destination.as_deref())),
-            _ if self.is_group() => None,
-            _ => Some((self.key.provider.as_deref()?, self.key.country.as_deref())),
+            Some(_) => None,
+            None => Some((self.key.provider.as_deref()?, self.key.country.as_deref())),
         }
     }
 
     /// What has failed, as the subject of a sentence.
     #[must_use]
     pub fn subject(&self) -> String {
-        match (self.fault(), &self.key.provider) {
+        match (&self.fault, &self.key.provider) {
             (Some(fault), _) => fault.subject(),
             (None, Some(provider)) => plain_name(provider),
             (None, None) => "a template".to_owned(),
@@ -265,8 +259,8 @@ impl Incident {
 
     /// Whether it can absorb other findings.
     #[must_use]
-    pub fn is_group(&self) -> bool {
-        self.fault().is_some()
+    pub const fn is_group(&self) -> bool {
+        self.fault.is_some()
     }
 
     #[must_use]
@@ -275,20 +269,22 @@ impl Incident {
     }
 
     fn is_shown_by(&self, sign: &FaultSign) -> bool {
-        self.fault().is_some_and(|fault| fault.covers(&sign.fault))
+        self.fault
+            .as_ref()
+            .is_some_and(|fault| fault.covers(&sign.fault))
     }
 
     /// Whether it makes the other incident unnecessary.
     fn covers(&self, other: &Self) -> bool {
-        match (self.fault(), other.fault()) {
-            (Some(fault), Some(other)) => fault.covers(&other),
+        match (&self.fault, &other.fault) {
+            (Some(fault), Some(other)) => fault.covers(other),
             (fault, other_fault) => fault == other_fault && self.key == other.key,
         }
     }
 
     /// Whether a finding that appeared at this time is one of its symptoms.
     fn explains(&self, key: &FindingKey, appeared_at: DateTime<Utc>) -> bool {
-        let Some(fault) = self.fault() else {
+        let Some(fault) = &self.fault else {
             return false;
         };
         let overlaps =
@@ -375,7 +371,7 @@ impl Incident {
     /// Keeps the longest queue that a consumer found after this outage.
     fn add_backlogs(&mut self, backlogs: &BTreeMap<String, Option<QueueBacklog>>) {
         // The claims that waited for the database are stored before the queue is measured, and are in it too.
-        let start = (self.fault() == Some(Fault::Database)).then_some(self.began_at);
+        let start = (self.fault == Some(Fault::Database)).then_some(self.began_at);
         for (name, backlog) in backlogs {
             let backlog = backlog.filter(|(_, at)| {
                 *at >= self.began_at

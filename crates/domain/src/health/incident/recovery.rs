@@ -36,11 +36,11 @@ impl Evaluation {
             it.ended_at
                 .filter(|_| it.ended_at != it.tracking.absent_since)
         });
-        let end = match (expired_at, incident.fault(), own) {
+        let end = match (expired_at, incident.fault.clone(), own) {
             (Some(at), _, _) => Some((FindingEvent::Expired, at)),
             (None, Some(fault), _) => self.advance_fault(incident, &fault, records, now),
             (None, None, Some(record)) => record.ended_at.map(|at| (FindingEvent::Ended, at)),
-            // The records omit the codes of later releases.
+            // The records omit unknown codes.
             (None, None, None) => {
                 FindingCode::from_name(&incident.key.code).map(|_| (FindingEvent::Ended, now))
             }
@@ -49,7 +49,7 @@ impl Evaluation {
             return;
         };
         incident.ended_at = Some(at);
-        let is_database = incident.fault() == Some(Fault::Database);
+        let is_database = incident.fault == Some(Fault::Database);
         // A gap has its own incident, but the end of the outage that left it must not read as if all were well.
         let remaining = records
             .iter()

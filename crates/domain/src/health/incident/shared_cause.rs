@@ -60,7 +60,7 @@ impl Incident {
             })
     }
 
-    /// 0.9.0 drops `is_withheld` when it rewrites the record, which must not silence a critical incident.
+    /// A critical incident needs no `is_withheld`, which it loses when it continues another incident.
     fn has_withheld_alarm(&self) -> bool {
         self.can_share_post()
             && (self.is_withheld || self.level == Level::Critical)
@@ -74,7 +74,8 @@ impl Incident {
     fn can_share_post(&self) -> bool {
         self.ended_at.is_none()
             && self
-                .fault()
+                .fault
+                .as_ref()
                 .is_none_or(|it| it.provider().is_some() || matches!(it, Fault::Intake { .. }))
     }
 
