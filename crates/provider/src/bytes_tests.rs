@@ -1,9 +1,8 @@
-//! Request bytes are stable across versions, because a newer worker may replay a request of an older one.
-
-use chrono::{DateTime, Utc};
+//! Request bytes are stable across versions, because a request that was made before an upgrade may be replayed after it.
 
 use super::settings::parse;
 use super::{Message, SERVICES};
+use nuncio_domain::message::attachment::Attachment;
 use nuncio_domain::message::identity::send_key;
 use nuncio_domain::message::notification::{Content, Kind};
 
@@ -116,6 +115,7 @@ validity = "1h"
 "#;
 
 /// By provider of [`EVERY_KIND`]: the hash of the request that version 0.1.0 made for [`text`] or [`mail`].
+/// SMTP, which has no replays, has that of 0.10.0 for extended content.
 const FIRST_RELEASE: &[(&str, &str)] = &[
     (
         "aws-sms",
@@ -167,7 +167,7 @@ const FIRST_RELEASE: &[(&str, &str)] = &[
     ),
     (
         "smtp",
-        "2c700a2dc39a972ea7db304fee0d29936a86273d5c3d734eb33e83bd8c6118ff",
+        "21500d209c002ba2f6eb28bd44c5e26d5cfe8fa36e9d1faf80a8757045af573f",
     ),
     (
         "twilio",
@@ -199,10 +199,47 @@ fn mail() -> Content {
     }
 }
 
+fn message<'a>(kind: Kind, to: &'a str, content: &'a Content) -> Message<'a> {
+    Message {
+        send_key: send_key("sms", "order/42", 1),
+        kind,
+        to,
+        content,
+        default_from: None,
+        expires_at: Some("2026-11-29T12:00:00Z".parse().expect("a time")),
+        auto_submitted: false,
+        untracked: false,
+        overrides: &[],
+        validity: None,
+    }
+}
+
+#[test]
+fn an_ordinary_email_has_the_same_bytes_whether_or_not_it_is_extended() {
+    let file = Attachment::new("a.pdf".into(), None, None, b"%PDF".to_vec().into());
+    let plain = Content {
+        attachments: vec![file.expect("a valid file")],
+        ..mail()
+    };
+    let extended = Content {
+        extended: Some(Box::default()),
+        ..plain.clone()
+    };
+    let mut providers = parse(EVERY_KIND).unwrap_or_else(|errors| panic!("{errors}"));
+    providers.retain(|it| !it.carries.contains(&Kind::Sms));
+    assert!(providers.iter().any(|it| it.kind == "smtp"));
+    for provider in providers {
+        let [plain, extended] = [&plain, &extended].map(|content| {
+            let request = provider.request(&message(Kind::Email, "bob@example.com", content));
+            request.expect("a request").hash()
+        });
+        assert_eq!(plain, extended, "{}", provider.name);
+    }
+}
+
 #[test]
 fn each_kind_of_provider_gets_the_bytes_that_it_got_from_the_first_release() {
     let providers = parse(EVERY_KIND).unwrap_or_else(|errors| panic!("{errors}"));
-    let expires_at: DateTime<Utc> = "2026-11-29T12:00:00Z".parse().expect("a time");
     let mut made = Vec::new();
     for provider in &providers {
         let earlier = provider.of_first_release();
@@ -213,18 +250,7 @@ fn each_kind_of_provider_gets_the_bytes_that_it_got_from_the_first_release() {
             true => (Kind::Sms, "+4915112345678", text()),
             false => (Kind::Email, "bob@example.com", mail()),
         };
-        let request = earlier.request(&Message {
-            send_key: send_key("sms", "order/42", 1),
-            kind,
-            to,
-            content: &content,
-            default_from: None,
-            expires_at: Some(expires_at),
-            auto_submitted: false,
-            untracked: false,
-            overrides: &[],
-            validity: None,
-        });
+        let request = earlier.request(&message(kind, to, &content));
         let request = request.unwrap_or_else(|error| panic!("{}: {error}", provider.name));
         made.push((provider.name.to_string(), hex::encode(request.hash())));
     }

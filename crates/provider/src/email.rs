@@ -199,8 +199,8 @@ fn field_of(shown: &ShownRecipients) -> &'static str {
 }
 
 impl<'a> Message<'a> {
-    /// Whether the ordinary fields of SES and Mailgun cannot express the email. Never true for what releases up to 5bacbaa
-    /// accepted, because MIME may need another permission.
+    /// Whether the ordinary fields of SES and Mailgun cannot express the email. Never true unless it is
+    /// extended, because MIME may need another permission.
     pub(super) fn needs_mime(&self) -> bool {
         let (content, headers) = (self.content, self.headers());
         let is_line = |(name, value): (&&str, &&str)| {

@@ -26,9 +26,11 @@ const MAX_CONTENT_TYPE_BYTES: usize = 255;
 /// Ids are made like message ids, which end in a host name.
 const MAX_CONTENT_ID_BYTES: usize = 250;
 
-/// Over SMTP, released workers write a longer name only as `filename*0`, which some mail programs ignore.
-const MAX_RELEASED_FILENAME_BYTES: usize = 30;
-const MAX_RELEASED_CONTENT_ID_BYTES: usize = 78;
+/// A longer name makes the content extended.
+const MAX_PLAIN_FILENAME_BYTES: usize = 30;
+
+/// The longest Content-ID that SES takes outside MIME.
+const MAX_SIMPLE_ID_BYTES: usize = 78;
 
 /// The longest content type that SES takes outside MIME.
 pub const MAX_SIMPLE_TYPE_BYTES: usize = 78;
@@ -141,29 +143,28 @@ impl Attachment {
         };
     }
 
-    /// Whether released workers would send it differently, or were not written for it.
+    /// Whether only extended content may have it.
     pub(crate) fn needs_extended(&self) -> bool {
-        let is_plain =
-            self.filename.len() <= MAX_RELEASED_FILENAME_BYTES && self.filename.is_ascii();
+        let is_plain = self.filename.len() <= MAX_PLAIN_FILENAME_BYTES && self.filename.is_ascii();
         let is_refined = self.exact_type.is_some() || self.is_unreferenced || self.is_inline;
         self.needs_mime() || !is_plain || is_refined || self.rest_of.is_some()
     }
 
-    /// Whether it does not fit the attachment fields of SES and Mailgun. Releases up to 5bacbaa refuse such a file.
+    /// Whether it does not fit the attachment fields of SES and Mailgun.
     #[must_use]
     pub fn needs_mime(&self) -> bool {
-        let is_released_id = |id: &str| {
+        let is_simple_id = |id: &str| {
             let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_@".contains(c);
-            id.len() <= MAX_RELEASED_CONTENT_ID_BYTES && id.chars().all(is_allowed)
+            id.len() <= MAX_SIMPLE_ID_BYTES && id.chars().all(is_allowed)
         };
         self.filename.is_empty()
             || self.filename.contains('/')
-            || !self.inline_id().is_none_or(is_released_id)
+            || !self.inline_id().is_none_or(is_simple_id)
             || self.content_type.to_ascii_lowercase().starts_with(EMAIL)
             || self.size == 0
     }
 
-    /// The attachment as it was given, which is what released workers store and hash.
+    /// The attachment as it was given, which is what stored hashes cover.
     pub(crate) fn as_given(&self) -> Self {
         Self {
             exact_type: None,
@@ -281,7 +282,7 @@ pub const fn max_body_bytes(attachments: usize) -> usize {
     256 * 1024 + attachments + attachments / 2
 }
 
-/// The result is stored and compared, so it must stay what released workers guess.
+/// The result is stored and compared, so another guess would make a repeat a key conflict.
 fn guess_content_type(filename: &str) -> &'static str {
     let guess = mime_guess::from_path(filename).first_raw();
     let guess = guess.filter(|guess| *guess != EMAIL && content_type_problem(guess).is_none());

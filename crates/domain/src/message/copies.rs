@@ -70,7 +70,7 @@ impl Recipients {
         if extended.is_some() || shown.is_some() || recipient.name.is_some() {
             let extended = extended.get_or_insert_default();
             extended.recipient_name.clone_from(&recipient.name);
-            // A private copy is extended too, so that its request has the bytes that 0.6.0 sent.
+            // A private copy is extended too, because its stored form and its request must not change.
             extended.shown = shown.filter(|_| !self.is_private);
         }
     }

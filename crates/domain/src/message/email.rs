@@ -1,4 +1,4 @@
-//! The parts of an email that releases up to 5bacbaa cannot send.
+//! The rarer parts of an email.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,7 @@ pub const CALENDAR_START: &str = "BEGIN:VCALENDAR";
 /// The name of an invitation that is sent as a file.
 pub const INVITATION_NAME: &str = "invite.ics";
 
-/// Content that has these parts is stored so that those releases leave it to a newer worker, and is rendered by the
-/// current rules. Other content keeps the bytes that they send.
+/// Only content that has this is adapted for an API without MIME, or may need MIME at SES and Mailgun.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ExtendedEmail {
@@ -32,7 +31,7 @@ pub struct ExtendedEmail {
     /// The application's Message-ID, with its angle brackets. Best effort, and never compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message_id: Option<String>,
-    /// The application's `MAIL FROM`, if a provider uses it. Never compared. Releases up to 26689f6 reject this field.
+    /// The application's `MAIL FROM`, if a provider uses it. Never compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub return_path: Option<String>,
     /// An iCalendar object, sent as an alternative to the text and the HTML.
@@ -41,17 +40,15 @@ pub struct ExtendedEmail {
     /// Further values of headers, as pairs of name and value. Only MIME can carry them. Never compared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub repeated_headers: Vec<(String, String)>,
-    /// Requests replace the [marker](super::unsubscribe) in the bodies. Never compared. Releases up to 0.5.0 reject this
-    /// field, so they never send the marker.
+    /// Requests replace the [marker](super::unsubscribe) in the bodies. Never compared.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_unsubscribe_marker: bool,
     /// Requests first [repair](super::unsubscribe::repair_markers) the markers. The stored bodies stay as 0.7.0 wrote them,
-    /// so that their hashes match. Never compared. Releases up to 0.7.0 reject this field, and so send no dead link.
+    /// so that their hashes match. Never compared.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub repairs_markers: bool,
     /// The changes that every request makes, because no provider of the channel could carry the email when it arrived.
-    /// The other fields stay as they were given. Never compared. Releases up to 0.9.0 reject this field, and so hold
-    /// the email instead of failing it.
+    /// The other fields stay as they were given. Never compared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub simplified: Vec<Simplification>,
     /// Holds the content's `headers` in the ledger. Empty in memory.

@@ -9,8 +9,8 @@ use crate::recipient::mailbox::breaks_header;
 /// Several times what GitLab sends. Providers may accept fewer.
 const MAX_HEADERS: usize = 100;
 
-/// Released workers drop all headers of a message that has more.
-const MAX_RELEASED_HEADERS: usize = 12;
+/// More headers make the content extended.
+const MAX_PLAIN_HEADERS: usize = 12;
 
 /// Enough for the `References` of a thread with 200 messages.
 const MAX_VALUE_BYTES: usize = 16 << 10;
@@ -111,13 +111,13 @@ fn check_count(headers: &BTreeMap<String, String>) -> Result<(), &'static str> {
     }
 }
 
-/// Whether released workers would find these valid headers invalid, and send the email without any.
+/// Whether only extended content may have these valid headers.
 #[must_use]
 pub fn need_extended(headers: &BTreeMap<String, String>) -> bool {
     let is_new = |(name, value): (&String, &String)| {
         name.contains('.') || !value.is_ascii() || name.len() + value.len() > MAX_LINE
     };
-    headers.len() > MAX_RELEASED_HEADERS || headers.iter().any(is_new)
+    headers.len() > MAX_PLAIN_HEADERS || headers.iter().any(is_new)
 }
 
 /// Removes a header that is not an extra one, and returns its value unless that is empty.

@@ -54,8 +54,7 @@ pub(crate) enum Body {
 
 /// The message content and the producer's metadata.
 ///
-/// Fields are stored in this order, so the bytes are deterministic. Queries rely on `metadata` being the last. Released
-/// workers reject unknown fields, so a new one belongs in `extended`, unless they may send the message without it.
+/// Fields are stored in this order, so the bytes are deterministic. Queries rely on `metadata` being the last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Content {
@@ -77,7 +76,7 @@ pub struct Content {
     /// Reply address of an email.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reply_to: Option<String>,
-    /// What older releases cannot send. They reject this field, on purpose.
+    /// The rarer parts of an email. It can be present and empty: see [`Content::extend_if_needed`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extended: Option<Box<ExtendedEmail>>,
     /// The producer's metadata. Available to request templates; ignored when comparing notifications.
@@ -143,8 +142,7 @@ impl Content {
     }
 
     /// What makes two notifications the same. Metadata and headers may differ: a new trace id or unsubscribe token on
-    /// each publish does not make a different notification. For a message that released workers accept, the result is
-    /// what they store, so its hashes are theirs.
+    /// each publish does not make a different notification. Stored hashes cover the result, so it must not change.
     #[must_use]
     pub fn compared(&self) -> Self {
         let extended = self.extended.as_deref().and_then(ExtendedEmail::compared);
@@ -217,7 +215,9 @@ impl Content {
         self.text.is_some() || self.html.is_some() || has_calendar || !self.attachments.is_empty()
     }
 
-    /// Makes an email extended if released workers would not send it as it is. Call it after changing the content.
+    /// Makes an unusual email extended, so that providers check and adapt it. Call it after changing the content.
+    ///
+    /// The conditions must not change: they decide the stored bytes, which queries compare, and the bytes of a replay.
     pub fn extend_if_needed(&mut self) {
         if self.subject.is_none()
             || (self.text.is_none() && self.html.is_none())

@@ -65,12 +65,14 @@ fn compose(message: &Message<'_>) -> Result<lettre::Message, EmailBuildError> {
     if let Some(subject) = &content.subject {
         let name = HeaderName::new_from_ascii_str("Subject");
         headers.insert_raw(text_header(name, subject, MAX_WORD_BYTES));
+    } else {
+        headers.remove_raw("Subject");
     }
-    if let Some(extended) = &content.extended {
-        extend(headers, message, extended);
-    }
+    let plain = ExtendedEmail::default();
+    let extended = content.extended.as_deref().unwrap_or(&plain);
+    set_identity_headers(headers, message, extended);
     for (name, value) in message.headers() {
-        let repeated = content.extended.iter().flat_map(|it| &it.repeated_headers);
+        let repeated = extended.repeated_headers.iter();
         let further = repeated.filter(|it| it.0 == name).map(|it| it.1.as_str());
         headers.insert_raw(custom_header(name, [value].into_iter().chain(further))?);
     }
@@ -81,8 +83,8 @@ fn compose(message: &Message<'_>) -> Result<lettre::Message, EmailBuildError> {
     Ok(email)
 }
 
-/// Adds or replaces the headers of extended content.
-fn extend(headers: &mut Headers, message: &Message<'_>, extended: &ExtendedEmail) {
+/// Sets the mailboxes other than From, and the application's Message-ID.
+fn set_identity_headers(headers: &mut Headers, message: &Message<'_>, extended: &ExtendedEmail) {
     let recipient = [message.recipient()];
     let (to, cc) = match &extended.shown {
         Some(shown) => (&shown.to[..], &shown.cc[..]),
@@ -108,9 +110,6 @@ fn extend(headers: &mut Headers, message: &Message<'_>, extended: &ExtendedEmail
     }
     if let Some(id) = &extended.message_id {
         headers.set(MessageId::from(id.clone()));
-    }
-    if message.content.subject.is_none() {
-        headers.remove_raw("Subject");
     }
 }
 

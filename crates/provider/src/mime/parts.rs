@@ -37,13 +37,8 @@ pub(super) fn body(message: &Message<'_>) -> Result<Part, RenderError> {
         Some(Part::Multi(parts.into_iter().fold(empty, append)))
     };
     let content = message.content;
-    let normalize = match content.extended {
-        Some(_) => to_crlf,
-        // lettre chooses the encoding before it converts LFs, so converting them here would change the bytes.
-        None => normalize_line_ends,
-    };
-    let text = content.text.as_deref().map(normalize);
-    let html = content.html.as_deref().map(normalize);
+    let text = content.text.as_deref().map(to_crlf);
+    let html = content.html.as_deref().map(to_crlf);
     let text = text.map(SinglePart::plain).map(Part::Single);
     let html = html.map(SinglePart::html).map(Part::Single);
     let html = nest(
@@ -106,7 +101,7 @@ fn file(
     }
     // Older mail programs do not read the `filename*` of a long or non-ASCII name.
     let has_name = content_type.to_ascii_lowercase().contains("name=");
-    if message.content.extended.is_some() && !name.is_empty() && !has_name {
+    if !name.is_empty() && !has_name {
         let value = match name.is_ascii() && !name.contains(['"', '\\']) {
             true => name.clone(),
             false => encoded_words(&name),
@@ -168,15 +163,9 @@ impl Header for UnnamedAttachment {
     }
 }
 
-/// Converts every line end to CRLF.
+/// Converts every line end to CRLF. Some servers treat a bare CR as a line end, which allows SMTP smuggling.
 fn to_crlf(text: &str) -> String {
     text.replace("\r\n", "\n")
         .replace('\r', "\n")
         .replace('\n', "\r\n")
-}
-
-/// Converts bare CRs to CRLF. Some servers treat a bare CR as a line end, which allows SMTP smuggling.
-fn normalize_line_ends(text: &str) -> String {
-    let parts = text.split("\r\n").map(|part| part.replace('\r', "\r\n"));
-    parts.collect::<Vec<_>>().join("\r\n")
 }

@@ -55,7 +55,7 @@ fn is_same(a: &Content, b: &Content) -> bool {
 }
 
 #[test]
-fn new_kinds_of_email_are_stored_where_no_released_worker_sends_them() {
+fn unusual_email_is_stored_as_extended_content() {
     let mut only_a_file = attached(json!({}));
     only_a_file["text"] = Value::Null;
     for changes in [
@@ -83,7 +83,7 @@ fn new_kinds_of_email_are_stored_where_no_released_worker_sends_them() {
         let content = content(changes);
         let bytes = stored(&content);
         let text = String::from_utf8_lossy(&bytes);
-        // The first two releases are stopped by the start, and the third by the unknown field.
+        // A repeat must have the bytes of a stored row.
         assert!(text.starts_with(r#"{"attachments":"#), "{text}");
         assert!(
             text.contains(r#""extended":{"#) && !text.contains("metadata"),
@@ -94,7 +94,7 @@ fn new_kinds_of_email_are_stored_where_no_released_worker_sends_them() {
 }
 
 #[test]
-fn email_that_released_workers_send_correctly_is_not_extended() {
+fn ordinary_email_is_not_extended() {
     for changes in [
         json!({"reply_to": [MAIL], "calendar": "", "headers": {"Sender": "", "Message-ID": ""}}),
         numbered_headers(12),
