@@ -141,7 +141,7 @@ async fn a_crash_behind_a_late_log_is_parked_and_the_log_is_offered_first() {
     account
         .assert_row("killed", Sending, NO_LATER_CONTROL)
         .await;
-    assert_eq!(account.world.row("mail", "killed").await.empty_reads, 1);
+    assert_eq!(account.world.row("mail", "killed").await.empty_reads, 0);
     account.run(&["30 min"], STALLED).await;
     account.assert_row("killed", Parked, NO_LATER_CONTROL).await;
     assert_eq!(account.copies(["killed"]), [1]);

@@ -96,37 +96,32 @@ fn a_crash_needs_a_later_control_like_any_other_doubt() {
 }
 
 #[test]
-fn a_crashed_row_that_waits_gets_exactly_one_empty_read_for_older_resolvers() {
-    for controls in [ControlResult::None, FoundEarlier, Incomplete, Missing] {
-        let case = crashed(AtMostOnce, controls);
-        for verdict in [decide(&case), hold_back(&case)] {
-            assert!(matches!(
-                verdict,
-                Verdict::Wait {
-                    empty_read: true,
-                    ..
-                }
-            ));
+fn a_stored_empty_read_changes_nothing_for_a_crashed_row_of_a_log_by_reference() {
+    for empty_reads in [0, 1] {
+        let stored = |controls| Case {
+            empty_reads,
+            ..crashed(AtMostOnce, controls)
+        };
+        for controls in [ControlResult::None, FoundEarlier, Incomplete, Missing] {
+            assert_eq!(decide(&stored(controls)), wait(1));
         }
-        assert_eq!(
-            decide(&Case {
-                empty_reads: 1,
-                ..case
-            }),
-            wait(1)
-        );
+        let unread = Case {
+            evidence: Evidence::None,
+            ..stored(Found)
+        };
+        assert_eq!(decide(&unread), Verdict::LookUp);
+        assert_eq!(decide(&stored(Found)), REQUEUE);
     }
 }
 
 #[test]
-fn a_failed_lookup_after_a_crash_is_marked_too_but_is_no_empty_read_of_a_fuzzy_log() {
-    for (log, empty_read) in [(EXACT, true), (FUZZY, false)] {
+fn a_failed_lookup_after_a_crash_is_no_empty_read() {
+    for log in [EXACT, FUZZY] {
         let case = Case {
             cause: Doubt::WorkerLost,
             ..case(AtMostOnce, Dedupe::None, log, failed_lookup(0))
         };
-        let pause = Duration::from_secs(1);
-        assert_eq!(decide(&case), Verdict::Wait { pause, empty_read });
+        assert_eq!(decide(&case), wait(1));
     }
 }
 

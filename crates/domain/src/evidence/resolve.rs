@@ -77,7 +77,7 @@ use crate::send::settle::Source;
 pub const EMPTY_READS: u32 = 2;
 
 /// The recheck interval for a row that only a request could settle, while its channel or provider is paused.
-pub const PAUSED_RECHECK: Duration = Duration::from_secs(60);
+pub const PAUSED_RECHECK: Duration = Duration::from_mins(1);
 
 /// The longest pause between replays after the deadline, so that a code follows within a minute of an outage's end.
 const OVERDUE_RECHECK: Duration = Duration::from_secs(45);
@@ -138,7 +138,7 @@ pub fn resolve(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
         let backoff = schedule.pause(case.checks.saturating_add(1), None, chance);
         verdict = wait_for(left.max(backoff)); // gap
     }
-    mark_for_older_resolvers(case, apply_deadline(case, verdict))
+    apply_deadline(case, verdict)
 }
 
 fn gives_up_on_evidence(case: &Case, verdict: &Verdict) -> bool {
@@ -244,7 +244,7 @@ fn by_evidence(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
 #[must_use]
 pub fn hold_back(case: &Case) -> Verdict {
     if case.is_overdue() {
-        return mark_for_older_resolvers(case, wait_for(Duration::ZERO));
+        return wait_for(Duration::ZERO);
     }
     let is_absent = case.evidence == Evidence::LookUp(LookupResult::Absent);
     let looks_again = case.lookup_failed() || (is_absent && case.needs_controls());
@@ -256,17 +256,7 @@ pub fn hold_back(case: &Case) -> Verdict {
         },
         empty_read: is_absent && !looks_again,
     };
-    mark_for_older_resolvers(case, apply_deadline(case, verdict))
-}
-
-/// After a crash, a resolver of 0.3.0 resends on absence alone while `empty_reads` is 0, and stops looking at 2.
-fn mark_for_older_resolvers(case: &Case, mut verdict: Verdict) -> Verdict {
-    if let Verdict::Wait { empty_read, .. } = &mut verdict {
-        *empty_read |= case.cause == Doubt::WorkerLost
-            && case.empty_reads == 0
-            && case.capability.look_up.proves_absence();
-    }
-    verdict
+    apply_deadline(case, verdict)
 }
 
 /// *Safe replay*: the provider still knows the key, and will when a request that starts now ends; the

@@ -198,8 +198,6 @@ impl RateControl {
                     rate: None,
                     congested: true,
                     tested_rate: Some(rate),
-                    // Earlier releases know no trials: if they meet rejections, they start from the peak.
-                    peak: rate,
                     ..self
                 });
             }

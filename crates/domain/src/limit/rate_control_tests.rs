@@ -142,7 +142,7 @@ fn a_new_rate_is_put_on_trial_although_it_has_not_sunk() {
 #[test]
 fn a_rate_is_restored_after_its_trial_unless_more_got_through() {
     let trial = after_rejection(22, None);
-    assert_eq!((trial.rate, trial.peak), (None, 22.0));
+    assert_eq!((trial.rate, trial.tested_rate), (None, Some(22.0)));
     let rate_after =
         |served, throttled, seconds| next(trial, served, throttled, seconds).map(|it| it.rate);
     assert_eq!(rate_after(30, 0, 1), None, "too early");

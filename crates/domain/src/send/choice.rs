@@ -43,9 +43,6 @@ pub struct ProviderCandidate {
     pub is_trial_due: bool,
 }
 
-#[deprecated = "renamed to `ProviderCandidate`"]
-pub type Candidate = ProviderCandidate;
-
 /// What binds a claimed row to a provider.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Binding {

@@ -24,9 +24,6 @@ pub use self::rules::{MatchRules, Ownership, SenderMatch, Senders, UnnamedRecord
 pub use self::text::plain;
 use crate::message::identity::notification_of;
 
-#[deprecated = "renamed to `MatchCandidate`"]
-pub type Candidate<'a> = MatchCandidate<'a>;
-
 /// How far a provider's clock may be from the database's.
 pub const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::seconds(60);
 

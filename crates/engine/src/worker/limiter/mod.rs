@@ -242,7 +242,7 @@ impl ProviderApi {
         }
     }
 
-    /// Sends use the bare name, so that they share one schedule with workers of earlier releases.
+    /// The name under which the ledger stores the schedule and the learned rate.
     fn ledger_name(self, name: &str) -> String {
         match self {
             Self::Send => name.to_owned(),

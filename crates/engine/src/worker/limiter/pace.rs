@@ -40,6 +40,10 @@ const SPARE: Duration = Duration::from_millis(10);
 /// How late a turn may be used. Catching up after a longer stall would come on top of what other processes send.
 const LATE: Duration = Duration::from_millis(250);
 
+/// How long a statement may wait for the schedule's lock. Its clock stands still meanwhile, so after a longer wait it can
+/// mistake a full schedule for a stale one.
+const LOCK_WAIT: Duration = Duration::from_millis(100);
+
 /// The wait after a database error.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -184,9 +188,9 @@ impl Pace {
     }
 }
 
-/// A schedule that ends later than this is stale, and is reset. Earlier releases take spans twice as long as ours.
+/// A schedule that ends later than this is stale, and is reset. Another process may take a span at half of this rate.
 fn horizon(rate: Rate) -> Duration {
-    AHEAD_HIGH + 2 * rate.time_for(rate.requests_in(2 * SPAN))
+    AHEAD_HIGH + LOCK_WAIT + 2 * rate.time_for(rate.requests_in(SPAN))
 }
 
 /// Whether it is too late for a turn. At a low rate, a turn lasts until the next one.
@@ -214,11 +218,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_filled_by_an_earlier_release_is_not_stale() {
+    fn a_full_schedule_is_not_stale_for_a_statement_that_waited_for_its_lock() {
         for per_second in 1..1000 {
             let rate: Rate = format!("{per_second}/s").parse().expect("a rate");
-            let span = rate.time_for(rate.requests_in(Duration::from_millis(100)));
-            assert!(horizon(rate) > Duration::from_secs(1) + span, "{rate}");
+            let full = AHEAD_HIGH + rate.time_for(rate.requests_in(SPAN));
+            assert!(horizon(rate) > full + LOCK_WAIT, "{rate}");
         }
     }
 
@@ -231,7 +235,7 @@ mod tests {
             let pace = Arc::new(Pace::new("p".into(), false, ledger, Arc::default()));
             let now = Instant::now();
             let missed = now - Duration::from_millis(300);
-            let soon = now + Duration::from_secs(60);
+            let soon = now + Duration::from_mins(1);
             pace.spare.lock().extend([Reverse(soon), Reverse(missed)]);
             let turns = pace.take_spare(rate.parse().expect("a rate"), 3);
             assert_eq!(turns.len(), left, "{rate}");
