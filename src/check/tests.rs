@@ -200,7 +200,7 @@ fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_valu
         ("sms 'codes' twilio", "resend.undelivered_after = '1h'", &["ignores_suppression", "hide_content", "stale codes"]),
         ("email 'codes' postmark ses", "", &["ignores_suppression", "hide_content", "allow ses:ApplyTracking"]),
         ("email 'codes' ses", "ignores_suppression = true\ntracking = true\nhide_content = true", &[]),
-        ("sms 'codes' twilio", "ignores_suppression = true\nresend.latest_only = true\nhide_content = true", &[]),
+        ("sms 'codes' twilio", "ignores_suppression = true\nhide_content = true", &[]),
         ("sms 'marketing' twilio", "ignores_suppression = true", &["people who have opted out"]),
         ("email 'transactional' ses", "private_copies = true", &["hides nobody"]),
         ("email 'transactional' ses postmark", "private_copies = true", &[]),

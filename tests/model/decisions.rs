@@ -27,9 +27,7 @@ pub fn blocked(scenario: &Scenario, state: &State, path: Path, lease_left: u8) -
         expired: state.expired && !scenario.mutated(Mutation::NoExpiryCheck),
         lease_too_short: lease_left < TIMEOUT && !scenario.mutated(Mutation::NoLeaseCheck),
         suppressed: state.opted_out && !scenario.mutated(skips),
-        overtaken: state.overtaken
-            && (scenario.latest_only || matches!(path, Path::Resend | Path::Replay))
-            && !scenario.mutated(skips),
+        overtaken: state.overtaken && !scenario.mutated(skips),
         channel_paused: state.paused > 0 && !scenario.mutated(skips),
         ..Facts::default()
     };

@@ -228,7 +228,6 @@ fn every_property_holds_with_a_deadline_alone_and_with_a_spare_beside_the_previo
                 .then_some(Scenario {
                     deadline: Some(1),
                     fails_over,
-                    is_upgrading: fails_over,
                     may_pause: !fails_over,
                     may_recover: !fails_over,
                     max_sends: 3,
@@ -305,13 +304,12 @@ fn every_property_holds_when_the_channel_may_move_to_another_provider() {
 }
 
 #[test]
-fn every_property_holds_with_opt_outs_pauses_and_newer_messages() {
+fn every_property_holds_with_opt_outs_and_pauses() {
     assert_all_hold(scenarios(|scenario| {
         (scenario.dedupe != Deduplication::Tombstone && scenario.log != Log::ByRecipient).then_some(
             Scenario {
                 may_opt_out: true,
                 may_pause: true,
-                may_be_overtaken: true,
                 redeliveries: 0,
                 ..scenario
             },

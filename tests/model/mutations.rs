@@ -448,20 +448,6 @@ fn detects_a_recovery_that_hastens_nothing_or_ends_a_lease() {
 }
 
 #[test]
-fn detects_a_resend_or_replay_of_an_overtaken_message() {
-    for (mutation, scenario) in [
-        (Mutation::ClaimSkipsTheGate, AT_LEAST_ONCE),
-        (Mutation::ReplaySkipsTheGate, REPLAY),
-    ] {
-        let scenario = Scenario {
-            may_be_overtaken: true,
-            ..scenario
-        };
-        assert_detected(mutation, scenario, LATEST_ONLY);
-    }
-}
-
-#[test]
 fn detects_an_old_code_that_goes_out_or_loses_its_doubt_and_an_unrecorded_diversion() {
     for (mutation, scenario, property) in [
         (Mutation::ClaimSkipsTheGate, NO_EVIDENCE, LATEST_ONLY),

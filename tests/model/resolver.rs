@@ -76,18 +76,12 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
         return;
     }
     let takeover = row.take_over(steps.scenario);
-    for &is_released in steps.scenario.releases() {
-        let mut next = next.clone();
-        next.resolvers[index] = Resolver::Investigating {
-            takeover: Takeover {
-                is_released,
-                ..takeover
-            },
-            announced: steps.scenario.mutated(Mutation::ReplayIsNotAnnounced),
-            replayed: None,
-        };
-        steps.add(WHO, "takes the row over", 0, next);
-    }
+    next.resolvers[index] = Resolver::Investigating {
+        takeover,
+        announced: steps.scenario.mutated(Mutation::ReplayIsNotAnnounced),
+        replayed: None,
+    };
+    steps.add(WHO, "takes the row over", 0, next);
 }
 
 /// Gathers the evidence that the verdict requires, then takes the next step.
@@ -243,7 +237,7 @@ fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change)
         && takeover.sends < scenario.max_sends
         && (!takeover.in_gap || (scenario.has_short_gap && is_first))
         && !next.overtaken
-        && !(takeover.is_released || next.expired || next.paused > 0 || change.requested);
+        && !(next.expired || next.paused > 0 || change.requested);
     // The model's lists are shorter than the half hour to which a recovery brings the last resend.
     let ends_list = scenario.again_at.is_some() && left == 1;
     let is_hastened = has_deadline && (index == 0 || next.recovered && !ends_list);
@@ -375,7 +369,7 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         trust_absence: scenario.trust_absence,
         lifetime: scenario
             .held_until
-            .map(|age| ticks(age) + std::time::Duration::from_secs(60)),
+            .map(|age| ticks(age) + std::time::Duration::from_mins(1)),
         api: if scenario.held_until.is_some() && !scenario.mutated(Mutation::HoldIsIgnored) {
             ApiStatus::Down
         } else {
@@ -405,13 +399,13 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         request_timeout: ticks(TIMEOUT),
         resolve_within: ticks(RESOLVE_WITHIN),
     };
-    if takeover.is_released || scenario.mutated(Mutation::DeadlineIsIgnored) {
+    if scenario.mutated(Mutation::DeadlineIsIgnored) {
         case.resends.within = None;
     }
-    if takeover.is_released || scenario.mutated(Mutation::QuickResendIsIgnored) {
+    if scenario.mutated(Mutation::QuickResendIsIgnored) {
         case.resends.after_error = None;
     }
-    if takeover.is_released || scenario.mutated(Mutation::ListIsIgnored) {
+    if scenario.mutated(Mutation::ListIsIgnored) {
         case.resends.again_at = ResendTimes::NONE;
     }
     // These two misplace the second resend, by changing the length of the list.

@@ -89,8 +89,6 @@ pub struct Takeover {
     pub resent_absent: bool,
     pub proved: bool,
     pub repeated: bool,
-    /// The resolver is of 0.3.0.
-    pub is_released: bool,
     /// Remaining lease time and time since the takeover, by the resolver's own clock.
     pub left: u8,
     pub since: u8,
@@ -243,7 +241,6 @@ impl Row {
             resent_absent: self.resent_absent,
             proved: self.proved,
             repeated: self.repeated,
-            is_released: false,
             left: LEASE,
             since: 0,
         }

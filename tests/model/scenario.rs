@@ -14,7 +14,7 @@ use nuncio::domain::send::choice::ProviderCandidate;
 use nuncio::domain::send::resends::{ResendTimes, Resends};
 use nuncio::domain::send::schedule::Schedule;
 
-pub const TICK: Duration = Duration::from_secs(60);
+pub const TICK: Duration = Duration::from_mins(1);
 /// The request timeout.
 pub const TIMEOUT: u8 = 1;
 /// The duration of a claim or takeover.
@@ -214,13 +214,9 @@ pub struct Scenario {
     pub logs_refusals: bool,
     /// After a resend, the provider may accept other messages again.
     pub may_recover: bool,
-    /// With `resend.latest_only`, a provider may accept a newer message to the recipient.
-    pub may_be_overtaken: bool,
     /// With `latest_only`, a newer message may arrive, and be suppressed as a repeat or lost. With two providers, the
     /// first may have failed the recipient's previous message.
     pub latest_only: bool,
-    /// Any claim or takeover may be by a process of 0.3.0, which knows no deadline and moves no resend.
-    pub is_upgrading: bool,
     /// Some of the provider's responses match no rule.
     pub unclassified: bool,
     /// Lookups never fail and the provider stores no failure under a key, so evidence resolves all doubt.
@@ -270,9 +266,7 @@ impl Scenario {
             has_limited_spare: false,
             logs_refusals: false,
             may_recover: false,
-            may_be_overtaken: false,
             latest_only: false,
-            is_upgrading: false,
             unclassified: false,
             reliable_evidence: false,
             may_be_quiet: false,
@@ -328,15 +322,6 @@ impl Scenario {
 
     pub fn assumes(&self, assumption: Assumption) -> bool {
         self.violated != Some(assumption)
-    }
-
-    /// Whether a process is of 0.3.0.
-    pub fn releases(&self) -> &'static [bool] {
-        if self.is_upgrading {
-            &[false, true]
-        } else {
-            &[false]
-        }
     }
 
     /// The age beyond which the age of doubt no longer matters. A second resend may wait for four empty lookups.
@@ -527,9 +512,7 @@ impl fmt::Display for Scenario {
             (", API down", self.held_until.is_some()),
             (", logged refusals", self.logs_refusals),
             (", recovery", self.may_recover),
-            (", newer message", self.may_be_overtaken),
             (", latest only", self.latest_only),
-            (", beside 0.3.0", self.is_upgrading),
             (", log forgets", self.retention.is_some()),
             (", log misbehaves", self.log_fault.is_some()),
             (", no later control", self.may_lack_controls()),

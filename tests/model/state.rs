@@ -249,8 +249,7 @@ impl State {
             row.phase == Phase::Sending && row.attempt == attempt && row.due >= timeout
         });
         self.history.unclaimed_request |= !claimed;
-        self.history.overtaken_request |= self.overtaken
-            && (scenario.latest_only || self.row.is_some_and(|row| row.doubt.is_some()));
+        self.history.overtaken_request |= self.overtaken;
         if scenario.lists_gap && self.backup == Backup::Restored {
             let is_first = !std::mem::replace(&mut self.history.requested_after_gap, true);
             self.history.repeated_gap_copy |= is_first && self.provider.effects() > 0;

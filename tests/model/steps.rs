@@ -160,11 +160,6 @@ impl<'a> Steps<'a> {
             next.opted_out = true;
             self.add("recipient", "opts out", 1, next);
         }
-        if scenario.may_be_overtaken && !self.state.overtaken {
-            let mut next = self.now();
-            (next.overtaken, next.history.was_overtaken) = (true, true);
-            self.add("provider", "accepts a newer message", 1, next);
-        }
         if scenario.latest_only
             && !self.state.history.was_overtaken
             && !self.state.phase().is_some_and(Phase::is_final)

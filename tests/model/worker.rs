@@ -90,26 +90,16 @@ fn idle(steps: &mut Steps<'_>, index: usize) {
     }
     if due(steps.state, Phase::Queued) && steps.state.paused == 0 {
         for (providers, faults) in steps.scenario.candidates() {
-            for is_released in steps.scenario.releases() {
-                claim_due(steps, index, providers, *faults, *is_released);
-            }
+            claim_due(steps, index, providers, *faults);
         }
     }
 }
 
-fn claim_due(
-    steps: &mut Steps<'_>,
-    index: usize,
-    providers: &[ProviderCandidate],
-    faults: u8,
-    is_released: bool,
-) {
+fn claim_due(steps: &mut Steps<'_>, index: usize, providers: &[ProviderCandidate], faults: u8) {
     let mut next = steps.now();
     let in_use = next.provider_in_use(steps.scenario);
     let Some(row) = &mut next.row else { return };
-    let mut resend = resend(steps.scenario, row, next.bytes)
-        .filter(|_| !is_released)
-        .unwrap_or_default();
+    let mut resend = resend(steps.scenario, row, next.bytes).unwrap_or_default();
     // Only a recipient who asks again has a row that is queued on arrival.
     let is_diverted = steps.scenario.latest_only && row.attempt == 0;
     let provider = if steps.scenario.fails_over {

@@ -266,7 +266,7 @@ pub struct ChannelSettings {
     pub resolve_within: Duration,
     /// The expiry age of notifications without `expires_at`.
     pub expires_after: Option<Duration>,
-    /// Only a recipient's newest message is sent. With it, [`Resends::latest_only`] has no effect.
+    /// Only a recipient's newest message is sent.
     pub latest_only: bool,
     /// SMS: how numbers without a plus are read. If `None`, such numbers are rejected.
     pub default_region: Option<DefaultRegion>,

@@ -146,7 +146,7 @@ impl Resolver {
     /// Updates what may change while evidence is gathered.
     fn refresh(&self, case: &mut Case, gate: &Gate<'_>, lease: &Lease) {
         case.since_read = lease.since.elapsed();
-        case.overtaken = gate.is_overtaken();
+        case.overtaken = gate.snapshot.has_newer;
         case.paused = self.breakers.channel_paused(&gate.channel.name).is_some()
             || gate.window_wait().is_some();
         if let Some(phase) = gate.check().err().and_then(|b| final_phase(b.cause)) {

@@ -44,7 +44,7 @@ const FACTORS: &[&[&str]] = &[
     &["", "avoided-route", "refused-sender"],
     &["", "limited-spare"],
     &["", "deadline"],
-    &["", "latest-only", "login-codes"],
+    &["", "login-codes"],
     &["", "undelivered"],
     &["", "rules"],
     &["", "logged-refusals"],
@@ -248,7 +248,7 @@ pub const OUTAGES: [&[&str]; 11] = [
         "limited-spare",
         "pause-provider",
     ],
-    &["at-least-once", "fuzzy-log", "late-log", "latest-only"],
+    &["at-least-once", "fuzzy-log", "late-log", "login-codes"],
 ];
 
 /// What a delivery resend needs.
@@ -263,7 +263,7 @@ pub const FAILED_DELIVERIES: [&[&str]; 8] = [
     &["http", "pause-channel", "bulk-cancel"],
     &["outbox", "latest", "budget", "forget"],
     &["smtp", "several-recipients", "attachments", "stop-start"],
-    &["expiry", "latest-only", "rate", "new-sender"],
+    &["expiry", "rate", "new-sender"],
     &["strict", "same-text"],
 ];
 
@@ -458,8 +458,6 @@ pub static ZONES: LazyLock<[String; 2]> = LazyLock::new(|| {
 /// The configurations of a round, in the order in which workers get them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Deployment {
-    /// Like the first, without any keys that the previous release lacks.
-    PreviousRelease,
     First,
     /// With a new sender or scope.
     Changed,
@@ -686,8 +684,6 @@ impl Case {
         }
         if self.has("login-codes") {
             channel = channel.setting("latest_only = true\nexpires_after = \"2d\"");
-        } else if self.has("latest-only") {
-            channel = channel.setting("resend.latest_only = true\nexpires_after = \"2d\"");
         }
         if self.has("attachments") {
             // Only the first provider's request has the field, so files must not fail over.

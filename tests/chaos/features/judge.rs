@@ -96,10 +96,6 @@ impl<'a> Judge<'a> {
                     || message.needs_fallback && !timeline.requests(Some(0)).is_empty(),
                 "request outside regions",
             ),
-            (
-                self.is_resent_when_overtaken(),
-                "resend.latest_only ignored",
-            ),
             (self.is_stale_code(), "latest_only ignored"),
             (self.has_forbidden_diversion(), "forbidden diversion"),
             (self.is_out_of_order(), "sent after a newer message"),
@@ -245,7 +241,6 @@ impl<'a> Judge<'a> {
             | Fact::ApiReturning
             | Fact::TimeSkipped
             | Fact::AccountLimit
-            | Fact::PreviousReleaseStarted
             | Fact::MayEnd(_)
             | Fact::Undelivered
             | Fact::FailureStored
@@ -434,9 +429,7 @@ impl<'a> Judge<'a> {
             Phase::Parked => self.own.row.is_on_stuck_list,
             Phase::Queued | Phase::Sending => false,
             Phase::Expired => self.own.message.expires_at.is_some(),
-            Phase::Superseded => {
-                self.may_be_superseded() || self.may_be_overtaken() || self.may_have_newer_code()
-            }
+            Phase::Superseded => self.may_be_superseded() || self.may_have_newer_code(),
             Phase::Suppressed => {
                 is_requested && !self.has_opted_in()
                     || self.own.message.is_outside_regions

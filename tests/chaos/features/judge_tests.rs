@@ -350,8 +350,9 @@ fn only_lasting_doubt_under_at_most_once_excuses_a_repeat_of_an_unsent_text() {
         original.row.was_in_doubt = true;
         let mut newer = outcome(Sent, &[(1, COPY)]);
         newer.message.text = "Another text".into();
+        newer.message.occurred_at = 3000;
         let stream = vec![original, outcome(Suppressed, &[]), newer];
-        let found = judge_outcomes(&[policy, "same-text", "latest-only"], stream);
+        let found = judge_outcomes(&[policy, "same-text", "login-codes"], stream);
         assert_eq!(found, expected, "{policy} {end}");
     }
 }
@@ -547,13 +548,16 @@ fn a_hidden_copy_is_excused_only_without_a_control_that_would_reveal_the_log() {
 
 #[test]
 fn a_copy_that_an_incident_hides_is_not_excused() {
-    for first in [Fact::PreviousReleaseStarted, Fact::Submitted] {
-        let facts = [(0, first), (1000, COPY), (5000, Fact::Hidden), (7000, COPY)];
-        assert_eq!(
-            judge(&["incident"], &[(Sent, &facts)]),
-            "uncounted duplicate"
-        );
-    }
+    let facts = [
+        (0, Fact::Submitted),
+        (1000, COPY),
+        (5000, Fact::Hidden),
+        (7000, COPY),
+    ];
+    assert_eq!(
+        judge(&["incident"], &[(Sent, &facts)]),
+        "uncounted duplicate"
+    );
 }
 
 #[test]
@@ -623,28 +627,11 @@ fn a_message_for_tomorrow_is_not_settled_today() {
 }
 
 #[test]
-fn a_limited_spare_may_not_end_a_message_and_a_newer_message_must_stop_its_resend() {
+fn a_limited_spare_may_not_end_a_message() {
     assert_eq!(
         judge(&["limited-spare"], &[(Failed, &[(0, Fact::AccountLimit)])]),
         "dropped without a rule"
     );
-    let newer = [(1, Fact::Submitting), (2, COPY), (3, Fact::Reported(Sent))];
-    for (level, resent, expected) in [
-        ("latest-only", 5000, "resend.latest_only ignored"),
-        ("latest-only", 1000, ""),
-        ("deadline", 5000, ""),
-    ] {
-        let old = [
-            (0, Fact::Stored),
-            (0, NO_COPY),
-            (0, Fact::LeftInDoubt),
-            (resent, COPY),
-        ];
-        assert_eq!(
-            judge(&["at-least-once", level], &[(Sent, &old), (Sent, &newer)]),
-            expected
-        );
-    }
 }
 
 #[test]
@@ -828,7 +815,6 @@ fn no_resend_on_absence_follows_a_newer_message() {
         (1, 4000, Fact::Submitted, ""),
         (1, 1000, Fact::Resending, ""),
         (1, 1000, Fact::TimeSkipped, ""),
-        (1, 1000, Fact::PreviousReleaseStarted, forbidden),
     ] {
         let facts = [(0, Fact::Stored), (1, other)];
         let mut stream = after_lost_requests(&[0, 5000], &facts, Parked, 1);

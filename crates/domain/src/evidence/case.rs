@@ -49,7 +49,7 @@ pub struct Case {
     pub expired: bool,
     /// A newer notification of its stream was claimed, so it must not be sent.
     pub superseded: bool,
-    /// `latest_only` or `resend.latest_only` stopped it before it expired.
+    /// `latest_only` stopped it before it expired.
     pub overtaken: bool,
     /// A guard of the [gate](crate::gate) suppresses it.
     pub suppressed: bool,
@@ -101,8 +101,8 @@ pub struct Case {
     pub lost_lease: Duration,
     /// The request was replayed, and another replay would give the same result.
     pub replay_exhausted: bool,
-    /// Settled lookups by recipient that found nothing, before this pass. For a log by reference, 1 keeps
-    /// resolvers of 0.3.0 from trusting absence after a crash.
+    /// Settled lookups by recipient that found nothing, before this pass. A crashed row of a log by reference may
+    /// have a stored 1 without any such lookup.
     pub empty_reads: u32,
     /// Earlier inconclusive checks, which determine the backoff.
     pub checks: u32,

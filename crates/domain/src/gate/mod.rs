@@ -7,7 +7,6 @@
 //! | rule | decided by | state |
 //! |---|---|---|
 //! | `latest_only` | the SQL function `is_overtaken` | `recipient_message` |
-//! | `resend.latest_only`, only without `latest_only` | `Ledger::has_newer_sent` | none |
 //! | `resend_absent` under at-most-once | `Ledger::hold_replaced` | how far it has searched, in `request_scope` |
 //! | `same_text_within` | `same_text/` | `recent_text`; due times in `recipient_message` |
 //!
@@ -31,7 +30,7 @@
 //!
 //! | if the guard | also change |
 //! |---|---|
-//! | has a setting | `crates/config/src/limits.rs`, `examples/nuncio.toml`, the configuration reference, and the settings that older workers ignore in `src/check/database.rs` |
+//! | has a setting | `crates/config/src/limits.rs`, `examples/nuncio.toml` and the configuration reference |
 //! | keeps state in the ledger | a migration, `gate.rs` and `gate_batch.rs` in `crates/ledger/src/claim/`, and pruning in `src/app/retention.rs` |
 //! | ends a notification | `crates/ops/src/resend.rs`; the reasons in the manual's page on statistics |
 //! | ends it in another phase than `suppressed` | `Case::block` and a `Verdict` in `crates/domain/src/evidence/` |
@@ -39,7 +38,7 @@
 //! | holds back the whole channel | `NotSent::blocks_all_claims` and `crates/engine/src/worker/lane.rs`; see `crates/engine/src/worker/budget.rs` |
 //! | applies to `preview` or `check --send-to` | `src/preview/mod.rs`, `src/check/account/message.rs` |
 //!
-//! # Exceptions to `latest_only` and `resend.latest_only`
+//! # Exceptions to `latest_only`
 //!
 //! If a message's timestamp is later than its arrival, `latest_only` uses the time of arrival. A newer message does not
 //! overtake an older message in these cases:
@@ -50,16 +49,6 @@
 //! - The older message had already expired.
 //! - The newer message arrived before `latest_only` or `same_text_within` was turned on.
 //! - The newer message was erased by `nuncio forget`, or lost in a database restore.
-//!
-//! With `resend.latest_only`, arrival decides which message is newer. The newer message does not stop the older
-//! message's resend in these cases:
-//!
-//! - The newer message was not delivered, or was erased by `nuncio forget`.
-//! - It arrived before the older message's `send_at`.
-//! - It arrived more than `expires_after` after the older message.
-//!
-//! Without `per_recipient`, `resend.latest_only` searches for the newer message only among the 10,000 notifications
-//! that followed the older message and the 10,000 most recent.
 //!
 //! # Replays and the budget
 //!
@@ -118,7 +107,7 @@ pub struct Guard {
 /// Why `only_to` blocks a notification.
 pub const NOT_IN_ONLY_TO: &str = "`only_to` of this channel does not name the recipient";
 
-/// Why `latest_only` blocks a request, or `resend.latest_only` a resend or replay.
+/// Why `latest_only` blocks a request.
 pub const OVERTAKEN: &str = "the recipient has a newer message on this channel (`latest_only`)";
 
 /// Why a cancellation blocks a request.
@@ -276,7 +265,7 @@ pub struct Facts<'a> {
     pub expired: bool,
     /// A newer notification of its stream was claimed.
     pub superseded: bool,
-    /// The recipient has a newer message, and `latest_only` or `resend.latest_only` forbids this request.
+    /// The recipient has a newer message, and the channel has `latest_only`.
     pub overtaken: bool,
     /// The recipient has a newer message, and this is the resend of `resend_absent` under at-most-once.
     pub replaced: bool,

@@ -53,7 +53,7 @@ use crate::evidence::capability::{Capability, Lookup};
 use crate::evidence::resolve::EMPTY_READS;
 
 /// How long a resend is held while the provider's API is down. The test of the API may itself be what is broken.
-pub const MAX_HOLD: Duration = Duration::from_secs(3600);
+pub const MAX_HOLD: Duration = Duration::from_hours(1);
 
 /// How many resends at the end of a list are held. The earlier ones keep their times, because a provider may accept
 /// messages while the rest of its API is down.
@@ -61,10 +61,10 @@ const HELD_RESENDS: u32 = 2;
 
 /// How soon after the previous resend a recovery brings the last one of a list. A provider that fails only some requests
 /// seems to recover all the time, and would otherwise use up the list within minutes.
-const LAST_RECOVERY_DELAY: Duration = Duration::from_secs(30 * 60);
+const LAST_RECOVERY_DELAY: Duration = Duration::from_mins(30);
 
 /// A hold ends this long before the expiry, which leaves time for a lookup and a request.
-const NEAR_EXPIRY: Duration = Duration::from_secs(60);
+const NEAR_EXPIRY: Duration = Duration::from_mins(1);
 
 /// When and how often at-least-once resends a notification that no evidence can settle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,9 +86,6 @@ pub struct Resends {
     pub is_absent_extra: bool,
     /// `resend.after_error`: one *quick resend* this long after an error response, before the others and beyond `max`.
     pub after_error: Option<Duration>,
-    /// `resend.latest_only`: no automatic resend or replay once a provider has accepted a newer message of the channel
-    /// to the same recipient.
-    pub latest_only: bool,
     /// `resend.undelivered`: one resend through a spare after a failed receipt that blames the route or is unclear.
     pub undelivered: bool,
     /// `resend.undelivered_after`: the same resend after this long without a final receipt.
@@ -101,13 +98,12 @@ impl Resends {
     pub const DEFAULT: Self = Self {
         max: 3,
         first: Duration::from_secs(10),
-        longest: Duration::from_secs(3600),
+        longest: Duration::from_hours(1),
         within: None,
         again_at: ResendTimes::NONE,
         spans_lifetime: false,
         is_absent_extra: false,
         after_error: None,
-        latest_only: false,
         undelivered: false,
         undelivered_after: None,
     };

@@ -38,8 +38,6 @@ const MAX_PAUSES_AGE: Duration = Duration::from_secs(2);
 enum Step {
     /// Reads the category's list, the clock and newer messages, which a claim does not.
     ReadFacts,
-    /// For `resend.latest_only` without `latest_only`, which has its own definition of *newer*.
-    FindNewer,
     /// For the resend of `resend_absent` under at-most-once.
     FindReplacement,
     ReserveText,
@@ -50,9 +48,8 @@ enum Step {
 
 /// A notification that one step blocks uses up nothing of the later ones. The snapshot is last, so that it is fresh
 /// however long the others took.
-const STEPS: [Step; 6] = [
+const STEPS: [Step; 5] = [
     Step::ReadFacts,
-    Step::FindNewer,
     Step::FindReplacement,
     Step::ReserveText,
     Step::ApplyLimits,
@@ -115,7 +112,7 @@ impl Gate<'_> {
             cancelled: snapshot.cancelled,
             expired: self.expires.is_some_and(|end| end <= now),
             superseded: snapshot.superseded && self.channel.ordering.is_some(),
-            overtaken: self.is_overtaken(),
+            overtaken: snapshot.has_newer,
             replaced: matches!(snapshot.replaced, Some((true, _))),
             suppressed: snapshot.suppressed,
             not_in_only_to: not_in_only_to(self.channel, self.notification),
@@ -175,11 +172,6 @@ impl Gate<'_> {
         self.run(Step::ReadFacts).await
     }
 
-    /// Whether `latest_only` or `resend.latest_only` was found to block it.
-    pub fn is_overtaken(&self) -> bool {
-        self.snapshot.has_newer || matches!(self.snapshot.overtaken, Some((true, _)))
-    }
-
     /// Reads whether `per_recipient` blocks it, and reserves nothing.
     #[nuncio_runtime::boxed]
     pub async fn inspect_recipient_quota(&mut self) -> Result<(), LedgerError> {
@@ -199,9 +191,6 @@ impl Gate<'_> {
     pub async fn inspect(&mut self) -> Result<(), LedgerError> {
         if self.lacks_facts() {
             self.run(Step::ReadFacts).await?;
-        }
-        if self.needs(Step::FindNewer) {
-            self.run(Step::FindNewer).await?;
         }
         if self.channel.same_text_within.is_some()
             && let Some(sent) = self
@@ -240,15 +229,6 @@ impl Gate<'_> {
         let is_old = |(_, at): (bool, Instant)| at.elapsed() > MAX_SNAPSHOT_AGE;
         match step {
             Step::ReadFacts => self.lacks_facts() && !self.can_read_with_limits(),
-            Step::FindNewer => {
-                // A resend after proved absence follows a claim and a takeover.
-                let is_first =
-                    matches!(self.path, Path::FirstClaim | Path::DueClaim) && self.attempt <= 2;
-                self.channel.resends.latest_only
-                    && !self.channel.latest_only
-                    && !is_first
-                    && self.snapshot.overtaken.is_none_or(is_old)
-            }
             Step::FindReplacement => {
                 self.path == Path::Resend
                     && self.channel.policy == Policy::AtMostOnce
@@ -294,17 +274,6 @@ impl Gate<'_> {
 
     async fn run(&mut self, step: Step) -> Result<(), LedgerError> {
         let (ledger, channel, notification) = (self.ledger, self.channel, self.notification);
-        if step == Step::FindNewer {
-            let (within, read_at) = (channel.expires_after.unwrap_or_default(), Instant::now());
-            let found = ledger.has_newer_sent(
-                notification.id,
-                &notification.to,
-                within,
-                self.path == Path::Replay,
-            );
-            self.snapshot.overtaken = Some((found.await?, read_at));
-            return Ok(());
-        }
         if step == Step::FindReplacement {
             let read_at = Instant::now();
             let found = ledger.is_absent_resend_replaced(notification.id).await?;

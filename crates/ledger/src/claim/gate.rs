@@ -1,18 +1,11 @@
 //! What the [send gate](nuncio_domain::gate) reads and reserves in the ledger.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use chrono::{DateTime, Utc};
-use uuid::Uuid;
 
 use super::quota::{BudgetCharge, RecipientQuota};
 use super::same_text::SameText;
-use crate::named_query::named_query;
-use crate::{Ledger, LedgerError, seconds};
-use nuncio_domain::stored_text::CONTENT_SHOWN;
-
-/// How many of the next rows, and of the latest, are searched for a newer message. That takes about ten milliseconds.
-const MAX_NEARBY_ROWS: i64 = 10_000;
 
 /// The ledger's facts about one notification.
 #[derive(Clone, Debug)]
@@ -27,9 +20,7 @@ pub struct Snapshot {
     pub superseded: bool,
     /// For channels with `latest_only`: the recipient has a newer message. A claim does not read it.
     pub has_newer: bool,
-    /// For channels with `resend.latest_only`: [`Ledger::has_newer_sent`], and a moment before it was read.
-    pub overtaken: Option<(bool, Instant)>,
-    /// For resends under at-most-once: [`Ledger::is_absent_resend_replaced`], and a moment before it was read.
+    /// For resends under at-most-once: [`crate::Ledger::is_absent_resend_replaced`], and a moment before it was read.
     pub replaced: Option<(bool, Instant)>,
     /// A moment before the pauses were read. A claim does not read them.
     pub pauses_read_at: Option<Instant>,
@@ -72,7 +63,6 @@ impl Snapshot {
             suppressed: false,
             superseded: false,
             has_newer: false,
-            overtaken: None,
             replaced: None,
             pauses_read_at: None,
             channel_paused: false,
@@ -89,7 +79,6 @@ impl Snapshot {
     pub fn update(&mut self, newer: Self) {
         *self = Self {
             same_text: std::mem::replace(&mut self.same_text, SameText::Unreserved),
-            overtaken: self.overtaken,
             replaced: self.replaced,
             recipient_quota: newer.recipient_quota.or(self.recipient_quota),
             budget: match newer.budget == BudgetState::Uncharged {
@@ -98,61 +87,5 @@ impl Snapshot {
             },
             ..newer
         };
-    }
-}
-
-impl Ledger {
-    /// Whether this notification's next request would be a replay or an automatic resend, although a provider has
-    /// accepted a newer one of its channel to its recipient. Only those count that arrived `within` this time after
-    /// it. No index has the recipient, so without `per_recipient` it can miss one amid a large campaign.
-    pub async fn has_newer_sent(
-        &self,
-        id: Uuid,
-        recipient: &str,
-        within: Duration,
-        is_replay: bool,
-    ) -> Result<bool, LedgerError> {
-        let query = named_query!(
-            "find a newer sent message",
-            {
-                "id": "uuid" = id,
-                "period": "float8" = seconds(within),
-                "is_replay": "bool" = is_replay,
-                "content_shown": "text" = CONTENT_SHOWN,
-                "recipient_hash": "bytea" = self.list_key().await?.hash(recipient),
-                "max_nearby_rows": "bigint" = MAX_NEARBY_ROWS,
-            },
-            r#"select exists (
-                with later as not materialized (
-                    select id, recipient, accepted_at from entry
-                    where accepted_at > due and accepted_at <= due + make_interval(secs => arg.period)
-                )
-                -- The candidates are the rows in the recipient's quota, and the first and last rows of the period.
-                select from (
-                    select unnest(ids) as id from recipient_quota where channel = own.channel and recipient = arg.recipient_hash
-                    union all
-                    select id from (
-                        (table later order by accepted_at limit arg.max_nearby_rows)
-                        union all (table later order by accepted_at desc limit arg.max_nearby_rows)) nearby
-                    where recipient = own.recipient
-                ) candidate, lateral (select * from notification where id = candidate.id offset 0) newer
-                -- Keep those that were sent to this recipient, and have not been reported as undelivered.
-                where newer.accepted_at > due and newer.accepted_at <= due + make_interval(secs => arg.period)
-                    and newer.channel = own.channel and newer.recipient = own.recipient and newer.phase = 'sent'
-                    -- The row does not show a failure while its delivery resend is pending.
-                    and exists (select from notification_requests(newer.id) r
-                        where r.outcome = 'accepted' and (r.delivery in ('undelivered', 'bounced')) is not true)
-                    -- One that had expired by then was lost, not overtaken.
-                    and (newer.settled_at > own.expires_at) is not true) as "overtaken!"
-             from arg, notification own, greatest(own.accepted_at, own.send_at) as due
-             where own.id = arg.id and own.recipient <> no_recipient() and (arg.is_replay or own.phase = 'sent' or (
-                -- A claim is an automatic resend if the resolver, and no operator since, has queued it.
-                select actor = 'resolver' from history
-                where notification_id = arg.id
-                    and (actor = 'resolver' or event = 'person' and not starts_with(detail, arg.content_shown))
-                order by id desc limit 1))"#
-        );
-        let row = self.fetch_optional(query).await?;
-        Ok(row.is_some_and(|row| row.overtaken))
     }
 }

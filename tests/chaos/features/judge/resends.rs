@@ -1,10 +1,7 @@
 //! When a message in doubt is resent, and where.
 
-use nuncio::domain::phase::Phase;
-
 use super::Judge;
 use crate::features::journal::{Fact, Millis};
-use crate::features::outcome::RowState;
 
 /// Changes of provider after a request that may have had an effect.
 #[derive(Default)]
@@ -49,47 +46,6 @@ impl Judge<'_> {
             }
         }
         moves
-    }
-
-    /// Any other message to its recipient may be newer, because a skip of time ages only the rows in doubt.
-    pub(super) fn may_be_overtaken(self) -> bool {
-        self.case.has("latest-only")
-            && self.own.row.was_in_doubt
-            && self.stream().any(|other| {
-                other.message.seq != self.own.message.seq && !other.timeline.copies().is_empty()
-            })
-    }
-
-    /// Whether a request followed its doubt long after a message that is certainly newer was reported as sent.
-    pub(super) fn is_resent_when_overtaken(self) -> bool {
-        let timeline = &self.own.timeline;
-        let exceptions = timeline.times(|fact| {
-            matches!(
-                fact,
-                Fact::Restored { .. } | Fact::Resending | Fact::Reopening
-            )
-        });
-        if !self.case.has("latest-only") || !exceptions.is_empty() {
-            return false;
-        }
-        let last = timeline.requests(None).pop();
-        let Some(resent) = last.filter(|at| *at > timeline.first_or_never(&Fact::LeftInDoubt))
-        else {
-            return false;
-        };
-        let due = self
-            .own
-            .message
-            .send_at
-            .max(Some(timeline.first_or_never(&Fact::Stored)));
-        let is_forgotten = |row: &RowState| row.is_erased && row.requests.is_none();
-        self.stream()
-            .filter(|other| !other.row.was_in_doubt && !is_forgotten(&other.row))
-            .map(|other| &other.timeline)
-            .filter(|other| other.first(&Fact::Submitting) > due)
-            .filter(|newer| newer.first(&Fact::Undelivered).is_none())
-            .filter_map(|newer| newer.first(&Fact::Reported(Phase::Sent)))
-            .any(|sent| self.is_past_grace(sent, resent))
     }
 
     /// Whether a message that waited for evidence at `at` was resent only later. Most messages have no deadline

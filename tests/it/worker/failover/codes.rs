@@ -348,7 +348,7 @@ async fn start_with_doubt(world: &World, config: &Config, first: &Value) -> (Wor
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_messages_that_were_posted_together_the_first_is_still_resent() {
     let world = World::new().await;
-    let settings = "resend.first = \"200ms\"\nresend.latest_only = true";
+    let settings = "resend.first = \"200ms\"";
     let config = world
         .config()
         .channel(codes(AtLeastOnce, Supports::Nothing).setting(settings));
