@@ -24,7 +24,7 @@ pub struct IntakeConfig {
     pub smtp: Option<SmtpConfig>,
     /// If empty, there is no authentication, and the listeners are on loopback addresses.
     pub callers: Vec<Caller>,
-    /// Without tokens, the HTTP API refuses requests that came through a proxy. Earlier releases served them.
+    /// Without tokens, the HTTP API refuses requests that came through a proxy.
     pub local_only: bool,
     pub dev: Option<DevAccess>,
 }

@@ -13,7 +13,7 @@ use super::render::paging::{Pager, Paging, invalid_cursor};
 use nuncio_ledger::operator::audit::{AuditCursor, AuditEntry};
 use nuncio_output::format;
 
-/// More than other lists have, because released clients get this many without paging.
+/// More than other lists have, because clients that do not page rely on this many.
 const PAGE_SIZE: u32 = 200;
 
 #[derive(Deserialize)]

@@ -31,7 +31,7 @@ impl TimeZone {
         rules: &UTC_RULES,
     };
 
-    /// The zone with exactly this name. Case matters, because released workers read stored names that way.
+    /// The zone with exactly this name. Case matters.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let (name, rules) = database().zones.get_key_value(name)?;

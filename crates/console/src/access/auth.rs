@@ -24,7 +24,7 @@ pub struct ConsoleUser {
     pub csrf_token: String,
 }
 
-/// The authentication method. Variant names are part of the signed CSRF token, which other releases verify too.
+/// The authentication method. Variant names are part of the signed CSRF token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthMethod {
     /// A session cookie.

@@ -10,7 +10,7 @@ use crate::send::outcome::codes;
 
 /// `resend_absent` lists the log every minute for this long after it has settled, or after a wait has ended. Then an
 /// operator should look, and it lists once in each such period: about a hundred times if the log never decides.
-pub const RETRY_PERIOD: Duration = Duration::from_secs(15 * 60);
+pub const RETRY_PERIOD: Duration = Duration::from_mins(15);
 
 codes! {
     /// The condition that is not met. Its name is stored in the ledger.
@@ -57,7 +57,7 @@ impl HoldReason {
             Self::SimilarRecord => "the log has a record that could be the message",
             Self::Refused => "the log has a refusal for the recipient",
             Self::LookupFailed => "the final lookup failed",
-            Self::Unsendable => "the content is erased, or needs a newer release",
+            Self::Unsendable => "the content is erased, or cannot be decoded",
             Self::Unlisted => "the channel has lost a provider or changed an account since the gap",
         }
     }

@@ -21,7 +21,7 @@ use crate::send::outcome::Doubt;
 
 /// After this long in doubt, only an operator knows whether a message is still wanted. The closed hours of a send window
 /// do not count.
-pub const MAX_DOUBT_AGE: Duration = Duration::from_secs(86_400);
+pub const MAX_DOUBT_AGE: Duration = Duration::from_hours(24);
 
 /// A notification in doubt at a provider with `resend_absent`.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +43,7 @@ pub struct AbsenceCase {
 pub struct DoubtHistory {
     /// Otherwise it is `sending`.
     pub is_parked: bool,
-    /// `None` if a newer release wrote it.
+    /// `None` if the stored value is unknown.
     pub cause: Option<Doubt>,
     pub doubt_age: Duration,
     /// Since the last moment at which a request can have been in flight.

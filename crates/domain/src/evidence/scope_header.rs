@@ -21,7 +21,7 @@ codes! {
     }
 }
 
-/// Stands for an erased Message-ID. Events would show a reserved name as metadata, in released versions too.
+/// Stands for an erased Message-ID. Events would show a reserved name as metadata.
 const ERASED_MESSAGE_ID: &str = "X-Erased-Message-ID";
 
 impl ScopeHeader {

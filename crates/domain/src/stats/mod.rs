@@ -188,7 +188,7 @@ impl Totals {
         parts
     }
 
-    /// Adds notifications with a stored [`status`]. One that a newer version has added is ignored.
+    /// Adds notifications with a stored [`status`]. An unknown one is ignored.
     pub fn add(&mut self, status: &str, count: u64) {
         let counters: &mut [&mut u64] = match status {
             ACCEPTED => &mut [&mut self.accepted],

@@ -186,7 +186,7 @@ impl RollupDelta {
             at = at.min(row.last_request_at.unwrap_or(at));
         }
         if is_sent && row.reason == Some(DEFERRED) {
-            // In addition to `forwarded`, under which earlier releases count it as sent.
+            // In addition to `forwarded`, under which it counts as sent.
             self.0.entry(key(at, DEFERRED)).or_default().count += sign;
         }
         let status = status(row.phase, row.delivery, row.reason);

@@ -141,8 +141,8 @@ fn text(value: &AMQPValue) -> Option<String> {
 
 /// Reads the properties. `limit` is the largest body, in bytes.
 ///
-/// `ce-` headers identify only a message without a stream. Releases that ignore them derive its key from `stream` and
-/// `seq`, and another key would send it twice.
+/// `ce-` headers identify only a message without a stream. The stored key of any other comes from `stream` and `seq`, and
+/// a repeat with another key would be sent again.
 fn read(properties: &BasicProperties, body: &[u8], limit: usize) -> Envelope {
     let mut envelope = Envelope::from(properties);
     let attribute = |name| event(properties.headers().as_ref()?, RABBITMQ_PREFIXES, name);

@@ -818,9 +818,8 @@ fn a_marker_without_a_link_is_refused() {
 }
 
 #[test]
-fn released_workers_cannot_decode_a_marker_and_their_own_rows_keep_their_bytes() {
+fn a_marker_is_replaced_only_in_a_row_that_is_stored_with_its_flag() {
     let mut notification = finished(json!({"unsubscribe": "https://example.org/u"})).unwrap();
-    // 0.5.0 rejects unknown fields in `extended`.
     let row: Value = serde_json::from_slice(&stored(&notification.content)).unwrap();
     assert_eq!(row["extended"]["has_unsubscribe_marker"], true);
     notification.content.extended = None;

@@ -20,7 +20,7 @@ use nuncio_ledger::unsent::orphans::{self, OrphanSummary};
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
 
-/// Workers of the first release do not register, but would have claimed a due notification by then.
+/// How long a due notification waits before the lack of a worker is reported. A restart takes less.
 const UNCLAIMED_AFTER: TimeDelta = TimeDelta::seconds(30);
 
 /// Fewer notifications in doubt are reported only after [`OVERDUE_AFTER`]: a healthy day has some timeouts.
