@@ -18,7 +18,7 @@ use crate::setup::{JITTER, MIN_LATENCY, Setup};
 const CAMPAIGN_NUMBER: &str = "+12025550101";
 
 /// From the campaign's start, so it includes the time to learn the limit.
-const RUN: Duration = Duration::from_secs(60);
+const RUN: Duration = Duration::from_mins(1);
 
 /// On each of the two other channels. A prime, so that they arrive at every offset in the vendor's second.
 const MESSAGES: u32 = 67;

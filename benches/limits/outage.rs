@@ -20,7 +20,7 @@ use crate::setup::{Setup, plan, sandbox_provider};
 const MESSAGES: u32 = 180;
 /// In seconds. It outlasts [`LIFETIME`], so that waiting for its end loses messages.
 const OUTAGE: Range<u32> = 10..160;
-const LIFETIME: Duration = Duration::from_secs(120);
+const LIFETIME: Duration = Duration::from_mins(2);
 const ON_TIME: TimeDelta = TimeDelta::minutes(1);
 /// The messages that may be doubled, or with at-most-once late: 5 %.
 const TOLERANCE: u32 = MESSAGES / 20;

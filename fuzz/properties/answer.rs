@@ -26,7 +26,7 @@ const MAX_ID_LENGTH: usize = 200;
 const MAX_TEXT_LENGTH: usize = 400;
 
 /// The maximum `Retry-After`: one year.
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(366 * 86_400);
+const MAX_RETRY_AFTER: Duration = Duration::from_hours(366 * 24);
 
 /// Panics if a property is violated. Returns the input's classification as a send response and as a lookup response.
 pub fn hold(input: &[u8]) -> [&'static str; 2] {

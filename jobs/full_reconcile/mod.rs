@@ -32,7 +32,7 @@ use nuncio_resolver::reconcile::{
 use nuncio_runtime::signals::stop_on_signal;
 
 /// The default of `--since`.
-const DEFAULT_PERIOD: Duration = Duration::from_secs(86_400);
+const DEFAULT_PERIOD: Duration = Duration::from_hours(24);
 
 /// The notifications by which an export's recipients and dates are recognized.
 const SAMPLE_ROWS: u32 = 5000;

@@ -17,7 +17,7 @@ use nuncio_provider::{Adapter, Provider};
 use nuncio_runtime::periodic::{repeat, schedule};
 
 /// The time between tests, and without an accepted message before one. Frequent failed logins could lock an account.
-const TEST_INTERVAL: Duration = Duration::from_secs(3600);
+const TEST_INTERVAL: Duration = Duration::from_hours(1);
 /// Workers that start or load a new secret within this time share one test.
 const START_INTERVAL: Duration = Duration::from_secs(3);
 /// The pause before the test that confirms a rejection. With the default request timeout, that ends within 15 s.

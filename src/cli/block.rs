@@ -151,7 +151,7 @@ impl RangePreview {
         })?;
         let filter = Filter {
             prefix: Some(prefix.to_owned()),
-            since: Some(Moment::Ago(Duration::from_secs(24 * 3600))),
+            since: Some(Moment::Ago(Duration::from_hours(24))),
             ..Filter::default()
         };
         // The count is only advice, so its failure must not prevent a block.

@@ -17,7 +17,7 @@ use nuncio_provider::client::Client;
 const STACK_BYTES: usize = 8 << 20;
 
 /// `nuncio run` would wait for its servers without end.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

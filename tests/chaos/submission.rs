@@ -29,7 +29,7 @@ const KILLS: usize = 6;
 const MAX_EMAILS_PER_KILL: usize = 30;
 
 /// Longer than a lease and its grace period.
-const TIME_SKIP: Duration = Duration::from_secs(300);
+const TIME_SKIP: Duration = Duration::from_mins(5);
 
 #[derive(Default)]
 struct Clients {

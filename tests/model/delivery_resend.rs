@@ -23,7 +23,7 @@ use stateright::{Checker, Model, Property};
 
 /// Expired leases, failed requests, kills, listings, cancels, opt-outs and restores in one run.
 const FAULTS: u8 = 3;
-const LEASE: Duration = Duration::from_secs(60);
+const LEASE: Duration = Duration::from_mins(1);
 
 const ONCE: &str = "the resend sends at most one copy";
 const COUNTED: &str = "a copy is counted before it is sent, and once";

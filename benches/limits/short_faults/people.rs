@@ -18,7 +18,7 @@ const MAX_SPREAD: Duration = Duration::from_secs(20);
 /// Whoever has no code after this long asks for another, which invalidates the earlier ones.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// From the start of the fault. What has not arrived by then is lost.
-const RUN_TIME: Duration = Duration::from_secs(240);
+const RUN_TIME: Duration = Duration::from_mins(4);
 /// A login that is later by no more than this many seconds is not worse.
 const LOGIN_MARGIN: f64 = 10.0;
 

@@ -177,7 +177,7 @@ mod tests {
     }
 
     fn in_an_hour() -> Instant {
-        Instant::now() + Duration::from_secs(3600)
+        Instant::now() + Duration::from_hours(1)
     }
 
     /// The phases with which a wait ends.

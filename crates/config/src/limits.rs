@@ -18,8 +18,8 @@ use nuncio_toml::values::{nearest, one_or_more, regions, string, type_name};
 /// The ledger keeps one array element for each message that counts.
 const MAX_PER_RECIPIENT: u32 = 1000;
 const MAX_BUDGET: u32 = 1_000_000_000;
-const DAY: Duration = Duration::from_secs(86_400);
-const MAX_PERIOD: Duration = Duration::from_secs(31 * 86_400);
+const DAY: Duration = Duration::from_hours(24);
+const MAX_PERIOD: Duration = Duration::from_hours(31 * 24);
 
 /// Limits that protect recipients and the bill. All are off by default.
 #[derive(Clone, Debug, Default)]

@@ -21,7 +21,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_LOGINS: usize = 3;
 
 /// Every connection meets the same refusal, so it is logged once in this time.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The pause after a failed test of a new login. Each test costs Postgres a process.
 const TEST_PAUSE: Duration = Duration::from_secs(5);

@@ -79,7 +79,7 @@ const MAX_EXPORTS: usize = 2;
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// For a plan, which may upload a large export or list a provider's log, whose pages take seconds each.
-const PLAN_TIMEOUT: Duration = Duration::from_secs(120);
+const PLAN_TIMEOUT: Duration = Duration::from_mins(2);
 
 const MAX_FORM_BYTES: usize = 64 << 10;
 

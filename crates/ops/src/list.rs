@@ -33,7 +33,7 @@ use nuncio_output::format;
 use nuncio_output::table::table;
 
 /// The default time range for final phases: there can be millions of rows a day, with only a coarse index by time.
-const DEFAULT_RANGE: Duration = Duration::from_secs(3600);
+const DEFAULT_RANGE: Duration = Duration::from_hours(1);
 
 /// The warning that `DEFAULT_RANGE` was applied.
 pub const RECENT_ONLY: &str =

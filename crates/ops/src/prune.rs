@@ -13,7 +13,7 @@ use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::plural;
 
 /// Receipts without a notification are kept for a week, so that an operator can investigate them.
-const UNKNOWN_RECEIPTS: Duration = Duration::from_secs(7 * 86_400);
+const UNKNOWN_RECEIPTS: Duration = Duration::from_hours(7 * 24);
 
 /// Rows per statement in the smaller tables. Each may cost a read from disk, and each scan passes over the dead rows
 /// of the earlier ones.

@@ -12,7 +12,7 @@ use nuncio_domain::duration;
 use nuncio_ledger::query::filter::Moment;
 
 /// Longer durations are typos, and eventually overflow a Postgres interval.
-const MAX_DURATION: Duration = Duration::from_secs(100 * 366 * 86_400);
+const MAX_DURATION: Duration = Duration::from_hours(100 * 366 * 24);
 
 /// How far a time printed by the database may be ahead of this machine's clock and still count as today's.
 const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::minutes(5);
@@ -208,7 +208,7 @@ mod tests {
         }
         let midnight = Ok(Moment::At(utc("2026-02-11T00:00:00Z")));
         assert_eq!(parse_past("2026-02-11"), midnight);
-        assert_eq!(parse_past("2h"), Ok(Moment::Ago(Duration::from_secs(7200))));
+        assert_eq!(parse_past("2h"), Ok(Moment::Ago(Duration::from_hours(2))));
         for invalid in [
             "",
             "2",

@@ -103,7 +103,7 @@ pub struct ClientBuildError(#[from] reqwest::Error);
 
 /// How long a [`Transport`] keeps reading after the timeout. RFC 5321 allows a relay ten minutes, but at a hung relay
 /// every message in doubt would wait that long.
-pub const LATE_RESPONSE_WAIT: Duration = Duration::from_secs(120);
+pub const LATE_RESPONSE_WAIT: Duration = Duration::from_mins(2);
 
 /// The rest of an exchange that has timed out. It ends within [`LATE_RESPONSE_WAIT`], with `None` if nothing happened,
 /// and never repeats the request. Dropping it closes the connection.

@@ -164,7 +164,7 @@ pub fn failed(text: impl Into<String>) -> LookupResult {
 pub fn scope(provider: &Provider, default_from: Option<&str>) -> String {
     if !provider.adapter.capability().look_up.proves_absence() {
         let query = PageQuery {
-            period: &(DateTime::UNIX_EPOCH..DateTime::UNIX_EPOCH + Duration::from_secs(60)),
+            period: &(DateTime::UNIX_EPOCH..DateTime::UNIX_EPOCH + Duration::from_mins(1)),
             cursor: None,
         };
         let request = provider

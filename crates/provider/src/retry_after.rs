@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
 
 /// Only prevents overflow. The channel's `retry.longest_asked` is a much lower cap.
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(366 * 86_400);
+const MAX_RETRY_AFTER: Duration = Duration::from_hours(366 * 24);
 
 /// The requested delay, or `None` if the header is absent or invalid.
 ///

@@ -156,10 +156,10 @@ impl AdapterSetup {
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The longest lag among the built-in listings of providers that have no lookup.
-const ASSUMED_LISTING_SETTLE: Duration = Duration::from_secs(15 * 60);
+const ASSUMED_LISTING_SETTLE: Duration = Duration::from_mins(15);
 
 /// The default of `reconcile_window`. Nearly all delivery states are final after a day.
-const RECONCILE_WINDOW: Duration = Duration::from_secs(86_400);
+const RECONCILE_WINDOW: Duration = Duration::from_hours(24);
 
 /// Stored in every email template, because templates from before this key mean `false`.
 pub(super) const AUTO_SUBMITTED: &str = "auto_submitted";

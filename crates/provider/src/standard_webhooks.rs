@@ -15,7 +15,7 @@ use nuncio_toml::Section;
 use nuncio_toml::secret::is_stand_in;
 
 /// The specification's recommendation. Every attempt has a fresh signature.
-const TOLERANCE: Duration = Duration::from_secs(5 * 60);
+const TOLERANCE: Duration = Duration::from_mins(5);
 
 /// The names of the id, timestamp and signature headers.
 pub struct SignatureHeaders([&'static str; 3]);

@@ -27,10 +27,10 @@ use nuncio_domain::send::outcome::NotSent;
 
 /// A token is renewed this long before it expires, or in the last fifth of its lifetime if that is shorter, to allow
 /// for clock skew.
-const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
+const RENEWAL_MARGIN: Duration = Duration::from_mins(1);
 
 /// The assumed lifetime if the service states none: short, but not a burden on the token endpoint.
-const DEFAULT_LIFETIME: Duration = Duration::from_secs(300);
+const DEFAULT_LIFETIME: Duration = Duration::from_mins(5);
 
 /// Whether a response proves that its request had no effect, and so may be retried.
 pub type HadNoEffect<'a> = &'a (dyn Fn(&Response) -> bool + Sync);

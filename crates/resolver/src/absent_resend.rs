@@ -43,7 +43,7 @@ use nuncio_provider::{LookupQuery, Provider};
 use nuncio_runtime::periodic::{interval, repeat, schedule};
 
 /// The shortest pause between two listings of a provider's log.
-pub(super) const MIN_PAUSE: Duration = Duration::from_secs(60);
+pub(super) const MIN_PAUSE: Duration = Duration::from_mins(1);
 
 /// However rarely its send window opens, a notification that has been parked for this many days is left to an operator.
 const MAX_PARKED_DAYS: u32 = 30;
@@ -463,7 +463,7 @@ fn is_control_overdue(row: &AbsenceCandidate, channel: &Channel, settled_for: Du
 
 /// A time in which the window was open for [`MAX_DOUBT_AGE`] in every time zone, which a day at each end allows for.
 fn max_parked_time(window: &SendWindow, now: DateTime<Utc>) -> Duration {
-    let day = Duration::from_secs(86_400);
+    let day = Duration::from_hours(24);
     let suffices =
         |days: &u32| window.open_time(now - day * (days - 1)..now - day, None) >= MAX_DOUBT_AGE;
     day * (3..MAX_PARKED_DAYS)

@@ -19,9 +19,9 @@ const DOWN_INTERVAL: Duration = Duration::from_secs(4);
 /// The time between tests of an API that responds. Some vendors allow only 100 such requests an hour.
 const UP_INTERVAL: Duration = Duration::from_secs(40);
 /// The time between tests while the login is refused. Frequent failed logins could lock the account.
-const REJECTED_INTERVAL: Duration = Duration::from_secs(3600);
+const REJECTED_INTERVAL: Duration = Duration::from_hours(1);
 /// How long a result outlasts the interval between passes. It spans a resend, during which nothing waits.
-const VALID_FOR: Duration = Duration::from_secs(120);
+const VALID_FOR: Duration = Duration::from_mins(2);
 
 impl Resolver {
     /// Starts the tests that are due. All resolvers together make one at a time for each provider.

@@ -29,7 +29,7 @@ use nuncio_runtime::lock::Mutex;
 const ROUND_SIZE: usize = 128;
 
 /// How often a missing control is looked up again while no row needs it, unless the settle time is shorter.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
+const RECHECK_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The state that the rows of one queue share.
 #[derive(Default)]

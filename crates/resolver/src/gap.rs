@@ -47,7 +47,7 @@ use nuncio_runtime::lock::Mutex;
 use nuncio_runtime::periodic::interval;
 
 /// The longest wait for one page of a log, with its retries. Rows wait for the listing, so a log that hangs must fail.
-const MAX_PAGE_TIME: Duration = Duration::from_secs(120);
+const MAX_PAGE_TIME: Duration = Duration::from_mins(2);
 
 /// A search of a gap's queued rows that takes longer than this is followed by a rest, as with a million scheduled rows.
 const SLOW_SEARCH: Duration = Duration::from_secs(1);

@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_coarse_or_missing_time_filter_widens_what_is_returned() {
-        let day = Some(Duration::from_secs(86_400));
+        let day = Some(Duration::from_hours(24));
         for (resolution, expected) in [
             (day, minute(1440)..minute(2880)),
             (None, minute(1490)..minute(5000)),

@@ -99,7 +99,7 @@ impl LogHealth {
 mod tests {
     use super::*;
 
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     #[test]
     fn a_failing_log_is_probed_one_lookup_at_a_time_until_one_succeeds() {

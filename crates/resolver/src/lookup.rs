@@ -32,7 +32,7 @@ use nuncio_telemetry::traces::MessageSpan;
 const MAX_THROTTLED: u32 = 10;
 
 /// The longest `Retry-After` that a lookup in progress, or a single run, waits for.
-pub(super) const MAX_PAUSE: Duration = Duration::from_secs(120);
+pub(super) const MAX_PAUSE: Duration = Duration::from_mins(2);
 
 pub(super) struct ProviderLog {
     pub(super) provider: Provider,

@@ -57,9 +57,9 @@ impl Default for Settings {
     fn default() -> Self {
         Settings {
             plan: FaultPlan::default(),
-            window: Duration::from_secs(24 * 3600),
+            window: Duration::from_hours(24),
             log_lag: Duration::ZERO,
-            log_retention: Duration::from_secs(30 * 24 * 3600),
+            log_retention: Duration::from_hours(30 * 24),
             idempotency: true,
             latency: Duration::ZERO,
             log_latency: Duration::ZERO,

@@ -48,7 +48,7 @@ impl Sandbox {
         let plan = ActivePlan::check(settings.clone())?;
         let foreign = ForeignMessages {
             count: settings.foreign,
-            over: Some(Duration::from_secs(3600)),
+            over: Some(Duration::from_hours(1)),
             ..ForeignMessages::default()
         };
         let sandbox = Sandbox {

@@ -23,7 +23,7 @@ const MAX_LINE_BYTES: usize = 4096;
 const READ_BYTES: usize = 16 << 10;
 
 /// The time from connecting to logging in, including the TLS handshake.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+const LOGIN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long the last replies may wait for a client that does not read.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use nuncio_api::Api;
 use nuncio_config::Channel;
 
 /// The time for all of an email's data: enough for 10 MB at 300 kbit/s.
-const DATA_TIMEOUT: Duration = Duration::from_secs(300);
+const DATA_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Room for the text of a channel without attachments, which quoted-printable can triple.
 const MIN_SIZE_LIMIT: usize = 1 << 20;

@@ -42,7 +42,7 @@ use nuncio_engine::intake::refusals::fingerprint;
 use nuncio_telemetry::metrics::smtp::SmtpMetrics;
 
 /// The wait for a client that may send email: the minimum of RFC 5321, 4.5.3.2.7.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The state that all sessions share.
 pub struct SmtpServer {

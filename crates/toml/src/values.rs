@@ -119,7 +119,7 @@ fn duration_by(
 ) -> Result<Duration, String> {
     const EXPECTED: &str = "a duration with a unit, such as \"500ms\", \"10s\", \"5m\" or \"24h\"";
     /// Longer durations are typos, and would eventually overflow a Postgres interval.
-    const MAX_DURATION: Duration = Duration::from_secs(10 * 366 * 86_400);
+    const MAX_DURATION: Duration = Duration::from_hours(10 * 366 * 24);
     let ValueInner::String(text) = value else {
         return expected(EXPECTED, &value);
     };

@@ -38,7 +38,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAGES: u32 = 100;
 
 /// The limit for receipts that have no reference, and therefore no `within`.
-const RECEIPT_LIMIT: Duration = Duration::from_secs(15 * 60);
+const RECEIPT_LIMIT: Duration = Duration::from_mins(15);
 
 /// How soon a final delivery status is expected. It is awaited for twice as long, and some carriers never report one.
 const FINAL_STATUS_LIMIT: Duration = Duration::from_secs(30);

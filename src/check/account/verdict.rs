@@ -420,7 +420,7 @@ mod tests {
     #[test]
     fn a_repeat_is_confirmed_only_by_evidence_that_a_second_message_would_change() {
         use AssumptionVerdict::{Confirmed, Contradicted, Inconclusive};
-        let window = Duration::from_secs(60);
+        let window = Duration::from_mins(1);
         let (replay, client_id) = (Dedupe::Replay { window }, Dedupe::ClientId { window });
         let log = |id: &str| Copies::Ids(vec![id.to_owned()]);
         for (dedupe, id, already, copies, expected) in [

@@ -13,7 +13,7 @@ use nuncio_output::progress::Progress;
 /// The bounds of the pause between polls. Between them it is a quarter of the message's age, which is then the
 /// precision of the measured delay.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-pub(super) const MAX_INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const MAX_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Consecutive failures after which a source counts as unreadable.
 const MAX_FAILURES: u32 = 5;

@@ -46,7 +46,7 @@ pub(super) const LOG_LAG: Duration = Duration::from_secs(1);
 pub(super) const SETTLE: Duration = Duration::from_secs(3);
 
 /// How long its log is kept, by the sandbox and by the configuration.
-pub(super) const RETENTION: Duration = Duration::from_secs(30 * 86_400);
+pub(super) const RETENTION: Duration = Duration::from_hours(30 * 24);
 
 /// Attempts for one notification: with up to three in four failing, one in 10^124 runs out.
 pub(super) const MAX_SENDS: u32 = 1000;

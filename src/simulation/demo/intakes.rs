@@ -31,7 +31,7 @@ use nuncio_sandbox::{Settings, serve};
 const CHANNEL: &str = "hello";
 
 /// Far longer than it takes on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 /// How often the HTTP listener is tried while it starts.
 const TRY_EVERY: Duration = Duration::from_millis(20);

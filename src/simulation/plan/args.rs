@@ -267,7 +267,7 @@ impl PlanArgs {
                 .filter(|it| !it.again_at.is_empty() && it.within == self.resend_within),
             is_quiet: false,
             resends_absent: self.configured.as_ref().is_some_and(|it| it.resends_absent),
-            act_after: self.act_after.unwrap_or(Duration::from_secs(60)),
+            act_after: self.act_after.unwrap_or(Duration::from_mins(1)),
             margin: self.margin.unwrap_or(Duration::from_secs(10)),
             trust_absence: (self.configured.as_ref())
                 .map_or(AbsenceTrust::Checked, |it| it.trust_absence),

@@ -24,8 +24,8 @@ pub struct CatalogueEntry {
     pub note: &'static str,
 }
 
-const DAY: Duration = Duration::from_secs(86_400);
-const TEN_MINUTES: Duration = Duration::from_secs(600);
+const DAY: Duration = Duration::from_hours(24);
+const TEN_MINUTES: Duration = Duration::from_mins(10);
 
 /// Providers that the declarative `http` provider would have to describe.
 const OTHERS: [CatalogueEntry; 7] = [

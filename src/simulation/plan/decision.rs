@@ -192,9 +192,9 @@ pub struct Comparison {
 /// Decides for four kinds of provider: no promise, a fuzzy log, an exact log, a remembered key.
 #[must_use]
 pub fn compare_capabilities(situation: &Situation, prices: &Prices) -> [Comparison; 4] {
-    const SETTLE: Duration = Duration::from_secs(10 * 60);
-    const RETENTION: Duration = Duration::from_secs(30 * 24 * 3_600);
-    const WINDOW: Duration = Duration::from_secs(24 * 3_600);
+    const SETTLE: Duration = Duration::from_mins(10);
+    const RETENTION: Duration = Duration::from_hours(30 * 24);
+    const WINDOW: Duration = Duration::from_hours(24);
     let fuzzy = Lookup::ByRecipient {
         settle: SETTLE,
         retention: RETENTION,

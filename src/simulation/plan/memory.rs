@@ -210,9 +210,9 @@ mod tests {
     fn a_window_as_long_as_the_redelivery_age_catches_the_duplicate() {
         let age = RedeliveryAge {
             name: "retry".into(),
-            age: Duration::from_secs(60),
+            age: Duration::from_mins(1),
         };
-        let windows = vec![Duration::from_secs(59), Duration::from_secs(60)];
+        let windows = vec![Duration::from_secs(59), Duration::from_mins(1)];
         let plan = size_memory(MemoryInputs {
             ages: vec![age],
             windows,

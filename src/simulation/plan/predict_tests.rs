@@ -8,10 +8,10 @@ use super::*;
 use crate::simulation::plan::probability::Probability;
 use nuncio_domain::evidence::capability::{Dedupe, Lookup};
 
-const HOUR: Duration = Duration::from_secs(3_600);
-const SETTLE: Duration = Duration::from_secs(300);
+const HOUR: Duration = Duration::from_hours(1);
+const SETTLE: Duration = Duration::from_mins(5);
 const REPLAY: Dedupe = Dedupe::Replay {
-    window: Duration::from_secs(86_400),
+    window: Duration::from_hours(24),
 };
 const EXACT: Lookup = Lookup::ByReference {
     settle: SETTLE,
@@ -98,7 +98,7 @@ fn a_request_is_replayed_while_the_window_has_time_left() {
 #[test]
 fn an_expired_window_or_log_counts_as_absent() {
     let short = Dedupe::Replay {
-        window: Duration::from_secs(60),
+        window: Duration::from_mins(1),
     };
     let forgetful = Lookup::ByReference {
         settle: SETTLE,

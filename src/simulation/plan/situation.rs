@@ -87,7 +87,7 @@ impl Situation {
             foreign_match: Probability::ZERO,
             tries: 8,
             max_possible_duplicates: u32::MAX,
-            act_after: Duration::from_secs(60),
+            act_after: Duration::from_mins(1),
             margin: Duration::from_secs(10),
             trust_absence: AbsenceTrust::Checked,
             resends_absent: false,

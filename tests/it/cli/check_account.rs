@@ -25,7 +25,7 @@ use crate::harness::{
 
 const TO: &str = "+447400123456";
 const CHECK: [&str; 5] = ["check", "--send-to", TO, "--yes", "--json"];
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Long enough for evidence to arrive in time on a busy machine.
 const LONG: &str = "30m";

@@ -55,7 +55,7 @@ async fn after_a_crash_a_settled_log_resends_exactly_what_the_provider_never_got
     }
     world.sandbox.wait_for_sends(id("arrived"), 1).await;
     worker.kill().await;
-    world.advance_time(Duration::from_secs(7 * 60)).await;
+    world.advance_time(Duration::from_mins(7)).await;
 
     let mut settled = world.start_with_roles(&config("1s"), "console").await;
     let settled = ConsoleClient::new(address(&mut settled).await);

@@ -24,7 +24,7 @@ fn a_notification_with_a_pending_event_is_not_pruned() {
         .await
         .unwrap();
         let retention = Retention {
-            keep: Duration::from_secs(90 * 86_400),
+            keep: Duration::from_hours(90 * 24),
             quarantine: None,
             prune_every: None,
         };

@@ -95,7 +95,7 @@ async fn log_lines_carry_the_traceparent_from_every_intake() {
     assert!(!log.contains("QXZW"), "a producer's text is in the log");
 
     // The resolver logs its outcome, here in JSON format.
-    world.advance_time(Duration::from_secs(3600)).await;
+    world.advance_time(Duration::from_hours(1)).await;
     config.end = "[log]\nformat = \"json\"\n".into();
     let reconciled = world.nuncio_with(&config, &["reconcile"], &debug).await;
     let lines = reconciled.stderr.lines().map(serde_json::from_str::<Value>);

@@ -122,7 +122,7 @@ async fn retries_stop_at_max_sends_or_on_expiry() {
         "update entry set expires_at = now() - interval '1 s'",
     )
     .await;
-    world.age_leases(Duration::from_secs(60)).await;
+    world.age_leases(Duration::from_mins(1)).await;
     let ended = world.reconcile(&config, &[]).await;
     assert_eq!(ended.code, Some(0), "{}", ended.stdout);
     let row = world.row("sms", "in doubt").await;

@@ -89,7 +89,7 @@ async fn an_acceptance_applies_until_the_claim_is_taken_over() {
     assert_eq!(settle(0).await, 1);
     // The grace period deletes the batch, takes over no claim, and leaves the attempt numbers unchanged.
     let channels = [("sms".to_owned(), None)];
-    let lease = Duration::from_secs(60);
+    let lease = Duration::from_mins(1);
     let extended = ledger.grant_lease_grace(&channels, lease).await;
     assert_eq!(extended.expect("the query succeeds"), 2);
     assert_eq!(batch_count(&world).await, 0);
@@ -185,7 +185,7 @@ async fn expired_claims_are_listed_as_stuck_before_and_after_takeover() {
     assert_eq!(stuck().await, (1, 1, vec![lost]));
 
     let channels = [("sms".to_owned(), None)];
-    let lease = Duration::from_secs(60);
+    let lease = Duration::from_mins(1);
     let seen = ledger.peek_stale(&channels, 10, lease).await;
     assert_eq!(seen.expect("peeked").len(), 1);
     assert_eq!(stuck().await, (1, 1, vec![lost]), "peeking changes nothing");

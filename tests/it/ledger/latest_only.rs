@@ -18,7 +18,7 @@ use super::{claim, open, terms};
 use crate::harness::ledger::fresh::due;
 use crate::harness::{World, execute};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 pub(super) fn codes() -> ClaimTerms {
     ClaimTerms {

@@ -9,7 +9,7 @@ use nuncio::ledger::transition::Move;
 
 use crate::harness::ledger::fresh::on_a_fresh_ledger;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[test]
 fn only_the_backoff_after_a_refusal_and_the_wait_for_a_changed_window_end_early() {

@@ -29,7 +29,7 @@ fn sent(id: Uuid, attempt: u32) -> Move {
 fn queued(id: Uuid, attempt: u32) -> Move {
     Move::new(id, attempt, Phase::Sending, Phase::Queued)
         .expect("a legal transition")
-        .wait(Duration::from_secs(60))
+        .wait(Duration::from_mins(1))
         .note("resolver", "decision", "the second".into())
 }
 

@@ -9,7 +9,7 @@ use crate::harness::{World, execute};
 
 const REQUEST: SpanRequest = SpanRequest {
     span: Duration::from_secs(1),
-    ahead: Duration::from_secs(3600),
+    ahead: Duration::from_hours(1),
     longest: Duration::from_secs(1),
 };
 
@@ -48,13 +48,13 @@ async fn reservations_have_a_horizon_and_unused_time_does_not_accumulate() {
     .await;
     let before = free_at(&world).await;
     let near = SpanRequest {
-        ahead: Duration::from_secs(300),
-        longest: Duration::from_secs(3600),
+        ahead: Duration::from_mins(5),
+        longest: Duration::from_hours(1),
         ..REQUEST
     };
     let full = ledger.take_span("p", near).await.expect("a result");
     assert!(
-        matches!(full, Span::Full(retry_in) if retry_in <= Duration::from_secs(300)),
+        matches!(full, Span::Full(retry_in) if retry_in <= Duration::from_mins(5)),
         "{full:?}"
     );
     assert_eq!(free_at(&world).await, before);

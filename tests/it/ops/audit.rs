@@ -121,7 +121,7 @@ fn a_bulk_decision_stays_one_entry_after_erasure_and_pruning() {
 
         execute(&h, "delete from history").await;
         h.ledger
-            .prune_bulk_actions(Duration::from_secs(3600))
+            .prune_bulk_actions(Duration::from_hours(1))
             .await
             .unwrap();
         assert_eq!(audit_entries(&h.url).await.len(), 1);

@@ -45,7 +45,7 @@ fn a_concurrent_resolver_check_neither_blocks_nor_undoes_a_decision() {
             let line = [&*key, "--sends", "1", "--close"];
             h.set(id, "due_at = now()").await;
             let channel = [("sms".to_owned(), None)];
-            let lease = std::time::Duration::from_secs(60);
+            let lease = std::time::Duration::from_mins(1);
             let takeover =
                 h.ledger
                     .take_over(&channel, std::slice::from_ref(&id), lease, Uuid::new_v4());

@@ -186,7 +186,7 @@ async fn rows_in_doubt_on_a_paused_channel_are_looked_up_but_not_replayed() {
     for name in names {
         pause(&world, &config, &["--channel", name]).await;
     }
-    world.advance_time(Duration::from_secs(120)).await;
+    world.advance_time(Duration::from_mins(2)).await;
     let result = world.reconcile(&config, &[]).await;
     assert_eq!(result.code, Some(0), "{result:?}");
     let looked_up = world.row("looks", "a").await;
@@ -205,7 +205,7 @@ async fn rows_in_doubt_on_a_paused_channel_are_looked_up_but_not_replayed() {
         1
     );
     resume(&world, &config, &["--channel", "repeats"]).await;
-    world.advance_time(Duration::from_secs(120)).await;
+    world.advance_time(Duration::from_mins(2)).await;
     world.reconcile(&config, &[]).await;
     assert_eq!(world.row("repeats", "a").await.phase, Sent);
     // If the kill came before an ack, a worker has to drop the copy in the queue.

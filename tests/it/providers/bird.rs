@@ -272,7 +272,7 @@ async fn bird_events_require_a_recent_signature() {
         Err(WebhookError::Unauthenticated("wrong signature"))
     );
     assert_eq!(
-        post(&delivered, &delivered, now - Duration::from_secs(6 * 60)),
+        post(&delivered, &delivered, now - Duration::from_mins(6)),
         Err(WebhookError::Unauthenticated(
             "the signature's timestamp is too old or in the future"
         ))

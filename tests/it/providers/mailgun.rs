@@ -259,7 +259,7 @@ async fn mailgun_receipts_require_a_recent_signature() {
         matches!(old, Err(WebhookError::Unauthenticated(_))),
         "{old:?}"
     );
-    let late = SystemTime::now() + Duration::from_secs(8 * 3600);
+    let late = SystemTime::now() + Duration::from_hours(8);
     let receipts = account.post_at(late, "", &[], &post(now, "signing_key", delivered));
     let receipts = receipts.expect("Mailgun retries for eight hours");
     assert_eq!(receipts[0].reference, account.reference().parse().ok());

@@ -121,7 +121,7 @@ async fn the_graph_recipe_settles_lost_responses_and_never_trusts_absence() {
             .await;
     }
     worker.stop().await;
-    world.advance_time(Duration::from_secs(3600)).await;
+    world.advance_time(Duration::from_hours(1)).await;
     let worker = world.start(&config).await;
     world.wait_until_terminal(expected.len()).await;
     worker.stop().await;

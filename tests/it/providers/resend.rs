@@ -133,7 +133,7 @@ async fn resend_receipts_require_a_recent_signature() {
         post(now, b"guess", &delivered),
         Err(WebhookError::Unauthenticated("wrong signature"))
     );
-    let later = now + Duration::from_secs(3600);
+    let later = now + Duration::from_hours(1);
     assert!(matches!(
         post(later, b"secret", &delivered),
         Err(WebhookError::Unauthenticated(_))

@@ -243,7 +243,7 @@ async fn sendgrid_receipts_are_batched_under_one_signature() {
         changed,
         Err(WebhookError::Unauthenticated("wrong signature"))
     );
-    let later = now + Duration::from_secs(2 * 86_400);
+    let later = now + Duration::from_hours(2 * 24);
     assert!(matches!(
         account.post_at(later, "", &headers, &body),
         Err(WebhookError::Unauthenticated(_))

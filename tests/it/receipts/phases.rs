@@ -21,7 +21,7 @@ async fn move_to(h: &Harness, id: Uuid, to: Phase, doubt: DoubtAfter) {
     let change = if to.is_final() || to == Parked {
         change
     } else {
-        change.wait(Duration::from_secs(600))
+        change.wait(Duration::from_mins(10))
     };
     h.apply(change).await;
 }
@@ -98,7 +98,7 @@ fn only_the_resolver_takes_a_queued_row_that_has_a_receipt() {
         assert_eq!(h.ledger.count_due(&channel, &[], 10).await.unwrap(), 0);
 
         let watched = [(channel.to_string(), None)];
-        let lease = Duration::from_secs(60);
+        let lease = Duration::from_mins(1);
         let taken = h
             .ledger
             .take_over(&watched, std::slice::from_ref(&id), lease, Uuid::new_v4());

@@ -74,7 +74,7 @@ fn an_unmatched_failure_keeps_its_cause_and_a_refusal_outweighs_another() {
             .unwrap();
         let mut taken = h
             .ledger
-            .take_due_unmatched_receipts(9, Duration::from_secs(3600))
+            .take_due_unmatched_receipts(9, Duration::from_hours(1))
             .await
             .unwrap();
         taken.sort_by_key(|(number, _)| *number);

@@ -91,7 +91,7 @@ fn account_refusals_in_receipts_mark_the_provider_unavailable_once() {
         }
         assert_eq!(h.row(id).await.delivery, Some(Delivery::Undelivered));
         // The provider accepts the probe, and later refuses that too.
-        let pause = std::time::Duration::from_secs(60);
+        let pause = std::time::Duration::from_mins(1);
         let marked =
             h.ledger
                 .mark_unavailable("gateway", TripCause::Throttled, "accepted", pause, 2);

@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use crate::harness::{World, wait_until};
 
 /// Far longer than a demo of fifty notifications takes on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A demo process with a name unique to its test.
 struct Demo<'a> {

@@ -168,7 +168,7 @@ async fn a_redelivery_after_a_crash_between_claim_and_ack_is_dropped() {
         "not resent without evidence"
     );
     assert_eq!(world.sandbox.requests_for(row.id).await.requests.len(), 0);
-    world.advance_time(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_mins(1)).await;
     world.wait_until_terminal(1).await;
     worker.stop().await;
     let row = world.row("sms", "order-1").await;
@@ -335,9 +335,9 @@ async fn each_message_of_a_batch_is_compared_with_the_stored_row() {
     let terms = ClaimTerms {
         channel: "sms".into(),
         provider: "p".into(),
-        lease: Duration::from_secs(60),
+        lease: Duration::from_mins(1),
         suppression: None,
-        retention: Duration::from_secs(90 * 86_400),
+        retention: Duration::from_hours(90 * 24),
         queued: false,
         records_recipients: false,
         is_from_caller: false,

@@ -129,7 +129,7 @@ async fn a_retry_and_a_resend_that_expire_after_their_claim_make_no_request() {
         (row.due_at != claimed[0].due_at).then_some(())
     })
     .await;
-    world.advance_time(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_mins(1)).await;
     let pass = world.reconcile(&config, &[]).await;
     assert_eq!(pass.code, Some(0), "{}", pass.stdout);
     let rows = world.wait_until_terminal(2).await;

@@ -39,7 +39,7 @@ async fn rows_of_a_removed_channel_are_logged_counted_listed_and_left_unchanged(
         .wait_for_log("Channel old is not configured here")
         .await;
     insta::assert_snapshot!(normalize(&warning), @"WARN nuncio::app::start: Channel old is not configured here, but the ledger has open notifications for it: 1 queued, 1 sending. Unless another process serves this channel, they are neither sent nor settled. Add [channels.old] again, or resolve them manually: nuncio status --channel old");
-    world.age_leases(std::time::Duration::from_secs(60)).await;
+    world.age_leases(std::time::Duration::from_mins(1)).await;
     wait_until("a metric counts them", async || {
         let metrics = worker.metrics().await;
         (metrics.sum("nuncio_orphaned_rows", "channel=\"old\"") == 2.0).then_some(())
@@ -92,7 +92,7 @@ async fn only_an_operator_moves_a_row_in_doubt_from_a_removed_provider() {
             done.expect("the ledger can be written");
         };
         change(&format!("provider = '{provider}'")).await;
-        world.advance_time(std::time::Duration::from_secs(60)).await;
+        world.advance_time(std::time::Duration::from_mins(1)).await;
         let worker = world.start(&config).await;
         let parked = |row: &Row| row.phase == Parked;
         let row = world.wait_for_row("parked", "sms", "k", parked).await;

@@ -149,7 +149,7 @@ async fn a_resolver_panic_is_logged_and_stops_the_process() {
     world.publisher(&config).await.send("sms", "order-1").await;
     world.sandbox.wait_for_sends(id, 1).await;
     worker.kill().await;
-    world.advance_time(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_mins(1)).await;
 
     let file = world.file(&config);
     let log = file.with_extension("resolver");
@@ -162,7 +162,7 @@ async fn a_resolver_panic_is_logged_and_stops_the_process() {
 
     // A healthy process then settles the row.
     world.sandbox.release().await;
-    world.advance_time(Duration::from_secs(900)).await;
+    world.advance_time(Duration::from_mins(15)).await;
     let worker = world.start(&config).await;
     let rows = world.wait_until_terminal(1).await;
     assert_eq!((rows[0].phase, rows[0].sends), (Phase::Sent, 1));
@@ -227,7 +227,7 @@ async fn a_send_panic_leaves_doubt_spares_the_worker_and_logs_no_content() {
     }
 
     // The provider's log proves that all five were sent.
-    world.advance_time(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_mins(1)).await;
     let ended = world.reconcile(&config, &[]).await;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     let rows = world.wait_until_terminal(5).await;

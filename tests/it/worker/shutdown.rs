@@ -162,7 +162,7 @@ async fn an_unresponsive_ledger_cannot_delay_shutdown_beyond_the_grace() {
 
     // The row stays in doubt and is not resent.
     ledger_proxy.cut();
-    world.advance_time(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_mins(1)).await;
     let worker = world.start(&config).await;
     world.wait_until_terminal(1).await;
     worker.stop().await;

@@ -53,7 +53,7 @@ const MAX_SENDS: u32 = 20;
 const MAX_SEGMENTS: u32 = 10;
 /// Longer than a lease plus the settle time of most logs. By then a dead worker's rows are usually settled, and a
 /// missing message is unlikely to arrive.
-const GAP_TIMEOUT: Duration = Duration::from_secs(600);
+const GAP_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Returns the settings of every channel, and the channels whose providers have their secrets.
 pub(super) fn read_all(

@@ -16,7 +16,7 @@ use nuncio_toml::{Section, inner};
 /// The default lease is the request timeout plus this, so that a commit that stalls this long does not put a live
 /// worker's row in doubt.
 const LEASE_BEYOND_TIMEOUT: Duration = Duration::from_secs(20);
-const RESOLVE_WITHIN: Duration = Duration::from_secs(3600);
+const RESOLVE_WITHIN: Duration = Duration::from_hours(1);
 
 /// The channel's providers, in order. Unknown ones are reported and omitted.
 pub(super) fn listed<'p>(

@@ -115,12 +115,12 @@ fn a_minimal_configuration_gets_every_default() {
     );
     assert_eq!(channel.lease, Duration::from_secs(30));
     let schedule = Schedule {
-        longest_refused: Duration::from_secs(60),
+        longest_refused: Duration::from_mins(1),
         ..Schedule::DEFAULT
     };
     assert_eq!(channel.schedule, schedule);
     assert_eq!(channel.resends, Resends::DEFAULT);
-    assert_eq!(channel.resolve_within, Duration::from_secs(3600));
+    assert_eq!(channel.resolve_within, Duration::from_hours(1));
     assert_eq!(
         (channel.expires_after, channel.from.as_deref()),
         (None, None)
@@ -137,7 +137,7 @@ fn the_examples_load() {
     );
     assert_eq!(
         config.channels[1].expires_after,
-        Some(Duration::from_secs(600))
+        Some(Duration::from_mins(10))
     );
     assert!(config.warnings.is_empty());
     parse_valid(include_str!("../../../../examples/compose.toml"));

@@ -21,7 +21,7 @@ use nuncio_telemetry::AUDIT_TARGET;
 
 /// The refusals that are logged in each [`REFUSAL_WINDOW`]. Anyone who can reach the console can cause them.
 const MAX_REFUSALS: u64 = 30;
-const REFUSAL_WINDOW: Duration = Duration::from_secs(60);
+const REFUSAL_WINDOW: Duration = Duration::from_mins(1);
 
 /// The filters with which a list finds one customer's messages.
 const SEARCH_FILTERS: [&str; 3] = ["key_prefix", "metadata", "stream"];

@@ -11,10 +11,10 @@ use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_runtime::lock::Mutex;
 
 /// One shift.
-pub const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+pub const SESSION_LIFETIME: Duration = Duration::from_hours(12);
 
 /// A restored ledger may have a different key.
-const KEY_CACHE_TTL: Duration = Duration::from_secs(60);
+const KEY_CACHE_TTL: Duration = Duration::from_mins(1);
 
 pub const COOKIE_NAME: &str = "nuncio-console";
 

@@ -104,7 +104,7 @@ mod tests {
             minute("2026-02-11T04:11:00Z", 2),
         ];
         let samples: Vec<&ChannelSample> = samples.iter().collect();
-        let five = series(&samples, now, Duration::from_secs(300), |minute| {
+        let five = series(&samples, now, Duration::from_mins(5), |minute| {
             minute.accepted
         });
         assert_eq!(five, [Some(1), None, None, Some(2), Some(2)]);

@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn a_control_is_missing_only_after_its_settle_time() {
         let result =
-            |age| ControlResult::not_found(Duration::from_secs(age), Duration::from_secs(60));
+            |age| ControlResult::not_found(Duration::from_secs(age), Duration::from_mins(1));
         assert_eq!(result(45), ControlResult::Young(Duration::from_secs(15)));
         assert_eq!(result(60), ControlResult::Missing);
     }

@@ -16,18 +16,18 @@ mod deadline;
 #[path = "outage_tests.rs"]
 mod outage;
 
-const MINUTE: Duration = Duration::from_secs(60);
-const HOUR: Duration = Duration::from_secs(3600);
+const MINUTE: Duration = Duration::from_mins(1);
+const HOUR: Duration = Duration::from_hours(1);
 const BOTH: [Policy; 2] = [Policy::AtMostOnce, Policy::AtLeastOnce];
 
 const REPLAY: Dedupe = Dedupe::Replay { window: HOUR };
 const EXACT: Lookup = Lookup::ByReference {
     settle: MINUTE,
-    retention: Duration::from_secs(86_400),
+    retention: Duration::from_hours(24),
 };
 const FUZZY: Lookup = Lookup::ByRecipient {
     settle: MINUTE,
-    retention: Duration::from_secs(86_400),
+    retention: Duration::from_hours(24),
 };
 
 fn case(policy: Policy, dedupe: Dedupe, look_up: Lookup, evidence: Evidence) -> Case {
@@ -288,7 +288,7 @@ fn row_7_proved_absence_is_queued_again() {
         ..absent(p)
     });
     undecidable(false, |p| Case {
-        key_age: Duration::from_secs(86_400),
+        key_age: Duration::from_hours(24),
         ..absent(p)
     });
     // It was within the retention when the row was taken over, but not when the log responded.

@@ -7,7 +7,7 @@ use super::Level;
 use super::history::Evaluation;
 
 /// Evaluations are at most a minute apart, so an older one means that they hang or have stopped.
-pub const STALE_AFTER: Duration = Duration::from_secs(180);
+pub const STALE_AFTER: Duration = Duration::from_mins(3);
 
 impl Evaluation {
     /// The codes of the findings that need action now.

@@ -37,7 +37,7 @@ pub use self::window::{Window, WindowTicket};
 use crate::send::outcome::{NotSent, Outcome};
 
 /// A learned limit is dropped after this long without a rejection. Learning it again costs one burst of rejections.
-pub const FORGET_AFTER: Duration = Duration::from_secs(300);
+pub const FORGET_AFTER: Duration = Duration::from_mins(5);
 
 /// How often a process that is being limited exchanges its [`Sample`] for the shared rate.
 pub const SYNC_EVERY: Duration = Duration::from_millis(200);

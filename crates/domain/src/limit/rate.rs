@@ -14,7 +14,7 @@ const MAX_REQUESTS: u32 = 1_000_000;
 
 /// A slower rate would not drain a queue: the broker requeues messages held for half an hour, and several workers may
 /// be waiting at once.
-const MAX_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A rate, written as `100/s`, `600/m` or `5000/h`. Requests are spread evenly over the time: `60/m`
 /// and `1/s` are the same.
@@ -124,7 +124,7 @@ mod tests {
             ("100/s", Duration::from_millis(10)),
             ("600/m", Duration::from_millis(100)),
             ("7200/h", Duration::from_millis(500)),
-            ("60/h", Duration::from_secs(60)),
+            ("60/h", Duration::from_mins(1)),
             ("1000000/s", Duration::from_micros(1)),
         ] {
             assert_eq!(rate(text).time_for(1), interval);

@@ -34,7 +34,7 @@ const SUCCESSOR_WITHIN: Duration = Duration::from_millis(50);
 const SERVED_BETWEEN_LOSSES: u8 = 4;
 
 /// How long other processes count as active. One that holds no slot reports nothing until it gets one.
-const SHARED_FOR: Duration = Duration::from_secs(60);
+const SHARED_FOR: Duration = Duration::from_mins(1);
 
 /// Admits requests and learns how many may be in flight.
 #[derive(Debug, Default)]

@@ -93,7 +93,7 @@ pub fn dispatch(line: &StreamHead, gap_timeout: Duration) -> Dispatch {
 mod tests {
     use super::*;
 
-    const GAP: Duration = Duration::from_secs(60);
+    const GAP: Duration = Duration::from_mins(1);
 
     fn seconds(seconds: u64) -> Duration {
         Duration::from_secs(seconds)

@@ -48,7 +48,7 @@ use crate::send::outcome::{NotSent, Outcome, describe};
 use crate::send::settle::Source;
 
 /// How long the row's `undelivered` waits for a final receipt: the resend's, or that of a failure which a log has shown.
-pub const RECEIPT_WAIT: Duration = Duration::from_secs(600);
+pub const RECEIPT_WAIT: Duration = Duration::from_mins(10);
 
 /// The timer rests once this many of its resends in a row have had no receipt for [`REST_AFTER`], while none came from
 /// either provider. It is then more likely that receipts are lost than that both providers are late.

@@ -12,13 +12,13 @@ use crate::send::choice::ProviderCandidate;
 use crate::send::outcome::{NotSent, Outcome, codes};
 
 /// How long a resend waits in all.
-pub const MAX_WAIT: Duration = Duration::from_secs(86_400);
+pub const MAX_WAIT: Duration = Duration::from_hours(24);
 
 /// How long it waits for a healthy spare. Meanwhile the application does not learn of the failure, and cannot fall back.
-pub const SPARE_WAIT: Duration = Duration::from_secs(60);
+pub const SPARE_WAIT: Duration = Duration::from_mins(1);
 
 /// The bounds of the pause before a waiting resend is tried again, which is an eighth of its wait so far.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(5));
 
 codes! {
     /// Why a pending resend has not been made.

@@ -15,7 +15,7 @@ use crate::send::choice::ProviderCandidate;
 use crate::send::outcome::{Doubt, NotSent, Outcome};
 use crate::send::settle::Source;
 
-pub(super) const LEASE: Duration = Duration::from_secs(60);
+pub(super) const LEASE: Duration = Duration::from_mins(1);
 
 /// Requests in doubt, each with its provider and generation.
 pub(super) fn in_doubt(made: &[(&str, u32)]) -> Requests {

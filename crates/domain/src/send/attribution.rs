@@ -34,7 +34,7 @@ use crate::stored_text;
 pub const RUN_LENGTH: u32 = 5;
 
 /// How long an ambiguous refusal may hold a message or a provider, and how long evidence counts as recent.
-pub const WINDOW: Duration = Duration::from_secs(15 * 60);
+pub const WINDOW: Duration = Duration::from_mins(15);
 
 /// The longest pause after a run. The provider may well accept other messages, which wait this long.
 pub const MAX_RUN_PAUSE: Duration = Duration::from_secs(4);

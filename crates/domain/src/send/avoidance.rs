@@ -39,7 +39,7 @@ const SUCCESSES_TO_CLEAR: u32 = 10;
 /// [`RECENT_REQUESTS`] within [`RECENT`].
 const BACKGROUND_SHARE: f64 = 0.05;
 const RECENT_REQUESTS: f64 = 100.0;
-const RECENT: Duration = Duration::from_secs(60);
+const RECENT: Duration = Duration::from_mins(1);
 
 /// Consecutive trial messages that end the avoidance. A provider that fails 40 % passes one time in thirteen.
 const TRIALS_TO_RETURN: u32 = 5;
@@ -51,15 +51,15 @@ const WAIT: RelapseWait = RelapseWait {
 };
 
 /// Also how long trials last without messages for them, and how long after a return a failure is a relapse.
-const MAX_WAIT: Duration = Duration::from_secs(600);
+const MAX_WAIT: Duration = Duration::from_mins(10);
 
 /// The bounds of the interval between tests. It grows, because some vendors allow only 100 such requests an hour.
 const MIN_TEST_INTERVAL: Duration = Duration::from_secs(10);
-const MAX_TEST_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_TEST_INTERVAL: Duration = Duration::from_mins(1);
 
 /// While a provider's test fails, the time between probes that an outage would park. They continue, because the test
 /// may be all that fails.
-const RISKY_PROBE_INTERVAL: Duration = Duration::from_secs(600);
+const RISKY_PROBE_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The [penalty](ProviderRecord::penalty) of an avoided provider that may be tried again.
 pub const TRIAL_PENALTY: u32 = 1;

@@ -48,24 +48,24 @@ pub const FAILURE_THRESHOLD: u32 = 20;
 /// message per minute in doubt.
 const PAUSES: Schedule = Schedule {
     first: Duration::from_secs(1),
-    longest: Duration::from_secs(60),
+    longest: Duration::from_mins(1),
     max_retry_after: Duration::ZERO,
     ..Schedule::DEFAULT
 };
 
 /// The pause before probing a provider whose receipts refuse the account. Each probe may lose a message.
-pub const RECEIPT_TRIP_PAUSE: Duration = Duration::from_secs(5 * 60);
+pub const RECEIPT_TRIP_PAUSE: Duration = Duration::from_mins(5);
 
 /// How long it stays unavailable after accepting the probe, which a receipt may still refuse. Such receipts arrive
 /// within seconds. A delivery ends the wait.
-pub const RECEIPT_WAIT: Duration = Duration::from_secs(2 * 60);
+pub const RECEIPT_WAIT: Duration = Duration::from_mins(2);
 
 /// The time between *early probes*, which a channel with `latest_only` makes during a pause. A person is waiting, and
 /// can ask again if a probe loses the code.
 pub const EARLY_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long early probes keep that pace. A longer fault is unlikely to end within seconds.
-const EARLY_PROBES_FOR: Duration = Duration::from_secs(2 * 60);
+const EARLY_PROBES_FOR: Duration = Duration::from_mins(2);
 
 codes! {
     /// Why a provider is unavailable. Its name is used in the ledger and the metrics.

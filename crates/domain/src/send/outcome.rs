@@ -490,7 +490,7 @@ mod tests {
 
     #[test]
     fn only_a_replays_refusal_of_the_message_shows_that_the_first_request_was_refused() {
-        let window = Duration::from_secs(60);
+        let window = Duration::from_mins(1);
         for (blames, expected) in [
             (Blame::Recipient, "refused"),
             (Blame::Message, "refused"),

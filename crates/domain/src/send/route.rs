@@ -25,8 +25,8 @@ use super::schedule::RelapseWait;
 /// min to 20 min, then 80 min, and so on. If it was avoided because a spare did better, channels that cannot resend an
 /// undelivered message return 5 min after the others.
 pub const ROUTE_WAIT: RelapseWait = RelapseWait {
-    first: Duration::from_secs(5 * 60),
-    max: Duration::from_secs(6 * 3600),
+    first: Duration::from_mins(5),
+    max: Duration::from_hours(6),
 };
 
 /// A channel's messages to one country or mailbox domain through one provider.

@@ -19,13 +19,13 @@ impl Schedule {
     /// One second, doubling, to at most five minutes; a provider may ask for at most an hour.
     pub const DEFAULT: Self = Self {
         first: Duration::from_secs(1),
-        longest: Duration::from_secs(300),
-        longest_refused: Duration::from_secs(300),
-        max_retry_after: Duration::from_secs(3600),
+        longest: Duration::from_mins(5),
+        longest_refused: Duration::from_mins(5),
+        max_retry_after: Duration::from_hours(1),
     };
 
     /// The default of [`Self::longest_refused`] under at-least-once. Messages follow a repair within this time.
-    pub const LONGEST_REFUSED: Duration = Duration::from_secs(60);
+    pub const LONGEST_REFUSED: Duration = Duration::from_mins(1);
 
     /// The schedule after a refused or throttled request that used up no attempt.
     #[must_use]
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn each_relapse_waits_four_times_as_long_within_its_bounds() {
-        let (first, max) = (Duration::from_secs(30), Duration::from_secs(600));
+        let (first, max) = (Duration::from_secs(30), Duration::from_mins(10));
         for (previous, next) in [(0, 30), (5, 30), (30, 120), (480, 600), (u64::MAX, 600)] {
             let wait = RelapseWait { first, max }.after(Duration::from_secs(previous));
             assert_eq!(wait.as_secs(), next);

@@ -18,7 +18,7 @@ use nuncio_telemetry::log_throttle::LogThrottle;
 const COUNT_INTERVAL: Duration = schedule::GAUGES.period;
 const COUNT_SHARE: u32 = 20;
 
-const WARN_AFTER: Duration = Duration::from_secs(60);
+const WARN_AFTER: Duration = Duration::from_mins(1);
 
 /// Counts until `stop`. Returns at once if events are neither configured nor recorded.
 pub(super) async fn watch(events: &EventDispatcher, stop: &CancellationToken) {

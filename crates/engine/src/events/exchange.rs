@@ -38,7 +38,7 @@ const BUSY_THRESHOLD: i64 = 500;
 const RETRY_POLL: Duration = Duration::from_secs(1);
 
 /// After a refused retry, all retries pause. The pause doubles from `RETRY_POLL` up to this.
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(300);
+const MAX_RETRY_PAUSE: Duration = Duration::from_mins(5);
 
 /// Publishes until `stop`.
 pub(super) async fn publish(

@@ -13,7 +13,7 @@ use nuncio_runtime::reconnect::Reconnect;
 use nuncio_telemetry::log_throttle::LogThrottle;
 
 /// If the holder is killed, events are delayed by up to this long.
-const LEASE: Duration = Duration::from_secs(60);
+const LEASE: Duration = Duration::from_mins(1);
 
 /// The lease time that a pass needs: up to 30 s for a publisher confirm or 40 s for webhook requests, plus database time.
 const MIN_REMAINING: Duration = Duration::from_secs(45);
@@ -29,7 +29,7 @@ const IDLE_INTERVAL: Duration = schedule::EVENTS.period;
 const ACQUIRE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How often a process without the lease tries to install missing triggers.
-const INSTALL_INTERVAL: Duration = Duration::from_secs(60);
+const INSTALL_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Sends events to one destination.
 pub(super) trait EventSink: Send {

@@ -39,7 +39,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time from a response to the headers of the next request. Longer than the 60 to 90 s for which proxies keep idle
 /// connections: one that is closed just as a proxy reuses it causes a 502.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A connection is safe from eviction for this long per connection of capacity. A full listener thus admits 1,000
 /// connections per second, so a probe behind a full backlog of stalled clients waits about one second.

@@ -8,11 +8,11 @@ use tokio::sync::Notify;
 use super::*;
 use crate::http::shared::SharedListeners;
 
-const NEVER: Duration = Duration::from_secs(3600);
+const NEVER: Duration = Duration::from_hours(1);
 const SHORT: Duration = Duration::from_millis(1);
 
 /// Only a failing test waits this long.
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_mins(1);
 
 const GET: &str = "GET / HTTP/1.1\r\n\r\n";
 const HELD: &str = "GET /held HTTP/1.1\r\n\r\n";

@@ -26,7 +26,7 @@ const RETRY_BATCH: u32 = 500;
 
 /// How long an unmatched receipt is retried. The provider's id is recorded within a lease, or later by the resolver;
 /// after a day the receipt must belong to another system.
-const MAX_RETRY_AGE: Duration = Duration::from_secs(86_400);
+const MAX_RETRY_AGE: Duration = Duration::from_hours(24);
 
 /// Records receipts in the ledger. Cheap to clone.
 #[derive(Clone)]

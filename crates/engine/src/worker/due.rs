@@ -29,7 +29,7 @@ pub(super) const POLL_INTERVAL: Duration = schedule::POLL.period;
 pub(super) const MAX_CLAIM: usize = 200;
 
 /// How long after its lease an unconfirmed claim is still searched for. No commit was seen to take longer.
-const MAX_COMMIT_DELAY: Duration = Duration::from_secs(60);
+const MAX_COMMIT_DELAY: Duration = Duration::from_mins(1);
 
 /// A stopping process waits this long for an unconfirmed claim. Hardly any commit takes longer.
 const SHUTDOWN_COMMIT_WAIT: Duration = Duration::from_secs(30);

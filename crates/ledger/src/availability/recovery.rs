@@ -8,7 +8,7 @@ use crate::transition::takeover::StaleRow;
 use crate::{Ledger, LedgerError, seconds};
 
 /// The `delay` of a resend that no recovery hastens. Released resolvers read that column, and it cannot be null.
-const NO_RECOVERY: Duration = Duration::from_secs(100 * 365 * 86_400);
+const NO_RECOVERY: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// What a notification's [next resend](nuncio_domain::send::resends::NextResend) waits for.
 pub struct ResendWait<'a> {

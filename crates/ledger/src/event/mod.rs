@@ -26,7 +26,7 @@ pub const MAX_ROWS: usize = 200;
 
 /// How long receipts, which also cause events, may arrive for a final notification. Providers retry for up to three
 /// days.
-const RECEIPT_WINDOW: Duration = Duration::from_secs(3 * 86_400);
+const RECEIPT_WINDOW: Duration = Duration::from_hours(3 * 24);
 
 /// One change of one notification.
 #[derive(Clone, Debug)]

@@ -27,10 +27,10 @@ use super::{ACQUIRE_TIMEOUT, STATEMENT_TIMEOUT};
 use nuncio_runtime::lock::Mutex;
 
 /// A connection that nobody has used for this long is closed, at the latest after twice this time.
-const MAX_UNUSED: Duration = Duration::from_secs(300);
+const MAX_UNUSED: Duration = Duration::from_mins(5);
 
 /// An older connection is replaced, which frees the memory that its session has accumulated.
-const MAX_LIFETIME: Duration = Duration::from_secs(1800);
+const MAX_LIFETIME: Duration = Duration::from_mins(30);
 
 /// How long the test of a connection may take. It leaves most of [`ACQUIRE_TIMEOUT`] for opening another.
 const TEST_TIMEOUT: Duration = Duration::from_secs(2);

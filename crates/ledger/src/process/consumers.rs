@@ -15,10 +15,10 @@ use super::processes::HEARTBEAT_TIMEOUT;
 use crate::{Ledger, LedgerError, seconds};
 
 /// RabbitMQ counts the consumer of a lost host until its heartbeats time out: up to three minutes with RabbitMQ's default.
-const REPORT_AFTER: Duration = Duration::from_secs(300);
+const REPORT_AFTER: Duration = Duration::from_mins(5);
 
 /// The surplus has ended once no worker has seen it for this long. A starting or crashed worker hides it for less.
-const MAX_INTERRUPTION: Duration = Duration::from_secs(60);
+const MAX_INTERRUPTION: Duration = Duration::from_mins(1);
 
 /// A lasting surplus of consumers on a channel's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]

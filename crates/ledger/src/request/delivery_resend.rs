@@ -20,7 +20,7 @@ use nuncio_domain::request::resend_wait::MAX_WAIT;
 pub(super) const PAGE: i64 = 1000;
 
 /// How far back a worker that has just started looks for overdue receipts.
-const LOOKBACK: Duration = Duration::from_secs(600);
+const LOOKBACK: Duration = Duration::from_mins(10);
 
 /// Which delivery resends a channel makes.
 #[derive(Clone, Copy, Debug)]

@@ -10,7 +10,7 @@ use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::gate::consent::{InboundText, Keyword};
 
 /// How long a redelivery is recognized. Providers retry for days, and Amazon SNS for 23 days at most.
-const KEEP_IDS: Duration = Duration::from_secs(30 * 86_400);
+const KEEP_IDS: Duration = Duration::from_hours(30 * 24);
 
 impl Ledger {
     /// Records a text from a canonical number, and returns when it first arrived, or its time in the log if it was

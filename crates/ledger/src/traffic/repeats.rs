@@ -17,7 +17,7 @@ use crate::suppression::key::ListKey;
 use crate::{Ledger, LedgerError, seconds};
 
 /// The period in which copies are counted.
-pub const REPEAT_WINDOW: Duration = Duration::from_secs(600);
+pub const REPEAT_WINDOW: Duration = Duration::from_mins(10);
 
 /// Fewer copies may be an impatient person who keeps pressing "send again".
 const MIN_COPIES: i64 = 20;

@@ -168,7 +168,7 @@ impl Day {
                 reports: vec![RelayReport {
                     waiting: Some(WaitingRows {
                         count,
-                        oldest: Duration::from_secs(360),
+                        oldest: Duration::from_mins(6),
                     }),
                     ..RelayReport::default()
                 }],

@@ -43,7 +43,7 @@ use nuncio_ledger::unsent::setbacks::IdleChannel;
 use nuncio_ledger::{Ledger, LedgerError};
 
 /// How long prunable rows may outlast `retention.keep`: enough for a weekly job.
-const PRUNE_GRACE: Duration = Duration::from_secs(7 * 86_400);
+const PRUNE_GRACE: Duration = Duration::from_hours(7 * 24);
 
 /// Recent outcomes and reconciliations of the configured channels and providers.
 #[derive(Default)]

@@ -5,11 +5,11 @@ use super::prelude::*;
 /// Declare only what the vendor documents, not what its responses suggest.
 const CAPABILITY: Capability = Capability {
     dedupe: Dedupe::Replay {
-        window: Duration::from_secs(24 * 3600),
+        window: Duration::from_hours(24),
     },
     look_up: Lookup::ByReference {
-        settle: Duration::from_secs(60),
-        retention: Duration::from_secs(7 * 86_400),
+        settle: Duration::from_mins(1),
+        retention: Duration::from_hours(7 * 24),
     },
     receipts: ReceiptSupport::None,
 };

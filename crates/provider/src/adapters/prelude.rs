@@ -42,7 +42,7 @@ pub(super) const SUPPRESSION_LIST: &str = "OnAccountSuppressionList";
 /// Receipts that carry the send key, if `enabled`. The first one is awaited for 15 minutes; each adapter says how soon
 /// its vendor sends it.
 pub(super) const fn receipts_by_reference(enabled: bool) -> ReceiptSupport {
-    ReceiptSupport::by_reference(enabled, Duration::from_secs(15 * 60))
+    ReceiptSupport::by_reference(enabled, Duration::from_mins(15))
 }
 
 /// A service with neither an idempotency key nor a log to search.

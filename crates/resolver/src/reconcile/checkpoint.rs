@@ -15,7 +15,7 @@ use nuncio_domain::evidence::matching::{MAX_CLOCK_SKEW, Period};
 use nuncio_provider::Provider;
 
 /// The settle time of a provider that does not declare one, as for proof files.
-const DEFAULT_SETTLE: Duration = Duration::from_secs(300);
+const DEFAULT_SETTLE: Duration = Duration::from_mins(5);
 
 /// The longest time that a run is expected to take, from its start to the end of its listing.
 const MAX_RUN_TIME: TimeDelta = TimeDelta::hours(1);

@@ -14,7 +14,7 @@ use nuncio_provider::log::LogReader;
 use nuncio_provider::{LookupQuery, LookupStep, Provider, Request, Response};
 
 /// A page takes longer than a send, so `request_timeout` is raised to this.
-const MIN_TIMEOUT: Duration = Duration::from_secs(60);
+const MIN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The pause after the first failure of a page. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(250);
@@ -26,7 +26,7 @@ const MAX_RETRIES: u32 = 7;
 const MAX_THROTTLED: u32 = 100;
 
 /// The longest `Retry-After` to wait for. Some limits are hourly.
-const MAX_PAUSE: Duration = Duration::from_secs(3600);
+const MAX_PAUSE: Duration = Duration::from_hours(1);
 
 const PANICKED: &str = "nuncio panicked while reading a page; this is a bug";
 

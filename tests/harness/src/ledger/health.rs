@@ -96,7 +96,7 @@ pub async fn record_outage(h: &Harness) -> Uuid {
 pub async fn record_loop(h: &Harness) {
     let channels = ["sms".to_owned()];
     h.ledger
-        .record_monitored_channels(&channels, Duration::from_secs(86_400))
+        .record_monitored_channels(&channels, Duration::from_hours(24))
         .await
         .unwrap();
     insert(h, 148, "'+442079460018'", 1).await;

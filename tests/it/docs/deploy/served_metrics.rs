@@ -66,7 +66,7 @@ async fn create_problems(world: &World) {
     undelivered.insert(&ledger).await;
     collect(&ledger).await;
     record_reconciliation(&ledger, "sms", 0, json!({})).await;
-    let (hour, detail) = (Duration::from_secs(3600), "HTTP 401");
+    let (hour, detail) = (Duration::from_hours(1), "HTTP 401");
     let marked = ledger
         .ledger
         .mark_unavailable("sms", TripCause::Account, detail, hour, 1);

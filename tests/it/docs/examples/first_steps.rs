@@ -130,7 +130,7 @@ async fn the_tutorial_works_as_written() {
                 ];
             }
             "kill -9 %2; wait %2" => running.take().expect("a worker").kill().await,
-            "sleep 16" => world.advance_time(Duration::from_secs(660)).await,
+            "sleep 16" => world.advance_time(Duration::from_mins(11)).await,
             "kill %2; wait %2" => {
                 running.take().expect("a worker").stop().await;
             }

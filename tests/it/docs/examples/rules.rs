@@ -245,7 +245,7 @@ async fn a_vehicle_event_makes_one_text_despite_seven_publishes_crashes_and_new_
         std::fs::write(templates.join("zone-left.txt"), format!("Wording {round}")).unwrap();
     }
     world.sandbox.release().await;
-    world.age_leases(Duration::from_secs(60)).await;
+    world.age_leases(Duration::from_mins(1)).await;
     let mut worker = world.start(&config).await;
     producer.publish("vehicle.17.zone", &event, &[]).await;
     // The queue is in order, so all seven have been read once this one has.

@@ -228,7 +228,7 @@ pub async fn assert_solved(task: &Task, system: &mut System) {
             let worker = world.start(config).await;
             let rows = wait_until("every notification has ended", async || {
                 world
-                    .advance_time(std::time::Duration::from_secs(86_400))
+                    .advance_time(std::time::Duration::from_hours(24))
                     .await;
                 let rows = world.rows().await;
                 rows.iter().all(|row| row.phase.is_final()).then_some(rows)

@@ -116,7 +116,7 @@ async fn check_and_run_report_an_unusable_certificate() {
     let pair = rcgen::KeyPair::generate().unwrap();
     let mut expiring = rcgen::CertificateParams::default();
     expiring.not_after =
-        (std::time::SystemTime::now() + std::time::Duration::from_secs(13 * 86_400)).into();
+        (std::time::SystemTime::now() + std::time::Duration::from_hours(13 * 24)).into();
     let expiring = expiring.self_signed(&pair).unwrap().pem() + &pair.serialize_pem();
     for (chain_pem, key_pem, expected) in [
         (&valid, &valid, "ok       the SMTP certificate and its key"),

@@ -228,7 +228,7 @@ fn an_incidents_alert_is_leased_to_one_process_until_it_is_posted() {
         for queue in &crate::ops::alerts::queues(true, nuncio::domain::health::Level::Warning) {
             let claim = async || {
                 h.ledger
-                    .claim_incident_alert(queue, id, Duration::from_secs(600))
+                    .claim_incident_alert(queue, id, Duration::from_mins(10))
                     .await
                     .unwrap()
             };

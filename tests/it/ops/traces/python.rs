@@ -50,7 +50,7 @@ async fn the_producers_span_is_the_parent_after_a_retry_a_replay_and_a_crash() {
     world.sandbox.wait_for_sends(id("sms", "crashed"), 1).await;
     collector.wait_for("nuncio.outcome", 7).await;
     worker.kill().await;
-    world.advance_time(Duration::from_secs(120)).await;
+    world.advance_time(Duration::from_mins(2)).await;
     let name = [("OTEL_SERVICE_NAME", "notifier")];
     let worker = collector.start_worker(&world, &config, &name).await;
     world.wait_until_terminal(4).await;

@@ -44,7 +44,7 @@ async fn list(
     while cursors.len() < 200 {
         let cursor = cursors.last().map(String::as_str);
         let query = PageQuery { period, cursor };
-        let response = client.exchange(listing.request(&query)?, Duration::from_secs(60));
+        let response = client.exchange(listing.request(&query)?, Duration::from_mins(1));
         let response = response.await.map_err(|failure| failure.to_string())?;
         let page = listing.page(&query, &response)?;
         all.records.extend(page.records);

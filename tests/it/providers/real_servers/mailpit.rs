@@ -101,7 +101,7 @@ async fn an_email_with_its_own_message_id_is_still_missed_in_a_log_file() {
     let age =
         "update entry set accepted_at = accepted_at - $1, first_request_at = first_request_at - $1,
         last_request_at = least(last_request_at, now()) - $1";
-    let age = sqlx::query(age).bind(Duration::from_secs(1200));
+    let age = sqlx::query(age).bind(Duration::from_mins(20));
     age.execute(&world.database.pool).await.unwrap();
 
     let row = world.row(CHANNEL, "logged").await;

@@ -11,7 +11,7 @@ use super::{logged, wait_for_rows};
 use crate::harness::ledger::backlog::seed;
 use crate::harness::{Channel, Supports, World, execute};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[tokio::test]
 async fn the_nearest_deadline_alternates_with_the_newest_doubt() {

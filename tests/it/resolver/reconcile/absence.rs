@@ -97,7 +97,7 @@ async fn resolve_takes_a_listing_under_the_checks_of_a_proof_file() {
     );
 
     send_control(&world, &config).await;
-    let log_lag = Some(std::time::Duration::from_secs(3600));
+    let log_lag = Some(std::time::Duration::from_hours(1));
     world
         .sandbox
         .plan(FaultPlan {

@@ -218,7 +218,7 @@ async fn runs_are_exclusive_and_a_preempted_run_is_fenced() {
         name: "continuous",
         preempts: false,
         resumes: true,
-        every: Some(Duration::from_secs(3600)),
+        every: Some(Duration::from_hours(1)),
         checkpoint: "1",
     };
     let (first, _) = ledger.claim_run(new).await.unwrap().unwrap();

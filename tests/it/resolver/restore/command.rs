@@ -95,7 +95,7 @@ async fn rows_due_after_the_last_worker_stopped_are_not_in_doubt() {
         "update heartbeat set at = at - interval '10 minutes'",
     )
     .await;
-    let until = Duration::from_secs(300).as_secs().to_string() + "s";
+    let until = Duration::from_mins(5).as_secs().to_string() + "s";
     let declare = ["restored", "--until", &until, "--yes"];
     let output = world.nuncio(&config, &declare).await;
     assert_eq!(output.code, Some(0), "{output:?}");

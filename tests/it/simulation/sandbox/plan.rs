@@ -152,7 +152,7 @@ fn the_command_line_is_turned_into_settings() {
             ..FaultPlan::default()
         }
     );
-    assert_eq!(plain.window, Duration::from_secs(86_400));
+    assert_eq!(plain.window, Duration::from_hours(24));
     assert!(plain.idempotency);
 
     let args = [

@@ -190,7 +190,7 @@ async fn retry_after_pauses_every_worker_until_it_expires() {
     let publisher = world.publisher(&config).await;
     let throttled = World::reference("sms", "throttled");
     // Longer than the test, so that both workers see the pause however slow they are.
-    let wait = std::time::Duration::from_secs(600);
+    let wait = std::time::Duration::from_mins(10);
     world
         .sandbox
         .script([(throttled, vec![Fault::Throttle(wait)])])

@@ -152,7 +152,7 @@ async fn an_undelivered_message_goes_through_the_spare_once_and_gets_the_higher_
     let ledger = ledger(&shop.world);
     wait_until("the spare counts as in use", async || {
         ledger.catch_up_stats().await.unwrap();
-        let hour = std::time::Duration::from_secs(3600);
+        let hour = std::time::Duration::from_hours(1);
         ledger
             .has_recent_sends("spare", hour)
             .await

@@ -18,7 +18,7 @@ use super::routes::ledger;
 use crate::harness::fake::{Fake, Reply};
 use crate::harness::{Channel, Row, Supports, World, body, execute, wait_until};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_later_acceptance_wakes_a_further_resend_but_never_ends_a_lease() {

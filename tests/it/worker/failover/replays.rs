@@ -93,7 +93,7 @@ async fn a_replay_that_gets_no_credit_within_the_window_leaves_its_row_in_doubt(
     assert_eq!(replayed.await.phase, Sending);
     worker.stop().await;
 
-    world.advance_time(Duration::from_secs(3600)).await;
+    world.advance_time(Duration::from_hours(1)).await;
     let worker = world.start(&config).await;
     assert_eq!(world.wait_until_terminal(1).await[0].phase, Parked);
     worker.stop().await;

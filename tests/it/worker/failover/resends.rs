@@ -16,7 +16,7 @@ use super::routing::{audit, sent};
 use crate::harness::receipts::receipt;
 use crate::harness::{Channel, Config, Row, Sandbox, Supports, World, execute, wait_until};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Only the deadline can end its waits within a test.
 fn with_deadline(supports: Supports) -> Channel {

@@ -58,7 +58,7 @@ async fn a_copy_of_production_sends_only_to_recipients_in_only_to() {
         .await;
     worker.kill().await;
 
-    world.advance_time(Duration::from_secs(3600)).await;
+    world.advance_time(Duration::from_hours(1)).await;
     sqlx::query("update entry set due_at = now() where key = 'later'")
         .execute(&world.database.pool)
         .await

@@ -41,8 +41,8 @@ fn terms() -> ClaimTerms {
     ClaimTerms {
         channel: "sms".into(),
         provider: "sms".into(),
-        lease: Duration::from_secs(60),
-        retention: Duration::from_secs(90 * 86_400),
+        lease: Duration::from_mins(1),
+        retention: Duration::from_hours(90 * 24),
         queued: false,
         records_recipients: false,
         is_from_caller: false,
@@ -175,7 +175,7 @@ async fn superseded_claims_record_no_batch_and_scheduled_ones_open_no_gap() {
     let ledger = open(&world);
     let mut later = claim("a", 8, "later");
     let notification = Arc::get_mut(&mut later.notification).expect("not shared");
-    notification.send_at = Some(chrono::Utc::now() + Duration::from_secs(3600));
+    notification.send_at = Some(chrono::Utc::now() + Duration::from_hours(1));
     let batch = [claim("a", 5, "now"), later];
     let claimed = ledger.claim_latest(&terms(), &batch, Uuid::new_v4()).await;
     let (results, gaps) = claimed.expect("the query succeeds");

@@ -94,7 +94,7 @@ async fn the_rate_holds_while_workers_crash_freeze_resume_and_join() {
     }
 
     // Resolve the killed worker's claims.
-    world.advance_time(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_mins(1)).await;
     let last = world.start(&config).await;
     let rows = world.wait_until_terminal(MESSAGES + 40).await;
     assert!(rows.iter().all(|row| row.phase == Sent));

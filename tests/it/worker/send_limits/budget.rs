@@ -126,7 +126,7 @@ async fn replays_of_uncharged_claims_stay_within_the_budget() {
     worker.kill().await;
     proxy.cut();
     proxy.set_flow(Flow::Pass);
-    world.advance_time(Duration::from_secs(60)).await;
+    world.advance_time(Duration::from_mins(1)).await;
 
     let mut limited = config(&world, "budget = \"5/d\"\nmax_segments = 1");
     limited.channels[0].provider = Some(proxy.address);
@@ -152,7 +152,7 @@ async fn replays_of_uncharged_claims_stay_within_the_budget() {
 async fn a_stalled_worker_cannot_refund_a_charge_that_a_replay_relies_on() {
     let world = World::new().await;
     let ledger = crate::harness::ledger::open(&world, 1);
-    let period = Duration::from_secs(86_400);
+    let period = Duration::from_hours(24);
     let budget = Quota { limit: 1, period };
     let request = |sends, attempt| RequestId {
         notification: World::reference("sms", "k"),

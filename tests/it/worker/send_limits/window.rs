@@ -134,7 +134,7 @@ async fn a_message_in_doubt_is_neither_replayed_nor_resent_outside_the_window() 
             .wait_for_row("in doubt", "sms", "k", |row| row.doubt_since.is_some())
             .await;
         worker.stop().await;
-        world.advance_time(Duration::from_secs(600)).await;
+        world.advance_time(Duration::from_mins(10)).await;
 
         let worker = world.start(&at_night).await;
         wait_until("the resolver has decided", async || {
@@ -148,7 +148,7 @@ async fn a_message_in_doubt_is_neither_replayed_nor_resent_outside_the_window() 
         worker.stop().await;
         assert_eq!(delivered(&world).await, 0);
 
-        world.advance_time(Duration::from_secs(60)).await;
+        world.advance_time(Duration::from_mins(1)).await;
         let worker = world.start(&by_day).await;
         assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
         assert_eq!(delivered(&world).await, 1);

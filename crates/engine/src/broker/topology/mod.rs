@@ -28,7 +28,7 @@ const MAX_CONCURRENT: usize = 16;
 
 /// How long a harmless refusal is remembered, since the broker logs each one as an error. A queue's arguments are
 /// trusted for as long.
-pub const REFUSAL_TTL: Duration = Duration::from_secs(300);
+pub const REFUSAL_TTL: Duration = Duration::from_mins(5);
 
 /// Declares a channel's exchanges, queues and bindings once, for a command.
 #[nuncio_runtime::boxed]

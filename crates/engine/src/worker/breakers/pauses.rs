@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 
 /// The remaining time reported for an indefinite pause, so that callers check again.
-const INDEFINITE_RECHECK: Duration = Duration::from_secs(3600);
+const INDEFINITE_RECHECK: Duration = Duration::from_hours(1);
 
 /// Read for every message, and nearly always empty.
 #[derive(Default)]

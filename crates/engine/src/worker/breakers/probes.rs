@@ -18,7 +18,7 @@ use nuncio_runtime::lock::Mutex;
 
 /// How long a channel leaves a provider alone after a risky probe was withheld, as after one that failed. It then looks
 /// for a message that may probe.
-const WITHHELD_FOR: Duration = Duration::from_secs(60);
+const WITHHELD_FOR: Duration = Duration::from_mins(1);
 
 /// When a risky probe was last withheld, by channel and provider.
 pub(super) type WithheldProbes = Mutex<HashMap<(Arc<str>, Arc<str>), Instant>>;

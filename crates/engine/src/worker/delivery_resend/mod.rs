@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often the settings are written again. A restore, or a worker with another configuration, may have replaced them.
-const SETTINGS_INTERVAL: Duration = Duration::from_secs(60);
+const SETTINGS_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Runs until `stop`, and then until the resends in flight are recorded.
 #[nuncio_runtime::boxed]

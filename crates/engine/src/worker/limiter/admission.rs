@@ -233,7 +233,7 @@ mod tests {
         let throttled = Feedback::Throttled { retry_after: None };
         state
             .window
-            .finish(ticket, throttled, Duration::from_secs(3600));
+            .finish(ticket, throttled, Duration::from_hours(1));
         state.is_syncing = true;
         drop(state);
         (limiter, permit)

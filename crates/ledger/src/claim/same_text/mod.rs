@@ -30,7 +30,7 @@ use nuncio_domain::phase::Phase;
 use nuncio_domain::stored_text::REPLACE_EVENT;
 
 /// How long a waiting repeat remembers its original. After a longer pause it is sent like a new message.
-const AWAITED_FOR: Duration = Duration::from_secs(30 * 86_400);
+const AWAITED_FOR: Duration = Duration::from_hours(30 * 24);
 
 /// A notification that loses the compare-and-set this often waits for its retry.
 const MAX_RACES: usize = 3;

@@ -23,7 +23,7 @@ use nuncio_runtime::lock::Mutex;
 use nuncio_toml::{Section, values};
 
 /// SNS retries for up to an hour with the original signature. The rest allows for clock skew.
-const MAX_SIGNATURE_AGE: Duration = Duration::from_secs(65 * 60);
+const MAX_SIGNATURE_AGE: Duration = Duration::from_mins(65);
 
 /// The one trusted topic. Anyone can create a topic, and SNS signs for all of them with the same key.
 pub struct SnsTopic {

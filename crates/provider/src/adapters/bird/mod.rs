@@ -26,9 +26,9 @@ use crate::standard_webhooks::{STANDARD_NAMES, SigningSecret};
 use nuncio_domain::gate::consent::Keyword;
 
 /// The default `settle`. The list's delay is undocumented.
-const SETTLE: Duration = Duration::from_secs(15 * 60);
+const SETTLE: Duration = Duration::from_mins(15);
 /// The default `retention`, which is also undocumented.
-const RETENTION: Duration = Duration::from_secs(7 * 86_400);
+const RETENTION: Duration = Duration::from_hours(7 * 24);
 
 const CATEGORIES: &[(&str, &str)] = &[
     ("transactional", "transactional"),

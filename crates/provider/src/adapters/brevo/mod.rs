@@ -21,11 +21,11 @@ use nuncio_domain::limit::rate::Rate;
 use nuncio_domain::message::attachment::Attachment;
 
 /// Two official pages disagree, 15 and 30 minutes: the shorter one is safe.
-const WINDOW: Duration = Duration::from_secs(15 * 60);
+const WINDOW: Duration = Duration::from_mins(15);
 /// The default `settle`. The log's delay is undocumented.
-const SETTLE: Duration = Duration::from_secs(15 * 60);
+const SETTLE: Duration = Duration::from_mins(15);
 /// The log's default date range.
-const RETENTION: Duration = Duration::from_secs(30 * 86_400);
+const RETENTION: Duration = Duration::from_hours(30 * 24);
 
 const KEY: HeaderName = HeaderName::from_static("api-key");
 

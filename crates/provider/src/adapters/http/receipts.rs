@@ -22,7 +22,7 @@ use nuncio_domain::send::failure::DEFERRED;
 use nuncio_toml::{Section, values};
 
 /// How long the resolver waits for a first receipt by default, as for the built-in providers.
-const WITHIN: Duration = Duration::from_secs(15 * 60);
+const WITHIN: Duration = Duration::from_mins(15);
 
 /// How to authenticate and read a gateway's webhooks.
 pub(super) struct ConfiguredReceipts {

@@ -26,9 +26,9 @@ use crate::webhook::{BasicAuth, parse_events};
 use nuncio_domain::limit::rate::Rate;
 
 /// The default `settle`. The log's delay is undocumented.
-const SETTLE: Duration = Duration::from_secs(15 * 60);
+const SETTLE: Duration = Duration::from_mins(15);
 /// Documented.
-const RETENTION: Duration = Duration::from_secs(48 * 3600);
+const RETENTION: Duration = Duration::from_hours(48);
 
 pub(crate) const SERVICE: Service = Service {
     name: "infobip",

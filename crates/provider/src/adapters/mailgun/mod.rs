@@ -18,14 +18,14 @@ use crate::multipart::FilePart;
 use crate::webhook::{self, is_recent};
 
 /// Mailgun's documented delay until an empty page is reliable.
-const SETTLE: Duration = Duration::from_secs(30 * 60);
+const SETTLE: Duration = Duration::from_mins(30);
 /// The default `retention`. Free accounts keep events for a day, others for up to 30.
-const RETENTION: Duration = Duration::from_secs(86_400);
+const RETENTION: Duration = Duration::from_hours(24);
 /// An event has up to 2.5 kB, and responses are limited to 64 KiB.
 const PAGE: &str = "25";
 /// Mailgun retries for 8 hours, possibly with the original signature. The signature does not cover the event, so a
 /// captured one allows forgery for this long.
-const MAX_SIGNATURE_AGE: Duration = Duration::from_secs(9 * 3600);
+const MAX_SIGNATURE_AGE: Duration = Duration::from_hours(9);
 
 /// Otherwise the recipient could see the reference in a header.
 const HIDE_REFERENCE: (&str, Option<&str>) = ("o:suppress-headers", Some("X-Mailgun-Variables"));

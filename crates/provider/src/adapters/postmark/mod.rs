@@ -18,9 +18,9 @@ use crate::webhook::BasicAuth;
 use nuncio_domain::message::email_headers::find;
 
 /// The default `settle`. The log's delay is undocumented.
-const SETTLE: Duration = Duration::from_secs(5 * 60);
+const SETTLE: Duration = Duration::from_mins(5);
 /// The default `retention`, and Postmark's. Accounts can choose 7 to 365 days.
-const RETENTION: Duration = Duration::from_secs(45 * 86_400);
+const RETENTION: Duration = Duration::from_hours(45 * 24);
 
 const DEFAULT_STREAM: &str = "outbound";
 

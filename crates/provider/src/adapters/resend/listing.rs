@@ -30,7 +30,7 @@ impl LogListing for Resend {
         ListingProperties {
             page_size: PAGE_SIZE,
             // Undocumented.
-            settle: Duration::from_secs(5 * 60),
+            settle: Duration::from_mins(5),
             retention: self.retention,
             resolution: None,
             has_reference: false,

@@ -16,9 +16,9 @@ use nuncio_domain::limit::rate::Rate;
 use nuncio_domain::message::attachment::{Attachment, OCTET_STREAM};
 
 /// Documented.
-const WINDOW: Duration = Duration::from_secs(24 * 3600);
+const WINDOW: Duration = Duration::from_hours(24);
 /// The default `retention` of the list of emails.
-const RETENTION: Duration = Duration::from_secs(30 * 86_400);
+const RETENTION: Duration = Duration::from_hours(30 * 24);
 
 pub(crate) const SERVICE: Service = Service {
     name: "resend",

@@ -24,11 +24,11 @@ use crate::webhook::{self, is_recent, parse_events, verify_with_any};
 use nuncio_toml::secret::is_stand_in;
 
 /// The default `settle`. The documentation only says "near real time".
-const SETTLE: Duration = Duration::from_secs(15 * 60);
+const SETTLE: Duration = Duration::from_mins(15);
 /// The same on all plans.
-const RETENTION: Duration = Duration::from_secs(30 * 86_400);
+const RETENTION: Duration = Duration::from_hours(30 * 24);
 /// Events are retried for 24 hours, apparently with fresh signatures. This also allows for the original signature.
-const MAX_SIGNATURE_AGE: Duration = Duration::from_secs(25 * 3600);
+const MAX_SIGNATURE_AGE: Duration = Duration::from_hours(25);
 
 /// An EU subuser's log is in the EU region too.
 const REGIONS: &[(&str, &str)] = &[

@@ -47,7 +47,7 @@ use session::{SmtpConnector, is_name};
 
 /// The retry delay after a transient rejection. Greylisting lasts some minutes, and RFC 5321 (4.5.4.1) asks for long
 /// intervals.
-const TRANSIENT_RETRY_DELAY: Duration = Duration::from_secs(5 * 60);
+const TRANSIENT_RETRY_DELAY: Duration = Duration::from_mins(5);
 
 pub(crate) const SERVICE: Service = Service {
     name: "smtp",

@@ -54,7 +54,7 @@ pub(super) struct TwilioListItem {
 impl LogListing for Twilio {
     fn properties(&self) -> ListingProperties {
         ListingProperties {
-            resolution: Some(Duration::from_secs(86_400)),
+            resolution: Some(Duration::from_hours(24)),
             ..log_properties(self.capability, PAGE_SIZE)
         }
     }

@@ -24,9 +24,9 @@ use crate::webhook;
 const TRIAL: &str = "Sent from your Twilio trial account - ";
 
 /// The default `settle`. The log's delay is undocumented.
-const SETTLE: Duration = Duration::from_secs(15 * 60);
+const SETTLE: Duration = Duration::from_mins(15);
 /// The default `retention`, and Twilio's. Accounts can lower it to 7 days.
-const RETENTION: Duration = Duration::from_secs(400 * 86_400);
+const RETENTION: Duration = Duration::from_hours(400 * 24);
 /// A record has up to 3 kB, and responses are limited to 64 KiB.
 const PAGE: &str = "20";
 /// Records are sorted newest first by Twilio's own criterion, so one extra day is read.

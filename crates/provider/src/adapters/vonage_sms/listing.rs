@@ -47,9 +47,9 @@ impl LogListing for VonageSms {
         ListingProperties {
             page_size: PAGE_SIZE,
             // Undocumented.
-            settle: Duration::from_secs(15 * 60),
+            settle: Duration::from_mins(15),
             // 13 months.
-            retention: Duration::from_secs(390 * 86_400),
+            retention: Duration::from_hours(390 * 24),
             resolution: SECOND,
             has_reference: true,
             is_paid: super::FACTS.is_listing_paid,

@@ -22,7 +22,7 @@ const API_HOST: &str = "rest.nexmo.com";
 const MAX_CALLBACK: usize = 100;
 
 /// Vonage retries for 24 hours, possibly with the original signature.
-const MAX_SIGNATURE_AGE: Duration = Duration::from_secs(25 * 3600);
+const MAX_SIGNATURE_AGE: Duration = Duration::from_hours(25);
 
 /// That API's webhooks have another format, and are signed with a JWT.
 const MESSAGES_API: &str = "this webhook has the format of the Messages API. In Vonage's dashboard, under API \

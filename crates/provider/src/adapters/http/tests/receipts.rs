@@ -270,7 +270,7 @@ fn receipts_need_authentication_and_are_awaited_only_by_reference() {
             .receipts
     };
     assert_eq!(support("auth = { bearer = 'a' }"), ReceiptSupport::ById);
-    let within = Duration::from_secs(60);
+    let within = Duration::from_mins(1);
     assert_eq!(
         support(&format!("{TOKEN}\nwithin = '1m'")),
         ReceiptSupport::ByReference { within }
