@@ -67,7 +67,7 @@ pub struct Channel {
     pub first_provider_extra: String,
     /// Extra lines for `[providers.NAME.lookup]`.
     pub lookup_extra: String,
-    /// Whether the provider has a `listing` and error codes, which earlier releases do not support.
+    /// Whether the provider has a `listing` and error codes.
     pub has_listing: bool,
     /// Records per page of the listing.
     pub page_size: u32,
@@ -224,7 +224,7 @@ impl Config {
     pub(super) fn new(database: &Url, broker: &super::Broker, sandbox: SocketAddr) -> Self {
         Self {
             channels: Vec::new(),
-            pool: 4,
+            pool: 2,
             resolve_every: "200ms".into(),
             grace: "30s".into(),
             prefetch: 100,
@@ -245,7 +245,8 @@ impl Config {
         self
     }
 
-    /// Connections to the database. Each costs Postgres about 0.1 s, so use one where a test holds no lock.
+    /// Connections to the database. Each costs Postgres about 0.1 s, so the default is two. A test that blocks a worker's
+    /// statements with a lock needs four, as in production.
     pub fn pool(mut self, connections: u32) -> Self {
         self.pool = connections;
         self
@@ -262,10 +263,10 @@ impl Config {
         self
     }
 
-    /// Connects to the database through a proxy.
+    /// Connects to the database through a proxy, with four connections, because the proxy may block some.
     pub fn database_via(mut self, proxy: SocketAddr) -> Self {
         redirect(&mut self.database, proxy);
-        self
+        self.pool(4)
     }
 
     /// Connects to the broker through a proxy.
@@ -309,7 +310,6 @@ impl Config {
             self.broker,
             self.prefetch,
             self.exchange(),
-            // Earlier releases do not know the key.
             if self.declare {
                 ""
             } else {
