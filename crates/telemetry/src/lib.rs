@@ -54,6 +54,10 @@ fn start_without(format: LogFormat, level: &str, muted: &'static [&'static str])
     let wanted = wanted.or(Targets::new().with_targets(audit));
     let own = filter_fn(move |event| {
         let target = event.target();
+        // sqlx would quote a malformed line of `.pgpass`, with its password.
+        if target.ends_with("::pgpass") && event.fields().field("line").is_some() {
+            return false;
+        }
         // The name of each of our crates starts with it.
         target.starts_with("nuncio")
             || *event.level() <= Level::WARN && !muted.iter().any(|name| target.starts_with(name))

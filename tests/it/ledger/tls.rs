@@ -137,3 +137,21 @@ async fn check_and_run_name_ignored_parameters_without_their_values() {
         assert!(!output.contains("MARK"), "{output}");
     }
 }
+
+#[tokio::test]
+async fn a_malformed_line_of_the_password_file_is_not_logged() {
+    let world = World::new().await;
+    let mut config = sms(&world);
+    // sqlx reads the file only for a URL without a password.
+    let password = config.database_url().password().map(str::to_owned);
+    config.database_url().set_password(None).unwrap();
+    let file = world.folder().join("pgpass");
+    let lines = format!("*:*:MARK\n*:*:*:*:{}\n", password.unwrap_or_default());
+    std::fs::write(&file, lines).unwrap();
+    std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    let environment = [("PGPASSFILE", file.display().to_string())];
+    let mut worker = world.spawn_with(&config, &[], &environment);
+    worker.ready().await;
+    let log = worker.stop().await.stderr;
+    assert!(!log.contains("MARK"), "{log}");
+}
