@@ -56,7 +56,7 @@ cross join lateral (select sha256(int8send(octet_length(of.channel)) || convert_
     || int8send(octet_length(of.key)) || convert_to(of.key, 'UTF8')) as hash offset 0) h;
 
 insert into entry (id, channel, key, recipient, content, stream, seq, send_at, accepted_at, phase, attempt, sends, provider,
-    request_hash, owner, due_at, first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, checks,
+    request_hash, token, due_at, first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, checks,
     settled_by, settled_at, parked_at, last_text, delivery, delivery_at)
 select id, channel, key, '+4477' || lpad(person::text, 8, '0'),
     convert_to(format('{"text":"Order %s is on its way to you. Follow it at https://shop.example/%s","metadata":{"campaign":"%s"}}',
@@ -117,11 +117,11 @@ drop table made;
 
     -- `offset 0` makes the copies the outer loop, so that rows are stored in order of time.
     insert into entry (id, channel, key, recipient, content, stream, seq, accepted_at, phase, attempt, sends, provider,
-        request_hash, owner, first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, checks,
+        request_hash, token, first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, checks,
         settled_by, settled_at, last_text, delivery, delivery_at)
     select copied.* from copies cross join lateral (
         select pg_temp.copy_id(id, copy), channel, key || '-' || copy, recipient, content, stream || '-' || copy, seq,
-            accepted_at - age, phase, attempt, sends, provider, request_hash, pg_temp.copy_id(owner, copy),
+            accepted_at - age, phase, attempt, sends, provider, request_hash, pg_temp.copy_id(token, copy),
             first_request_at - age, last_request_at - age, doubt_since - age, doubt_cause, doubt_generation, checks,
             settled_by, settled_at - age, last_text, delivery, delivery_at - age
         from original_entry offset 0) copied;

@@ -181,7 +181,7 @@ async fn insert_in_doubt(setup: &Setup, channel: &str, rows: u32) {
         .collect();
     let recipients: Vec<String> = keys.iter().map(|key| recipient(key)).collect();
     sqlx::query(
-        r#"insert into entry (id, channel, provider, key, recipient, content, phase, attempt, sends, request_hash, owner,
+        r#"insert into entry (id, channel, provider, key, recipient, content, phase, attempt, sends, request_hash, token,
                accepted_at, first_request_at, last_request_at, doubt_since, due_at, doubt_cause, doubt_generation)
            select id, $1, $1, key, recipient, '{"text":"Hello"}', 'sending', 1, 1, sha256(''), id,
                at, at, at, at, at + interval '1 second', 'timeout', 1

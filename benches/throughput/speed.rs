@@ -45,10 +45,7 @@ pub(crate) async fn measure(
     let mut ledger = bench.database.connect().await?;
     stub.reached(messages).await?;
     while !database::is_drained(&mut ledger, worker.kind).await? {
-        anyhow::ensure!(
-            began.elapsed() < Duration::from_secs(300),
-            "not all settled"
-        );
+        anyhow::ensure!(began.elapsed() < Duration::from_mins(5), "not all settled");
         sleep(Duration::from_millis(2)).await;
     }
     let ended = Instant::now();

@@ -207,7 +207,8 @@ impl RunningProcess {
         let code = if self.health.ledger.load(Ordering::Relaxed) {
             (!self.health.delivery().is_known()).then_some(HEALTH_UNKNOWN)
         } else {
-            Some(DATABASE_UNREACHABLE)
+            // The older release is still sending, and reports its own outages.
+            (!self.awaits_stop.load(Ordering::Relaxed)).then_some(DATABASE_UNREACHABLE)
         };
         let changes = watch.findings.observe(code, Utc::now(), Uuid::new_v4);
         if code == Some(DATABASE_UNREACHABLE)

@@ -66,10 +66,15 @@ impl RunningProcess {
         let heartbeat = self.ledger.beat().await;
         let is_ready = heartbeat.is_ok();
         self.metrics.ledger_ready.set(is_ready.into());
-        if self.health.ledger.swap(is_ready, Ordering::Relaxed)
-            && let Err(error) = heartbeat
-        {
-            tracing::error!(%error, "cannot write to the database");
+        let was_ready = self.health.ledger.swap(is_ready, Ordering::Relaxed);
+        match heartbeat {
+            Err(error) if error.excludes_program() && !self.stop.is_cancelled() => {
+                tracing::error!(%error, "this process may not use the ledger: stopping");
+                self.exclusion.send_replace(Some(error));
+                self.stop.cancel();
+            }
+            Err(error) if was_ready => tracing::error!(%error, "cannot write to the database"),
+            Ok(()) | Err(_) => {}
         }
         HEARTBEAT.period
     }

@@ -18,6 +18,7 @@ mod workers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -112,6 +113,10 @@ struct RunningProcess {
     alarm: watch::Sender<Option<String>>,
     /// When the process lost the database, until an evaluation has recorded that.
     database_failed_at: watch::Sender<Option<DateTime<Utc>>>,
+    /// The database responds, but the process cannot migrate it while an older release runs.
+    awaits_stop: Arc<AtomicBool>,
+    /// Why the process stopped, if the ledger has [excluded](LedgerError::excludes_program) it.
+    exclusion: watch::Sender<Option<LedgerError>>,
     /// What the HTTP API and SMTP submission have refused.
     refusals: Arc<RefusalLog>,
     /// The housekeeping that this process is configured for, and whether it holds each lease.
@@ -188,6 +193,8 @@ pub async fn run(
         topology: Arc::new(Topology::new(config.broker.clone())),
         alarm: watch::Sender::default(),
         database_failed_at: watch::Sender::default(),
+        awaits_stop: Arc::default(),
+        exclusion: watch::Sender::default(),
         refusals: Arc::default(),
         config: Arc::new(config),
         metrics,
@@ -214,6 +221,10 @@ pub async fn run(
         Err(_) => stop.cancel(),
     }
     let deadline = Instant::now() + process.config.shutdown_grace;
+    let exclusion = process.exclusion.clone();
     let report = process.shut_down(workers, deadline, reading.is_ok()).await;
+    if let Some(error) = exclusion.send_replace(None) {
+        return Err(error.into());
+    }
     reading.map(|()| report)
 }

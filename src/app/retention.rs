@@ -1,5 +1,5 @@
 //! Erasure that cannot wait for `nuncio prune`: `keep_content`, `retention.quarantine`, expired counters of send limits,
-//! and what the erasures of earlier releases left. With `retention.prune_every`, also the pruning itself.
+//! and the backlog of rows to scrub. With `retention.prune_every`, also the pruning itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,9 +32,7 @@ struct ExpiringContent {
 
 impl RunningProcess {
     /// Starts a task for the backlog, and tasks for the settings that are in use.
-    pub(super) async fn start_retention(&self) {
-        // Before the first claim, which its lock would delay. The backlog's task retries.
-        let _ = self.ledger.track_erasures().await;
+    pub(super) fn start_retention(&self) {
         self.spawn_housekeeping(&ERASURE_BACKLOG, "", (), |(ledger, ())| {
             scrub(ledger).boxed()
         });

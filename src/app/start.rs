@@ -41,6 +41,9 @@ use nuncio_runtime::periodic::schedule::{RECONCILIATION, ROUTES, TEMPLATES};
 use nuncio_runtime::reconnect::retry;
 use nuncio_telemetry::metrics::Metrics;
 
+/// How often a process that waits for an older release to stop looks again. It lengthens the stop by at most this.
+const GATE_POLL: Duration = Duration::from_secs(1);
+
 /// The sockets of the roles that are both selected and configured.
 pub(super) struct Listeners {
     probes: ListeningSocket,
@@ -173,11 +176,11 @@ impl RunningProcess {
             self.start_events().await;
         }
         if is_worker {
-            self.start_retention().await;
+            self.start_retention();
             self.start_repeat_detection();
         }
         self.start_presence(roles);
-        self.start_stats().await;
+        self.start_stats();
         self.warn_of_orphans().await;
         if is_worker {
             self.start_credentials_tests();
@@ -286,8 +289,7 @@ impl RunningProcess {
         templates: &[StoredTemplate],
     ) -> Option<Result<(), LedgerError>> {
         let prepare = || async {
-            let report = |text: &str| tracing::warn!("{text}");
-            self.ledger.migrate_after_backup(report).await?;
+            self.migrate().await?;
             self.ledger.seal_suppression_list().await?;
             // Before anything is claimed: the ledger may have been restored.
             self.ledger.beat().await?;
@@ -313,6 +315,27 @@ impl RunningProcess {
             }
         }
         Some(prepared)
+    }
+
+    /// Migrates the ledger as soon as no process of an older release is left.
+    async fn migrate(&self) -> Result<(), LedgerError> {
+        let mut reported = Vec::new();
+        loop {
+            let report = |text: &str| tracing::warn!("{text}");
+            let result = self.ledger.migrate_after_backup(report).await;
+            let is_refused = matches!(result, Err(LedgerError::OlderProcesses(_)));
+            self.awaits_stop.store(is_refused, Ordering::Relaxed);
+            match result {
+                Err(ref error @ LedgerError::OlderProcesses(ref running)) => {
+                    if *running != reported {
+                        tracing::warn!(%error, "waiting for older processes to stop");
+                        reported.clone_from(running);
+                    }
+                }
+                result => return result.map(drop),
+            }
+            tokio::time::sleep(GATE_POLL).await;
+        }
     }
 
     /// Events are enabled before the first claim and stopped after the drain, so that none is missed.

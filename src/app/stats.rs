@@ -21,14 +21,9 @@ const MIN_BACKFILL_PAUSE: Duration = Duration::from_millis(250);
 /// Below [`MIN_AGE`], so that other processes stay out.
 const MAX_BACKFILL_PAUSE: Duration = Duration::from_secs(3);
 
-/// How often a missing trigger is created. Each attempt may block writers for 200 ms.
-const ENABLE_INTERVAL: Duration = Duration::from_secs(30);
-
 impl RunningProcess {
     /// Collects statistics, and samples the channels' backlog once a minute.
-    pub(super) async fn start_stats(&self) {
-        // Before the first claim, which its lock would delay. The collector retries, and reports a failure.
-        let _ = self.ledger.enable_stats(1).await;
+    pub(super) fn start_stats(&self) {
         let collector = Collector {
             ledger: self.ledger.for_task(&schedule::STATISTICS),
             channels: self.config.names.channel_names(),
@@ -72,17 +67,15 @@ impl Collector {
                 let pause = began.elapsed() * BACKFILL_PAUSE_FACTOR;
                 pause.clamp(MIN_BACKFILL_PAUSE, MAX_BACKFILL_PAUSE)
             }
-            Ok(StatsPass::Disabled) => ENABLE_INTERVAL,
-            Ok(StatsPass::Current(_) | StatsPass::Skipped) | Err(_) => schedule::STATISTICS.period,
+            Ok(StatsPass::Current(_) | StatsPass::Skipped | StatsPass::Disabled) | Err(_) => {
+                schedule::STATISTICS.period
+            }
         }
     }
 
     async fn collect(&mut self) -> Result<StatsPass, LedgerError> {
         let ledger = &self.ledger;
-        let mut pass = ledger.collect_stats(self.min_age).await?;
-        if pass == StatsPass::Disabled && ledger.enable_stats(1).await? {
-            pass = ledger.collect_stats(self.min_age).await?;
-        }
+        let pass = ledger.collect_stats(self.min_age).await?;
         if let StatsPass::Current(as_of) = pass {
             let last = self.last_current.replace(as_of);
             let began = |seconds| last < Some(period::floor(as_of, seconds));

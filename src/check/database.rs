@@ -2,6 +2,7 @@
 
 use super::{CheckReport, former_names, time_zones, upgrade};
 use nuncio_config::Config;
+use nuncio_ledger::schema::gate::Upgrade;
 use nuncio_ledger::schema::sequences::SequenceScope;
 use nuncio_ledger::{Ledger, LedgerError, LedgerSettings};
 use nuncio_ops::status::database::findings;
@@ -35,16 +36,18 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
     if is_from_file {
         report.warnings.extend(unfinished_rotation(&ledger).await);
     }
+    // First, because a restricted user fails the next test until the upgrade.
+    let upgrade = ledger.upgrade().await.map_err(|e| e.to_string())?;
+    report.warnings.extend(upgrade::warning(&upgrade));
     let login = ledger.test_login().await.map_err(|e| e.to_string())?;
     report.warnings.extend(login.warnings(is_from_file));
-    report.warnings.extend(upgrade::warnings(&ledger).await);
     test_setup(config, &ledger, report)
         .await
         .map_err(|e| e.to_string())?;
     match ledger.open_suppression_list().await {
         Err(error) if error.is_schema_missing() => {
             // Unless a migration is pending, which has its own warning, a table was dropped.
-            if matches!(ledger.is_migrated().await, Ok(true)) {
+            if upgrade == Upgrade::Done {
                 report.warnings.push(LedgerError::NO_SCHEMA.into());
             }
             return Ok(());

@@ -6,7 +6,7 @@ use nuncio_ledger::Ledger;
 /// A warning that names the running processes whose data differs from this one's.
 pub(super) async fn warning(ledger: &Ledger) -> Option<String> {
     let own = &time_zone::database().version;
-    // The first release's schema has no process registry.
+    // A pending migration has its own warning.
     let others = ledger.processes_with_other_tzdata(own).await.ok()?;
     (!others.is_empty()).then(|| {
         format!(

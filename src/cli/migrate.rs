@@ -12,7 +12,10 @@ use nuncio_ops::migrate::{MigrateRequest, migrate};
 use nuncio_output::progress::Progress;
 use nuncio_output::terminal::print_stderr;
 
-/// Update the database schema and build missing indexes while workers keep running.
+/// Update the database schema and build missing indexes.
+///
+/// Changes nothing while a process of an older release is running: stop those first. Workers of this release can keep
+/// running.
 ///
 /// On a large ledger, `nuncio run` updates the schema but skips indexes that take long to build. Safe to
 /// repeat, to run twice at once, and to interrupt: Postgres then finishes the index that it is building.

@@ -102,7 +102,6 @@ struct PauseOutput<'a> {
     reason: &'a str,
     paused: bool,
     waiting: Vec<AffectedChannel>,
-    workers_of_earlier_versions: bool,
 }
 
 #[derive(Serialize)]
@@ -167,7 +166,6 @@ pub(super) async fn pause(
         }
         plan.apply(ledger, &args.operator.by, &args.reason).await?;
     }
-    let has_old_workers = plan.has_old_workers(ledger).await?;
     if args.json {
         terminal.print_json(&PauseOutput {
             part: part.as_str(),
@@ -177,7 +175,6 @@ pub(super) async fn pause(
             reason: &args.reason,
             paused: !args.dry_run,
             waiting,
-            workers_of_earlier_versions: has_old_workers,
         })?;
         return Ok(DONE);
     }
@@ -186,11 +183,6 @@ pub(super) async fn pause(
             "Paused by {}. Workers stop within 2 seconds, or one database statement if that takes longer, and complete requests in flight.\nTo resume: nuncio resume --{target}\n",
             format::name(&args.operator.by),
         ))?;
-    }
-    if has_old_workers {
-        terminal.print(
-            "A worker of an earlier version is running. It ignores pauses and keeps sending: stop it.\n",
-        )?;
     }
     Ok(DONE)
 }

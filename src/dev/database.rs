@@ -71,7 +71,7 @@ impl TemporaryDatabase {
 pub(super) async fn empty(ledger: &Url) -> anyhow::Result<()> {
     let statement = "do $$ declare name text; begin
         for name in select tablename from pg_tables where schemaname = current_schema()
-            and tablename not in ('_sqlx_migrations', 'nuncio_migration', 'console_key', 'suppression_key')
+            and tablename not in ('_sqlx_migrations', 'console_key', 'suppression_key')
         loop
             execute format('delete from %I', name);
         end loop;
@@ -82,7 +82,7 @@ pub(super) async fn empty(ledger: &Url) -> anyhow::Result<()> {
 }
 
 pub(super) fn without_password(url: &Url) -> Url {
-    let mut url = without_parameter(url, "password");
+    let mut url = without_parameter(&without_parameter(url, "password"), "sslpassword");
     // Fails only for a URL that cannot have one.
     let _ = url.set_password(None);
     url
@@ -111,7 +111,8 @@ async fn execute(server: &Url, statement: String) -> anyhow::Result<()> {
 
 #[test]
 fn a_printed_url_has_no_password() {
-    let url = Url::parse("postgres://ann:one@db/x?password=two&sslmode=require").expect("a URL");
+    let url = Url::parse("postgres://ann:one@db/x?password=two&sslpassword=3&sslmode=require")
+        .expect("a URL");
     assert_eq!(
         without_password(&url).as_str(),
         "postgres://ann@db/x?sslmode=require"

@@ -38,9 +38,9 @@ use nuncio_output::format;
 use nuncio_output::rich_text::RichText;
 
 /// The time range of the start page's samples.
-const OVERVIEW_RANGE: Duration = Duration::from_secs(3 * 3600);
+const OVERVIEW_RANGE: Duration = Duration::from_hours(3);
 /// The time range on a channel's page: all that the ledger keeps.
-const CHANNEL_RANGE: Duration = Duration::from_secs(24 * 3600);
+const CHANNEL_RANGE: Duration = Duration::from_hours(24);
 
 /// The overview highlights these unless they are zero.
 const NOTABLE_COUNTS: [Count; 4] = [
@@ -165,9 +165,6 @@ pub(super) async fn start(
     let notice = match query.done.as_deref() {
         Some("paused") => Some(
             "Paused. Workers stop within 2 seconds, or one database statement if that takes longer, and complete requests in flight.",
-        ),
-        Some("paused-not-everywhere") => Some(
-            "Paused, but a worker of an earlier version is running. It ignores pauses and keeps sending: stop it.",
         ),
         Some("resumed") => Some("Sending resumes within 2 seconds, unless the database is slow."),
         Some("acknowledged") => Some("Acknowledged. The finding returns if the problem does."),

@@ -34,11 +34,7 @@ pub(super) async fn pause(
     let ledger = &console.ledger;
     let plan = PausePlan::new(ledger, &console.names, target(&form)?, end).await?;
     plan.apply(ledger, &by, &reason).await?;
-    let done = match plan.has_old_workers(ledger).await? {
-        true => "paused-not-everywhere",
-        false => "paused",
-    };
-    respond(&console, &headers, done).await
+    respond(&console, &headers, "paused").await
 }
 
 pub(super) async fn resume(

@@ -1,4 +1,4 @@
-//! Stored sentences that are read back as data, by this or an earlier release. **Never reword them.**
+//! Stored sentences that are read back as data. Existing ledgers have them, so **never reword them.**
 //!
 //! Their readers are here too: functions for Rust, and patterns that queries take as parameters. Only the functions of
 //! released migrations have their own. `tests/it/release/stored_text.rs` holds all of them. New facts get a code instead.
@@ -14,9 +14,6 @@ pub const RUN_DETAIL: &str = "repeated refusals";
 
 /// The detail of a provider that accepted messages but refused the account in receipts.
 pub const RECEIPT_DETAIL: &str = "told in receipts";
-
-/// The detail of a provider that was available when an operator paused it. Only releases up to 0.7.0 write it.
-pub const PAUSED_DETAIL: &str = "paused";
 
 /// Replaces history details: providers echo recipients and content, and operators write names into reasons.
 pub const ERASED_DETAIL: &str = "erased";
@@ -48,13 +45,12 @@ pub const RESENT_IN_DOUBT_NEW_KEY: &str =
     "sent again while in doubt, under a new send key: a possible duplicate";
 pub const RESENT_UNDELIVERED: &str = "sent again under a new send key, since it was not delivered";
 
-/// Finds the lines of refusals, which follow. Each keeps a resend in doubt with its provider.
-pub const REFUSAL_PATTERN: &str = "(^|: )refused($|[:,])";
+/// The lines of refusals.
 pub const REFUSED: &str = "refused";
 pub const REFUSED_OPTED_OUT: &str = "refused, the recipient opted out";
 pub const PINNED: &str = "refused, so no other provider may resend it";
 
-/// Starts an operator's history line that is no decision, so `resend.latest_only` skips it.
+/// Starts an operator's history line that is no decision.
 pub const CONTENT_SHOWN: &str = "content shown to ";
 
 /// Ends every line of a bulk decision. It is all that marks those which the first releases wrote.

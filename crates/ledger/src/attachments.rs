@@ -1,7 +1,6 @@
 //! The files of attachments, stored once per hash: see `migrations/0047_attachments.sql`.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use sqlx::Connection as _;
@@ -32,8 +31,7 @@ pub struct DueSize {
 
 impl Ledger {
     /// Stores the files of a batch. Call it before every try of the claim. Restores the missing files of an existing
-    /// notification. Also installs the guard against released workers, which extended content needs even without files.
-    /// Makes no query for a batch with neither.
+    /// notification. Makes no query for a batch without files.
     pub async fn store_attachments(&self, batch: &[NewClaim]) -> Result<(), LedgerError> {
         let (mut ids, mut used_hashes, mut sizes) = (Vec::new(), Vec::new(), Vec::new());
         let mut files = BTreeMap::new();
@@ -47,17 +45,6 @@ impl Ledger {
                 sizes.push(i32::try_from(attachment.size).unwrap_or(i32::MAX));
                 files.insert(&attachment.sha256[..], &bytes[..]);
             }
-        }
-        let is_extended = |claim: &NewClaim| claim.notification.content.extended.is_some();
-        if ids.is_empty() && !batch.iter().any(is_extended) {
-            return Ok(());
-        }
-        let known = self.verified().await?;
-        if !known.is_guarded.load(Relaxed) {
-            // Its own statement, because the first call locks `entry`.
-            self.fetch_one(sqlx::query_scalar!("select guard_attachments()::text"))
-                .await?;
-            known.is_guarded.store(true, Relaxed);
         }
         if ids.is_empty() {
             return Ok(());
@@ -161,7 +148,7 @@ impl Ledger {
         Ok(deleted)
     }
 
-    /// Deletes all unused files: those of pruned rows, of rows that a released program erased, and of messages that
+    /// Deletes all unused files: those of pruned rows, of rows that an earlier release erased, and of messages that
     /// never became rows. Returns how many.
     pub async fn prune_attachments(&self) -> Result<u64, LedgerError> {
         let (mut deleted, mut after) = (0, Uuid::nil());

@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use super::STATEMENT_TIMEOUT;
 use super::pool::AcquireTimeout;
+use super::process::processes::HEARTBEAT_TIMEOUT;
 use super::schema::sequences::is_collision;
 
 /// Why a ledger operation failed.
@@ -35,6 +36,17 @@ pub enum LedgerError {
         "the database schema is newer than this program (unknown migration {0}): upgrade nuncio. If that row of _sqlx_migrations is another application's, move its migrations to a table of their own"
     )]
     SchemaTooNew(i64),
+    /// A migration changed nothing, because it would exclude these live processes.
+    #[error(
+        "the ledger was not migrated, because an older release of nuncio is running: {}. Stop these processes first; one that was killed counts for {} more seconds. See docs/operations/upgrading.md",
+        .0.join(", "), HEARTBEAT_TIMEOUT.as_secs()
+    )]
+    OlderProcesses(Vec<String>),
+    /// The ledger has the migration records of two releases.
+    #[error(
+        "a dump of an older release was restored over this ledger, which is now incomplete: restore the dump into an empty database, and run `nuncio migrate` there. See \"the ledger was restored\" in runbook.md"
+    )]
+    RestoredOver,
     /// The schema has no ledger, but sqlx's migration table.
     #[error(
         "the table _sqlx_migrations belongs to another application: give nuncio a schema of its own, see \"The database\" in docs/reference/configuration.md"
@@ -102,6 +114,12 @@ impl LedgerError {
         };
         pgbouncer_problem(error).is_none()
             && (error.as_database_error().is_none() || has_sqlstate(error, &TRANSIENT))
+    }
+
+    /// Whether this program must never use the ledger again.
+    #[must_use]
+    pub fn excludes_program(&self) -> bool {
+        matches!(self.original(), Self::SchemaTooNew(_) | Self::RestoredOver)
     }
 
     /// Whether a statement ran out of time, here or at the server.

@@ -17,7 +17,7 @@ pub struct MigrateRequest<'a> {
 
 #[derive(Default, Serialize)]
 pub struct MigrateReport {
-    pub migrations_applied: i64,
+    pub migrations_applied: usize,
     pub built: Vec<String>,
     /// The tables whose sequences were behind.
     pub sequences_advanced: Vec<String>,

@@ -48,12 +48,6 @@ impl<'a> PausePlan<'a> {
     pub async fn apply(&self, ledger: &Ledger, by: &str, reason: &str) -> Result<(), LedgerError> {
         (ledger.pause(self.part, self.name, self.until, by, reason)).await
     }
-
-    /// Whether the target is served by a worker of the first release, which ignores pauses.
-    #[nuncio_runtime::boxed]
-    pub async fn has_old_workers(&self, ledger: &Ledger) -> Result<bool, LedgerError> {
-        ledger.has_old_workers(self.part, self.name).await
-    }
 }
 
 /// Fails with a usage error if neither the configuration nor the ledger has this channel or provider.

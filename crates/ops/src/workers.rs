@@ -153,7 +153,6 @@ mod tests {
             stopped: false,
             died: seen > 15,
             lost_claims: 2,
-            schema_version: None,
             forwarded_at: None,
             failing_logins: Vec::new(),
             now,

@@ -39,8 +39,9 @@ impl Database {
     /// Replaces the database's contents with `pg_restore`.
     pub async fn restore(&self, backup: &Backup) {
         // nuncio creates these on first use, which may be after the dump. They would block `--clean`.
-        let drop_guards = "select format('drop trigger %I on %s', tgname, tgrelid::regclass) from pg_trigger
-            where tgname in ('guard_attachments', 'guard_erased_content', 'guard_erased_text', 'queue_for_scrubbing')";
+        let drop_guards =
+            "select format('drop trigger %I on %s', tgname, tgrelid::regclass) from pg_trigger
+            where tgname = 'guard_erased_text'";
         let mut session = self.session().await;
         let statements = sqlx::query_scalar::<_, String>(drop_guards).fetch_all(&mut session);
         for statement in statements.await.expect("the catalog can be read") {

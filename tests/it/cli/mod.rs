@@ -4,5 +4,4 @@ mod check_account;
 mod json;
 mod scripts;
 mod time_zones;
-mod upgrade;
 mod usage;

@@ -14,7 +14,7 @@ use crate::harness::{Channel, Supports, World, wait_until};
 const TEXTS: &str = "
     with sent as (
         insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
-            request_hash, owner, first_request_at, last_request_at, settled_by, settled_at, delivery, delivery_at)
+            request_hash, token, first_request_at, last_request_at, settled_by, settled_at, delivery, delivery_at)
         -- An id ends with its generation.
         select (left(md5(n::text), 28) || '0001')::uuid, 'sms', 'k-' || n,
             case when n <= 90 then '+33612345678' else '+491711234567' end,

@@ -151,14 +151,14 @@ async fn the_overviews_table_and_chart_both_count_retries_during_an_outage_and_t
     let h = harness(&world);
     let waiting = sqlx::raw_sql(
         "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, due_at,
-            owner, request_hash)
+            token, request_hash)
          select gen_random_uuid(), 'sms', 'q-' || n, '+33612345678', '{}', now() - interval '3 min', 'queued', 1, 1, 'sms',
             now() + interval '1 hour', gen_random_uuid(), sha256('') from generate_series(1, 40) n;
          insert into quarantine (queue, reason, detail, body, body_size, body_sha256, digest)
          select 'former', 'not_json', '', '', 0, hash, hash from generate_series(1, 60) n, sha256(int4send(n)) hash",
     );
     waiting.execute(&h.pool).await.unwrap();
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
     let marked = h
         .ledger
         .mark_unavailable("sms", TripCause::Failing, "timeout", hour, 1);
@@ -199,7 +199,7 @@ async fn an_outage_is_in_the_stuck_list_the_shares_and_the_chart() {
         "sms",
         TripCause::Account,
         "HTTP 401",
-        Duration::from_secs(3600),
+        Duration::from_hours(1),
         1,
     );
     assert!(marked.await.unwrap());

@@ -40,7 +40,7 @@ pub async fn park(world: &World, cause: &str, rows: &[Parked]) -> Vec<Uuid> {
         .collect();
     sqlx::query(
         "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
-            request_hash, owner, first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, checks,
+            request_hash, token, first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, checks,
             parked_at, last_text)
          select id, 'sms', key, recipient, content, now() - interval '2 minutes', 'parked', 2, 1, 'sms',
             sha256(content), gen_random_uuid(), now() - interval '2 minutes', now() - interval '1 minute',

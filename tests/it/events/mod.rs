@@ -38,10 +38,10 @@ async fn sent(world: &World, key: &str) {
     let statements = format!(
         "with claim as (
             insert into entry (id, channel, key, recipient, content, provider, request_hash, phase, attempt, sends,
-                owner, first_request_at, last_request_at)
+                token, first_request_at, last_request_at)
             values ('{id}', 'sms', '{key}', '+442079460018', '{{\"text\":\"secret\"}}', 'sms', '\\x00', 'sending', 1, 1,
-                '{id}', now(), now()) returning owner)
-         insert into acceptance select owner, now(), array['{id}'::uuid], array['SM-1'] from claim"
+                '{id}', now(), now()) returning token)
+         insert into acceptance select token, now(), array['{id}'::uuid], array['SM-1'] from claim"
     );
     execute(world, statements).await;
 }
@@ -234,7 +234,8 @@ async fn without_an_events_section_nothing_is_recorded_and_migrate_drops_trigger
     let mut without = with.clone();
     without.end = String::new();
     let triggers = async || {
-        let count = "select count(*) from pg_trigger where not tgisinternal and tgname not in ('stats_change', 'queue_for_scrubbing')";
+        let count =
+            "select count(*) from pg_trigger where not tgisinternal and tgname <> 'stats_change'";
         let count = sqlx::query_scalar(count).fetch_one(&world.database.pool);
         let count: i64 = count.await.expect("the catalog can be read");
         count

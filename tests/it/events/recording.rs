@@ -119,7 +119,7 @@ fn each_notification_in_an_accepted_batch_gets_an_event() {
         // Workers of every version write one acceptance record for a whole batch.
         sqlx::raw_sql(
             "insert into entry (id, channel, key, recipient, content, provider, request_hash, phase, attempt, sends,
-                owner, first_request_at, last_request_at)
+                token, first_request_at, last_request_at)
              select gen_random_uuid(), 'sms', n, '+44', '{}', 'p', '\\x00', 'sending', 1, 1,
                 gen_random_uuid(), now(), now() from generate_series(100, 399) n;
              insert into acceptance select gen_random_uuid(), now(), array_agg(id order by key), array_agg(key)

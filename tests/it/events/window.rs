@@ -77,11 +77,11 @@ async fn sent_many(world: &World, prefix: &str, n: u32) {
     let statement = format!(
         "with claims as (
             insert into entry (id, channel, key, recipient, content, provider, request_hash, phase, attempt, sends,
-                owner, first_request_at, last_request_at)
+                token, first_request_at, last_request_at)
             select overlay(md5('{prefix}' || i) placing '0001' from 29)::uuid, 'sms', '{prefix}' || i, '+442079460018',
                 '{{}}', 'sms', '\\x00', 'sending', 1, 1, md5('{prefix}batch' || i / 100)::uuid, now(), now()
-            from generate_series(1, {n}) i returning id, owner)
-         insert into acceptance select owner, now(), array_agg(id), array_agg(id::text) from claims group by owner"
+            from generate_series(1, {n}) i returning id, token)
+         insert into acceptance select token, now(), array_agg(id), array_agg(id::text) from claims group by token"
     );
     execute(world, statement).await;
 }

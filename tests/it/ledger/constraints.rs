@@ -6,8 +6,7 @@ use nuncio::domain::message::identity::GENERATIONS;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
-use super::open;
-use crate::harness::{World, execute};
+use crate::harness::World;
 
 const NOW: &str = "2027-01-31T09:00:00Z";
 
@@ -17,7 +16,7 @@ fn row(phase: &str, changes: Value) -> Value {
         "id": uuid::Uuid::new_v4(), "channel": "sms", "key": "k", "recipient": "+442079460018",
         "content": "\\x7b7d", "accepted_at": NOW, "phase": phase, "attempt": 1, "sends": 1,
         "generation": 1, "provider": "p", "request_hash": "\\x00",
-        "owner": uuid::Uuid::new_v4(), "checks": 0, "empty_reads": 0, "possible_duplicates": 0,
+        "token": uuid::Uuid::new_v4(), "checks": 0, "empty_reads": 0, "possible_duplicates": 0,
     });
     let mut set = |name: &str, value: Value| row[name] = value;
     match phase {
@@ -42,7 +41,7 @@ fn row(phase: &str, changes: Value) -> Value {
 /// The fields of a queued row that waits for its turn in a stream, with `changes` applied.
 fn waiting_in_stream(changes: Value) -> Value {
     let mut fields = json!({
-        "waits_since": NOW, "stream": "s", "seq": 1, "attempt": 0, "owner": null, "due_at": null,
+        "waits_since": NOW, "stream": "s", "seq": 1, "attempt": 0, "token": null, "due_at": null,
     });
     for (name, value) in changes.as_object().expect("an object") {
         fields[name] = value.clone();
@@ -122,7 +121,7 @@ fn invalid_rows() -> Vec<(&'static str, Value)> {
             "waits_before_the_first_attempt",
             row(
                 "queued",
-                waiting_in_stream(json!({"attempt": 1, "owner": uuid::Uuid::new_v4()})),
+                waiting_in_stream(json!({"attempt": 1, "token": uuid::Uuid::new_v4()})),
             ),
         ),
         (
@@ -151,7 +150,7 @@ fn invalid_rows() -> Vec<(&'static str, Value)> {
         ),
         (
             "owned_exactly_once_attempted",
-            row("sent", json!({"owner": null})),
+            row("sent", json!({"token": null})),
         ),
         (
             "owned_exactly_once_attempted",
@@ -179,7 +178,7 @@ fn invalid_rows() -> Vec<(&'static str, Value)> {
         ),
         (
             "counts_do_not_go_below_zero",
-            row("queued", json!({"attempt": -1, "owner": null})),
+            row("queued", json!({"attempt": -1, "token": null})),
         ),
         (
             "generation_fits_a_send_key",
@@ -364,45 +363,6 @@ async fn every_constraint_rejects_invalid_rows_on_both_sides() {
         all.into_iter().collect(),
         "every constraint needs an invalid row in this test"
     );
-}
-
-/// The names of the check constraints on `entry`.
-async fn check_constraints(world: &World) -> String {
-    sqlx::query_scalar(
-        "select string_agg(conname::text, ' ') from pg_constraint
-         where contype = 'c' and conrelid = 'entry'::regclass",
-    )
-    .fetch_one(&world.database.pool)
-    .await
-    .expect("the catalog can be read")
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn startup_merges_row_constraints_without_blocking_writers() {
-    let world = World::new().await;
-    execute(
-        &world,
-        "alter table entry drop constraint row_is_sound,
-            add constraint due_exactly_while_open check (phase <> 'sent' or due_at is null)",
-    )
-    .await;
-    let mut writer = world.database.session().await;
-    sqlx::raw_sql("begin; lock table entry in row exclusive mode")
-        .execute(&mut writer)
-        .await
-        .expect("locked");
-    let ledger = open(&world, 1);
-    ledger
-        .migrate()
-        .await
-        .expect("startup skips the locked step");
-    assert_eq!(check_constraints(&world).await, "due_exactly_while_open");
-    sqlx::raw_sql("commit")
-        .execute(&mut writer)
-        .await
-        .expect("ended");
-    ledger.migrate().await.expect("migrated");
-    assert_eq!(check_constraints(&world).await, "row_is_sound");
 }
 
 async fn insert(world: &World, table: &str, row: &Value) -> Result<(), sqlx::Error> {

@@ -42,7 +42,7 @@ async fn before_the_first_start_commands_explain_how_to_create_the_schema() {
     }
     let check = world.nuncio(&config, &["check"]).await.stdout;
     assert!(
-        check.contains("is not set up") && !check.contains("is upgraded"),
+        check.contains("is not set up") && !check.contains("needs a stop"),
         "{check}"
     );
     let ended = world.nuncio(&config, &["migrate"]).await;
@@ -53,11 +53,6 @@ async fn before_the_first_start_commands_explain_how_to_create_the_schema() {
     assert!(ended.stdout.starts_with(&applied), "{ended:?}");
     let ended = world.nuncio(&config, &["list"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
-
-    // As if an earlier release had set it up.
-    execute(&world, "delete from nuncio_migration").await;
-    let check = world.nuncio(&config, &["check"]).await.stdout;
-    assert!(check.contains("until every process is upgraded"), "{check}");
 }
 
 #[tokio::test]

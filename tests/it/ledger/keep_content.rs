@@ -3,6 +3,7 @@
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Failed, Parked, Queued, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::ledger::transition::Move;
 use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
 
@@ -107,7 +108,7 @@ async fn erased_content_still_supports_deduplication_conflicts_and_metadata_sear
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_content_counts_from_settlement_and_applies_to_existing_rows() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let config = config(&world, "1h");
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
@@ -122,14 +123,15 @@ async fn keep_content_counts_from_settlement_and_applies_to_existing_rows() {
         "update entry set accepted_at = now() - interval '30 days',
             settled_at = case when key = 'ended-long-ago' then now() - interval '2 hours' else settled_at end",
     ).await;
+    worker.trigger_tasks();
     wait_for_readable(&world, &["ended-just-now"]).await;
     worker.stop().await;
     assert_eq!(readable(&world).await, ["ended-just-now"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn neither_an_operator_nor_an_older_version_can_resend_erased_content() {
-    let world = World::with_short_intervals().await;
+async fn erased_content_is_not_resent_even_if_it_was_erased_after_the_operator_saw_it() {
+    let world = World::new().await;
     let config = config(&world, "0s");
     let worker = world.start(&config).await;
     let mut refused = code("login", "refused");
@@ -154,20 +156,15 @@ async fn neither_an_operator_nor_an_older_version_can_resend_erased_content() {
     let ended = world.nuncio(&config, &resend).await;
     assert_eq!(ended.code, Some(3), "{ended:?}");
     assert!((ended.stdout + &ended.stderr).contains("`keep_content`"));
-    let requeue = "update entry set phase = 'queued', due_at = now(), settled_at = null";
-    let error = sqlx::raw_sql(requeue)
-        .execute(&world.database.pool)
-        .await
-        .expect_err("refused");
-    let constraint = error
-        .as_database_error()
-        .and_then(|error| error.constraint());
-    assert_eq!(constraint, Some("erased_content_is_final"));
+    let row = world.row("login", "refused").await;
+    let resend = Move::new(row.id, row.attempt.cast_unsigned(), Failed, Queued).unwrap();
+    let applied = super::open(&world, 1).apply(&[resend]).await.unwrap();
+    assert!(applied.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_delete_quarantined_messages_after_their_retention() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let mut config = config(&world, "0s");
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
@@ -201,7 +198,7 @@ async fn workers_delete_quarantined_messages_after_their_retention() {
 
 #[tokio::test]
 async fn a_step_that_erases_only_new_rows_does_not_ask_for_another() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let (ledger, token) = (super::open(&world, 1), uuid::Uuid::new_v4());
     let claims = [super::claim("secret code")];
     ledger.claim(&super::terms(), &claims, token).await.unwrap();
@@ -216,9 +213,9 @@ async fn a_step_that_erases_only_new_rows_does_not_ask_for_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_parked_row_is_closed_and_erased_once_it_has_expired() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let park = r#"
-        insert into entry (id, channel, key, recipient, content, provider, phase, attempt, sends, owner, parked_at,
+        insert into entry (id, channel, key, recipient, content, provider, phase, attempt, sends, token, parked_at,
             doubt_since, doubt_cause, doubt_generation, expires_at)
         select gen_random_uuid(), channel, key, '+442079460018', '{"text":"secret code"}', channel, 'parked', 1, 1,
             gen_random_uuid(), now(), now(), 'timeout', 1, now() + days * interval '1 day'
@@ -239,7 +236,7 @@ async fn a_parked_row_is_closed_and_erased_once_it_has_expired() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn find_compares_erased_texts_or_says_that_it_cannot() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let limited = Channel::new("staging", AtMostOnce, Supports::Replay)
         .setting("keep_content = \"0s\"")
         .setting("only_to = [\"+442079460019\"]");

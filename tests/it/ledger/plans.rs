@@ -17,7 +17,7 @@ use crate::harness::{World, execute, wait_until};
 /// Most rows are final. Most open rows are scheduled and have not been attempted.
 const POPULATE: &str = "
     insert into entry (id, channel, key, recipient, content, phase, attempt, sends,
-        provider, request_hash, owner, due_at, settled_at, settled_by)
+        provider, request_hash, token, due_at, settled_at, settled_by)
     select gen_random_uuid(), 'sms', 'k' || n, '+44', '{}',
         p.phase::phase, tried, tried, 'p', '\\x00', case when tried = 1 then gen_random_uuid() end,
         case when p.phase <> 'sent' then now() + make_interval(secs => n % 600 - 60) end,
@@ -139,7 +139,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let status = statement("as \"attempt!\", owner,");
     let claim = statement("/* claim all */");
     let decide = statement("/* claim each */");
-    let behind = statement("n.owner = $2 and n.attempt = 1");
+    let behind = statement("n.token = $2 and n.attempt = 1");
     let set = |names: &[&str]| -> BTreeSet<String> {
         names.iter().map(|name| (*name).to_owned()).collect()
     };
@@ -267,7 +267,7 @@ async fn queries_for_attempted_rows_do_not_scan_scheduled_rows() {
             String::new(),
         ),
         (
-            "and owner = any($2)\n",
+            "and token = any($2)\n",
             format!("'sms', '{{{}}}', 30, 'queued'", Uuid::nil()),
         ),
         (
@@ -358,7 +358,7 @@ async fn due_row_queries_avoid_the_phase_index_despite_stale_statistics() {
     execute(
         &world,
         "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, request_hash,
-            owner, due_at)
+            token, due_at)
          select gen_random_uuid(), 'sms', n, '+44', '{}', 'sending', 1, 1, 'p', '\\x00', gen_random_uuid(),
             now() - interval '1 minute'
          from generate_series(1, 1000) n;

@@ -15,7 +15,7 @@ use sqlx::Connection as _;
 use super::open;
 use crate::harness::{World, execute, wait_until};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// The hours for which a provider's circuit breaker stays open, rounded.
 async fn hours_left(ledger: &Ledger, name: &str) -> Option<u64> {
@@ -55,37 +55,6 @@ async fn a_pause_leaves_the_breaker_alone_and_resume_keeps_only_a_retry_after() 
         }
         assert!(ledger.resume(Provider, name, "ann", None).await.unwrap());
         assert_eq!(hours_left(&ledger, name).await, resumed, "{name}");
-    }
-}
-
-#[tokio::test]
-async fn an_earlier_releases_copy_ends_when_its_pause_is_resumed_or_replaced() {
-    let world = World::new().await;
-    let ledger = open(&world, 1);
-    for resumes in [true, false] {
-        execute(
-            &world,
-            "truncate pause, closed_provider;
-             insert into pause (part, name, until, paused_by, reason)
-             select 'provider', name, case name when 'timed' then now() + interval '5 hours' end, 'ann', 'a test'
-             from unnest(array['healthy', 'timed', 'endless']) name;
-             insert into closed_provider (provider, cause, detail, opens_at, times)
-             select name, 'throttled', case name when 'healthy' then 'paused' else 'throttled' end,
-                coalesce(until, now() + interval '10 years'), 1
-             from pause",
-        )
-        .await;
-        for (name, left) in [("healthy", None), ("timed", Some(0)), ("endless", Some(0))] {
-            if resumes {
-                ledger.resume(Provider, name, "bob", None).await.unwrap();
-            } else {
-                ledger
-                    .pause(Provider, name, None, "bob", "again")
-                    .await
-                    .unwrap();
-            }
-            assert_eq!(hours_left(&ledger, name).await, left, "{name}");
-        }
     }
 }
 

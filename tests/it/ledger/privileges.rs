@@ -233,14 +233,7 @@ async fn startup_on_a_read_only_server_continues_once_it_is_writable() {
 async fn pruning_works_when_all_tables_are_published_for_replication() {
     let world = World::new().await;
     let config = sms(&world);
-    // The replica identities that earlier versions created.
-    execute(
-        &world,
-        "alter table acceptance replica identity default;
-         alter table provider_message replica identity default;
-         create publication everything for all tables",
-    )
-    .await;
+    execute(&world, "create publication everything for all tables").await;
     let worker = world.start(&config).await;
     world.publisher(&config).await.send("sms", "order-1").await;
     world.wait_until_terminal(1).await;

@@ -280,7 +280,7 @@ async fn a_concurrently_claimed_row_is_not_moved() {
     execute_in(
         &mut barrier,
         "begin;
-         update entry set phase = 'sending', attempt = 1, sends = 1, owner = gen_random_uuid(),
+         update entry set phase = 'sending', attempt = 1, sends = 1, token = gen_random_uuid(),
             last_request_at = now() + interval '1 minute', due_at = now() + interval '1 minute'",
     )
     .await;

@@ -152,10 +152,10 @@ async fn a_message_too_old_to_know_is_released_only_with_as_new() {
 /// 3,000 old notifications with their side records. Seven share each timestamp, so batches end among equals.
 const OLD_ROWS: &str = "
     insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
-        request_hash, owner, first_request_at, last_request_at)
+        request_hash, token, first_request_at, last_request_at)
     select gen_random_uuid(), 'sms', 'k' || n, '+44', '{}', at, 'sending', 1, 1, 'p', '\\x00', gen_random_uuid(), at, at
     from generate_series(1, 3000) n, lateral (select now() - interval '200 days' + n / 7 * interval '1 s' as at) t;
-    insert into acceptance select owner, accepted_at, array[id], array[key] from entry;
+    insert into acceptance select token, accepted_at, array[id], array[key] from entry;
     insert into provider_message select key, id, accepted_at from entry;
     insert into stats_state (trigger_oid, counted_from)
     select oid, now() - interval '300 days' from pg_trigger where tgname = 'stats_change';
@@ -183,7 +183,6 @@ async fn deleted_rows_are_not_read_again_while_a_backup_holds_a_snapshot() {
     let config = world.config().channel(channel);
     let pool = &world.database.pool;
     let ledger = open(&world, 1);
-    ledger.enable_stats(1).await.unwrap();
     ledger.close().await;
     sqlx::raw_sql(OLD_ROWS).execute(pool).await.unwrap();
     let mut backup = pool.begin().await.unwrap();

@@ -277,7 +277,7 @@ fn the_stuck_list_has_all_that_wait_too_long_or_for_an_unavailable_provider() {
             values ('a', 'web-1', 1, '1', 'worker', now(), now() + interval '1 hour')";
         execute(&h, running).await;
         let queued = "phase = 'queued', due_at = now() + interval '1 hour'";
-        let untried = "phase = 'queued', attempt = 0, sends = 0, owner = null";
+        let untried = "phase = 'queued', attempt = 0, sends = 0, token = null";
         for (key, change) in [
             ("retry", queued.to_owned()),
             (
@@ -340,7 +340,7 @@ fn the_stuck_list_has_all_that_wait_too_long_or_for_an_unavailable_provider() {
         // A young doubt is listed only while its provider is unavailable, even if the channel has another.
         h.set(old_doubt, "doubt_since = now()").await;
         assert!(overdue(&["--cause", "timeout"]).await.0.is_empty());
-        let pause = std::time::Duration::from_secs(3600);
+        let pause = std::time::Duration::from_hours(1);
         let marked = h
             .ledger
             .mark_unavailable("gateway", TripCause::Failing, "timeout", pause, 1);

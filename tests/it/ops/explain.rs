@@ -331,12 +331,8 @@ fn a_text_that_waits_for_its_send_window_is_not_called_a_retry() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
         let postponed = Move::new(id, 1, Phase::Sending, Phase::Queued).unwrap();
-        h.apply(
-            postponed
-                .wait(Duration::from_secs(3600))
-                .text(WINDOW_CLOSED),
-        )
-        .await;
+        h.apply(postponed.wait(Duration::from_hours(1)).text(WINDOW_CLOSED))
+            .await;
         insta::assert_snapshot!(status_section(&h.explain(&["k"]).await.1), @r"
         Not sent yet: it is waiting for the channel's `send_window` to open.
         It is due at TIME, in SPAN.

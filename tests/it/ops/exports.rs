@@ -23,7 +23,7 @@ pub const SENDGRID: &str = include_str!("exports/sendgrid-spamreport.csv");
 /// Inserts orders that are `parked` or `sent`. They were scheduled a day before their requests.
 pub async fn stage(pool: &PgPool, to: &str, phase: &str, orders: impl IntoIterator<Item = i32>) {
     sqlx::query(
-        "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, owner, accepted_at, first_request_at,
+        "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, token, accepted_at, first_request_at,
             last_request_at, doubt_since, doubt_cause, doubt_generation, parked_at, settled_by, settled_at, provider_id)
          select gen_random_uuid(), 'sms', n, format($1, n, to_char(n, 'FM999000')),
             convert_to(json_build_object('text', 'Order cut ' || n, 'subject', 'Your order ' || n)::text, 'UTF8'),

@@ -42,7 +42,7 @@ pub fn column(rows: &[Record], name: &str) -> BTreeSet<String> {
 /// Inserts `CAMPAIGN/1` and so on, sent three hours ago to +491510000001 and so on. Many share a timestamp.
 pub async fn send_campaign(pool: &PgPool, campaign: &str, count: i32) {
     let insert = sqlx::query(
-        r#"insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, owner, accepted_at,
+        r#"insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, token, accepted_at,
             first_request_at, last_request_at, settled_at, settled_by)
          select id, 'sms', $1 || '/' || n, '+49151' || lpad(n::text, 7, '0'),
             convert_to('{"text":"Half price","metadata":{"campaign":"' || $1 || '"}}', 'UTF8'),

@@ -248,12 +248,12 @@ async fn run_prunes_by_itself_and_keeps_what_the_file_of_a_stopped_process_keeps
 }
 
 #[test]
-fn a_scheduled_pass_is_claimed_once_and_waits_after_a_restore_or_beside_an_older_process() {
+fn a_scheduled_pass_is_claimed_once_and_waits_after_a_restore() {
     on_a_fresh_ledger(async |h| {
         h.ledger.beat().await.unwrap();
         let claim = async || {
             h.ledger
-                .claim_prune(std::time::Duration::from_secs(86_400))
+                .claim_prune(std::time::Duration::from_hours(24))
                 .await
                 .unwrap()
         };
@@ -269,11 +269,6 @@ fn a_scheduled_pass_is_claimed_once_and_waits_after_a_restore_or_beside_an_older
                 "update gap set released = null, noticed_at = now() - interval '1 day'",
                 true,
             ),
-            (
-                "insert into process (id, host, pid, version, roles, started_at, schema_version) values ('a', 'a', 1, '', '', now(), 84)",
-                false,
-            ),
-            ("update process set stopped_at = now()", true),
             ("update prune_schedule set finished_at = now()", false),
             // As in a restored dump.
             ("update heartbeat set written_by = '1'", false),

@@ -52,7 +52,7 @@ impl Account {
     /// provider's id, and otherwise parked.
     async fn insert(&self, id: Uuid, to: &str, text: &str, provider_id: Option<&str>) {
         sqlx::query(
-            "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, owner, accepted_at,
+            "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, token, accepted_at,
                 first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, parked_at, settled_by, settled_at, provider_id)
              select $1, 'c', $2, $2, convert_to(json_build_object('text', $3::text)::text, 'UTF8'),
                 (case when $4::text is null then 'parked' else 'sent' end)::phase, 1, 1, 'c', gen_random_uuid(), at, at, at,

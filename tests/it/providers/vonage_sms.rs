@@ -197,10 +197,7 @@ async fn only_a_signed_receipt_resolves_a_lost_vonage_response() {
         account.post("", &[], &form(&fields)),
         forged("no signature")
     );
-    let old = signed(
-        now - Duration::from_secs(26 * 3600),
-        &fields_for("delivered"),
-    );
+    let old = signed(now - Duration::from_hours(26), &fields_for("delivered"));
     assert_eq!(
         account.post("", &[], &form(&old)),
         forged("the signature's timestamp is too old or in the future")

@@ -1,7 +1,11 @@
-//! Compatibility with each release in `tests/releases`: its ledger, its program and its interface.
+//! Upgrades from the releases in `tests/releases`: every ledger opens whole, no older program runs on a migrated ledger, and the
+//! previous release's documented interfaces still work.
 
+mod fence;
+mod gate;
 mod ledger;
-mod old_program;
+mod leftovers;
+mod previous_program;
 mod resume;
 mod stored_text;
 mod surface;

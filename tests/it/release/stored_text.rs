@@ -1,4 +1,4 @@
-//! Stored sentences are written and read as the releases do, because their workers share the ledger.
+//! Stored sentences are written and read as the releases do, because their ledgers have them.
 
 use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptEffect, ReceiptScope};
 use nuncio::domain::phase::Phase;
@@ -40,7 +40,8 @@ fn every_sentence_is_written_as_released() {
         ),
         text::RUN_DETAIL,
         text::RECEIPT_DETAIL,
-        text::PAUSED_DETAIL,
+        // Migration 125 deletes the rows that have it.
+        "paused",
         text::ERASED_DETAIL,
         text::NO_SCOPE,
         text::UNKNOWN_SCOPE,
@@ -67,7 +68,6 @@ async fn each_pattern_finds_its_released_sentences_and_no_others() {
     let tag = "format($2, 'outage', 12) = line";
     for (condition, pattern, expected) in [
         ("line ~ $2", text::OPERATOR_RESEND_PATTERN, 0..5),
-        ("line ~ $2", text::REFUSAL_PATTERN, 5..9),
         ("line ~ $2", &text::code_pattern("21608"), 8..9),
         (tag, text::DECISION_TAG_FORMAT, 18..19),
         (

@@ -44,7 +44,7 @@ impl Campaign {
 
     async fn at(account: TwilioAccount, keys: &[&str]) -> Self {
         let campaign = Self {
-            world: World::with_short_intervals().await,
+            world: World::new().await,
             twilio: Twilio::serve_with(account, serve).await,
             settings: ENABLED.into(),
             channel_settings: String::new(),
@@ -473,7 +473,7 @@ async fn the_history_of_a_text_can_leave_it_to_an_operator() {
         insert into provider_request (notification_id, sends, provider, send_key, requested_at, ended_at, recorded_at, outcome)
             select id, 1, 'spare', id, accepted_at, accepted_at, accepted_at, 'unknown' from entry where key = 'moved';
         update entry set sends = 20 where key = 'exhausted';
-        update entry set owner = gen_random_uuid() where key = 'no-scope'";
+        update entry set token = gen_random_uuid() where key = 'no-scope'";
     execute(&campaign.world, changes).await;
     assert_eq!(campaign.resolve().await, ["lost"]);
     execute(&campaign.world, "delete from gap").await;
@@ -537,7 +537,7 @@ async fn a_cancel_during_a_request_in_flight_stops_the_resend() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_with_references_decides_a_parked_message_once_a_later_one_is_listed() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let mut channel =
         Channel::new("sms", AtMostOnce, Supports::Lookup).setting("resolve_within = '1m'");
     channel.provider_extra = "resend_absent = true".into();

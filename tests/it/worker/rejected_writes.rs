@@ -20,7 +20,7 @@ async fn claims_of_a_bisected_batch_are_settled_under_their_own_token() {
     let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     channel.concurrency = AMPLE_CONCURRENCY;
     channel.queue_type = "classic";
-    let config = world.config().channel(channel);
+    let config = world.config().channel(channel).pool(4);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     // An invalid `send_at` would not do: a scheduled message may be claimed apart from the others.
@@ -50,7 +50,7 @@ async fn claims_of_a_bisected_batch_are_settled_under_their_own_token() {
     worker.stop().await;
     // Under another token, an acceptance misses its batch and updates the entry instead.
     let accepted =
-        "select count(*) from entry e join acceptance a on a.token = e.owner and e.id = any(a.ids)";
+        "select count(*) from entry e join acceptance a on a.token = e.token and e.id = any(a.ids)";
     assert_eq!(count(&world, accepted).await, 4);
     world.audit(&config).await;
 }

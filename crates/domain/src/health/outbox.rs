@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use super::{FindingCode, Level};
 
 /// A row that has waited this much longer than the poll interval is delayed. A restart or a failover takes less.
-const DELAYED_AFTER: Duration = Duration::from_secs(300);
+const DELAYED_AFTER: Duration = Duration::from_mins(5);
 
 /// The rows that wait in an outbox.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,8 +39,6 @@ pub struct OutboxStatus {
     pub reports: Vec<RelayReport>,
     /// When the earliest of their errors began.
     pub failing_since: Option<DateTime<Utc>>,
-    /// A process of an older version has the role `outbox`. It relays without reporting.
-    pub has_older_relay: bool,
 }
 
 /// What is wrong with an outbox.
@@ -63,7 +61,7 @@ impl OutboxStatus {
     pub fn problem(&self) -> Option<OutboxProblem<'_>> {
         let reports = || self.reports.iter();
         if self.reports.is_empty() {
-            return (!self.has_older_relay).then_some(OutboxProblem::NoRelay);
+            return Some(OutboxProblem::NoRelay);
         }
         let error = reports().find_map(|report| report.error.as_deref());
         if reports().all(|report| report.error.is_some()) {
@@ -134,11 +132,8 @@ mod tests {
     }
 
     #[test]
-    fn an_outbox_without_reports_is_unread_unless_an_older_version_runs() {
-        let mut silent = status(&[]);
-        assert_eq!(silent.problem(), Some(OutboxProblem::NoRelay));
-        silent.has_older_relay = true;
-        assert_eq!(silent.problem(), None);
+    fn an_outbox_without_reports_is_unread() {
+        assert_eq!(status(&[]).problem(), Some(OutboxProblem::NoRelay));
     }
 
     #[test]
@@ -155,7 +150,7 @@ mod tests {
             status(&[&report]).problem(),
             Some(OutboxProblem::Delayed(rows))
         );
-        report.poll_interval = Duration::from_secs(600);
+        report.poll_interval = Duration::from_mins(10);
         assert_eq!(status(&[&report]).problem(), None);
     }
 }

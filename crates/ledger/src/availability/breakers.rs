@@ -10,7 +10,7 @@ use crate::{Ledger, LedgerError, count, seconds};
 use nuncio_domain::recipient::mailbox;
 use nuncio_domain::send::breaker::{RECEIPT_TRIP_PAUSE, TripCause};
 use nuncio_domain::send::outcome::NotSent;
-use nuncio_domain::stored_text::{PAUSED_DETAIL, RECEIPT_DETAIL};
+use nuncio_domain::stored_text::RECEIPT_DETAIL;
 
 /// A provider that is unavailable, or was throttled and has accepted nothing since.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +41,7 @@ impl UnavailableProvider {
     pub fn awaits_delivery(&self) -> bool {
         match self.cause {
             TripCause::Account => self.detail == RECEIPT_DETAIL,
-            TripCause::Throttled => {
-                ![PAUSED_DETAIL, NotSent::Throttled.as_str()].contains(&&*self.detail)
-            }
+            TripCause::Throttled => self.detail != NotSent::Throttled.as_str(),
             TripCause::Failing => false,
         }
     }

@@ -91,8 +91,8 @@ impl Ledger {
         Ok(self.execute(query).await? > 0 || before.avoidance.is_some())
     }
 
-    /// Keeps a notification's resends in doubt with its current provider. The history line protects the pin from
-    /// [`Self::unpin_resends`], even if the refusal itself is never recorded.
+    /// Keeps a notification's resends in doubt with its current provider. The history line shows the refusal,
+    /// even if its outcome is never recorded.
     /// Safe to retry after an error.
     pub async fn pin_resends(&self, id: Uuid) -> Result<(), LedgerError> {
         let query = sqlx::query!(
@@ -104,21 +104,6 @@ impl Ledger {
         );
         self.execute(query).await?;
         Ok(())
-    }
-
-    /// Removes the pin of a resend in doubt if every refusal in its history is this one, as `describe` words it. Returns
-    /// whether it did.
-    pub async fn unpin_resends(&self, id: Uuid, refusal: &str) -> Result<bool, LedgerError> {
-        let query = sqlx::query!(
-            "delete from pinned_resend where notification_id = $1
-                and (select phase from entry where id = $1) = 'sending'
-                and (select bool_and(strpos(detail, $2) > 0) from history
-                    where notification_id = $1 and detail ~ $3)",
-            id,
-            refusal,
-            stored_text::REFUSAL_PATTERN,
-        );
-        Ok(self.execute(query).await? > 0)
     }
 
     /// Records a recipient whom the route did not reach, and avoids the route if that completes a run. Only a delivery

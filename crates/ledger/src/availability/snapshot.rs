@@ -16,7 +16,7 @@ use nuncio_domain::send::route::CountryRoute;
 /// Unavailable providers, active pauses, blocked ranges and avoided routes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AvailabilitySnapshot {
-    /// Ordered by name. A pause is independent of this, except that releases up to 0.7.0 copy theirs here.
+    /// Ordered by name. A pause is independent of this.
     pub unavailable: Vec<UnavailableProvider>,
     pub pauses: Vec<Pause>,
     pub blocks: Vec<BlockedRange>,
@@ -44,9 +44,7 @@ macro_rules! availability_query {
             select now() as "now!",
                 array(select (provider, cause, detail, closed_since, times,
                         greatest(extract(epoch from opens_at - now()), 0)::float8,
-                        greatest(extract(epoch from probe_ends_at - now()), 0)::float8,
-                        -- `pause` must work before a migration has added this column.
-                        (to_jsonb(closed_provider) ->> 'probed_at')::timestamptz)
+                        greatest(extract(epoch from probe_ends_at - now()), 0)::float8, probed_at)
                     from closed_provider order by provider) as "breakers!: Vec<records::BreakerRecord>",
                 array(select (part, name, since, until, paused_by, reason) from active_pause
                     where part <> arg.block_part order by part, name) as "pauses!: Vec<records::PauseRecord>",

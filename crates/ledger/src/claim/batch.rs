@@ -201,7 +201,7 @@ pub(crate) async fn end_overdue(connection: &mut PgConnection) -> Result<(), sql
             where e.id = any(array(select unnest(ids) from ended))
                 and is_batch_claim(e.phase, e.due_at)
                 and not exists (
-                    select from acceptance a where a.token = e.owner and e.id = any(a.ids))
+                    select from acceptance a where a.token = e.token and e.id = any(a.ids))
             order by e.id for update
          )
          update entry e set due_at = e.last_request_at from late where e.id = late.id"

@@ -11,16 +11,14 @@ use nuncio_domain::message::notification::{Content, RenderedBy};
 use nuncio_domain::message::segments::segments;
 use nuncio_domain::time_zone::TimeZone;
 
-/// The metadata key under which email headers are stored, as JSON. The first release rejects content with unknown
-/// fields and would send an empty email; this way it only omits the headers. Extended content has them elsewhere.
+/// The metadata key under which email headers are stored, as JSON. Extended content has them elsewhere.
 pub(crate) const HEADERS: &str = "\u{1}headers";
 const EVENT_TIME: &str = "\u{1}event_time";
 const TIME_ZONE: &str = "\u{1}time_zone";
 /// The metadata key under which `keep_content` leaves the keyed hash of an SMS's own sender. The index
 /// `entry_own_sender` matches its ending.
 pub(crate) const ERASED_SENDER: &str = "\u{1}from";
-/// The first of these that is free holds a rule and its language, as a JSON array. 0.5.0 drops such a value, whereas it
-/// would pass a new key on to events and providers as the producer's metadata.
+/// The first of these that is free holds a rule and its language, as a JSON array.
 const RENDERED_BY_KEYS: [&str; 3] = [EVENT_TIME, TIME_ZONE, ERASED_SENDER];
 
 /// A hash of the recipient and the [compared](Content::compared) content, whatever its Content-IDs.
@@ -72,7 +70,7 @@ pub fn stored(content: &Content) -> Vec<u8> {
     if serde_json::to_writer(&mut stored, &*content).is_err() {
         return Vec::new();
     }
-    // By this start the trigger `guard_attachments` keeps it from the releases that would send it empty.
+    // Stored hashes cover these bytes.
     if content.extended.is_some() && content.attachments.is_empty() {
         stored.splice(1..1, *br#""attachments":[],"#);
     }
@@ -97,11 +95,9 @@ fn read_rendered_by(metadata: &BTreeMap<String, String>) -> Option<RenderedBy> {
     })
 }
 
-/// A stored value is damaged, or was written by a newer version. Never quotes the value.
+/// A stored value is damaged. Never quotes the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "its stored {0} cannot be decoded: run the version of nuncio that wrote it, or cancel it and publish it under a new key"
-)]
+#[error("its stored {0} cannot be decoded: cancel it, and publish it under a new key")]
 pub struct Undecodable(pub(crate) &'static str);
 
 /// The content of a row that is about to be sent. With an error, the content is an empty placeholder.
@@ -209,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_emails_are_compatible_with_the_first_release_both_ways() {
+    fn an_email_is_stored_with_the_bytes_of_the_first_release() {
         let first_release = br#"{"text":"Hello","subject":"News","metadata":{"order":"42"}}"#;
         assert_eq!(stored(&mail()), first_release);
         assert_eq!(read_content(first_release), Ok(mail()));
@@ -219,9 +215,6 @@ mod tests {
         };
         let bytes = stored(&with_headers);
         assert_eq!(read_content(&bytes), Ok(with_headers));
-        // As that program reads it: by these fields, and no others.
-        let read: Content = serde_json::from_slice(&bytes).expect("it has no field that is new");
-        assert_eq!((read.text, read.subject), (mail().text, mail().subject));
     }
 
     #[test]
@@ -252,7 +245,7 @@ mod tests {
                 assert_eq!(read.metadata, mail().metadata);
             }
             assert_eq!(read_content(&stored(&rendered)).as_ref(), Ok(&rendered));
-            // 0.5.0 drops only these keys, and would publish any other.
+            // The rule is stored under one of these keys.
             let mut raw: Content = serde_json::from_slice(&stored(&rendered)).expect("JSON");
             for key in ["\u{1}event_time", "\u{1}time_zone", "\u{1}from"] {
                 raw.metadata.remove(key);
@@ -285,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn extended_content_is_guarded_and_keeps_its_headers_out_of_the_metadata() {
+    fn extended_content_starts_with_its_attachments_and_keeps_its_headers_out_of_the_metadata() {
         let extended = Content {
             extended: Some(Box::default()),
             headers: [("metadata".to_owned(), "{ü".to_owned())].into(),

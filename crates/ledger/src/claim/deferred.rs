@@ -118,7 +118,7 @@ impl Ledger {
             inserted as (
                 insert into entry (
                     id, channel, key, recipient, content, stream, seq, send_at, expires_at, provider, request_hash,
-                    phase, attempt, sends, owner, due_at, waits_since,
+                    phase, attempt, sends, token, due_at, waits_since,
                     first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation)
                 select u.id, arg.channel, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
                     u.expires_at, arg.provider, u.request_hash,

@@ -67,7 +67,7 @@ impl Ledger {
                     insert into entry (
                         id, channel, key, recipient, content, stream, seq, send_at,
                         expires_at, provider, request_hash,
-                        phase, attempt, sends, owner, first_request_at, last_request_at)
+                        phase, attempt, sends, token, first_request_at, last_request_at)
                     select
                         u.id, arg.channel, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
                         u.expires_at, arg.provider, u.request_hash,

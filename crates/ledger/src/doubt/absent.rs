@@ -112,7 +112,7 @@ impl Ledger {
                     union all
                     -- Until a takeover records the scope of the last request, the row's owner is its sender.
                     select (select scope from process_scope p
-                        where (p.process, p.channel, p.provider) = (token_process(n.owner), n.channel, n.provider))
+                        where (p.process, p.channel, p.provider) = (token_process(n.token), n.channel, n.provider))
                     where not exists (select from request_scope s
                         where s.notification_id = n.id and s.last_request_at = n.last_request_at)
                 ) scopes) as "scope?"

@@ -21,7 +21,7 @@ const MAX_SCANNED: i64 = 50_000;
 const MAX_CANDIDATES: usize = 100;
 
 /// How long a missing control is reported if nothing is found meanwhile.
-const REPORTED_FOR: Duration = Duration::from_secs(86_400);
+const REPORTED_FOR: Duration = Duration::from_hours(24);
 
 /// Whose controls to find.
 pub struct ControlQuery<'a> {
@@ -149,10 +149,10 @@ impl Ledger {
             left join lateral (
                 select n.id, n.first_request_at as requested_at, n.settled_at as accepted_at
                 from (
-                    (select id, channel, provider, owner, phase, due_at, first_request_at from entry
+                    (select id, channel, provider, token, phase, due_at, first_request_at from entry
                      where is_forward and accepted_at >= origin order by accepted_at limit $7)
                     union all
-                    (select id, channel, provider, owner, phase, due_at, first_request_at from entry
+                    (select id, channel, provider, token, phase, due_at, first_request_at from entry
                      where not is_forward and accepted_at < origin order by accepted_at desc limit $7)
                 ) e cross join lateral (
                     -- The offset keeps this a nested loop, which ends with the last control needed.
@@ -168,7 +168,7 @@ impl Ledger {
                     -- Earlier releases recorded no scope, so their notifications qualify.
                     and coalesce((
                         select s.scope = ($3::text[])[array_position($2, e.channel)] from process_scope s
-                        where (s.process, s.channel, s.provider) = (token_process(e.owner), e.channel, $1)), true)
+                        where (s.process, s.channel, s.provider) = (token_process(e.token), e.channel, $1)), true)
                 limit $8
             ) c on true"#,
             of.provider,

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::processes::{HEARTBEAT_TIMEOUT, PROCESS_RETENTION};
+use super::processes::PROCESS_RETENTION;
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, age, seconds};
 use nuncio_domain::health::outbox::{OutboxStatus, RelayReport, WaitingRows};
@@ -17,9 +17,6 @@ const READER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Older reports are not part of the status.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The migration since which relays report.
-const REPORTS_SINCE: i64 = 55;
 
 impl Ledger {
     /// Records this process's report about an outbox. Returns whether it should read: it should unless another relay
@@ -112,18 +109,12 @@ impl Ledger {
         }
         let query = sqlx::query!(
             r#"select name as "name!", poll_seconds as "poll_seconds?", waiting, oldest_seconds,
-                is_restricted as "is_restricted?", error, failing_since,
-                exists (select from process p
-                    where p.stopped_at is null and p.seen_at >= now() - make_interval(secs => $3)
-                        and 'outbox' = any(string_to_array(p.roles, ','))
-                        and coalesce(p.schema_version, 0) < $4::bigint) as "has_older_relay!"
+                is_restricted as "is_restricted?", error, failing_since
              from unnest($1::text[]) name
              left join outbox_relay on outbox = name and abs(extract(epoch from now() - seen_at)) <= $2::float8
              order by name, failing_since"#,
             names,
             seconds(REPORT_TIMEOUT),
-            seconds(HEARTBEAT_TIMEOUT),
-            REPORTS_SINCE,
         );
         let rows = self.fetch_all(query).await?;
         let statuses = rows.chunk_by(|a, b| a.name == b.name).map(|relays| {
@@ -142,7 +133,6 @@ impl Ledger {
                 name: relays[0].name.clone(),
                 reports: reports.collect(),
                 failing_since: relays[0].failing_since,
-                has_older_relay: relays[0].has_older_relay,
             }
         });
         Ok(statuses.collect())

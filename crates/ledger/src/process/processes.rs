@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use uuid::{Builder, Uuid, Version};
+use uuid::Uuid;
 
 use crate::named_query::named_query;
 use crate::query::filter::Filter;
@@ -15,14 +15,10 @@ use nuncio_domain::health::history::CONFIRM_AFTER;
 use nuncio_domain::time_zone;
 
 /// How long a process's row is kept after its last heartbeat.
-pub const PROCESS_RETENTION: Duration = Duration::from_secs(3600);
+pub const PROCESS_RETENTION: Duration = Duration::from_hours(1);
 
 /// A process without a heartbeat for this long, three heartbeat intervals, has ended.
-pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The UUID version of claim tokens. The trigger `guard_attachments` keeps workers with any other from claiming rows
-/// that have attachments.
-const SENDS_ATTACHMENTS: Version = Version::Custom;
+pub(crate) const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Identifies a process, including across restarts on the same host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,8 +33,7 @@ impl ProcessId {
     fn token(self) -> Uuid {
         let mut bytes = *Uuid::new_v4().as_bytes();
         bytes[..self.0.len()].copy_from_slice(&self.0);
-        let token = Builder::from_bytes(bytes).with_version(SENDS_ATTACHMENTS);
-        token.into_uuid()
+        Uuid::from_bytes(bytes)
     }
 
     /// The token prefix as SQL sees it: `token_process(token)`.
@@ -83,8 +78,6 @@ pub struct ProcessRecord {
     pub died: bool,
     /// Claims whose lease ended before it recorded a result. The resolver settles them.
     pub lost_claims: i64,
-    /// The last migration that it knows, if it reports that.
-    pub schema_version: Option<i64>,
     /// When its API, without tokens, last served a request that came through a proxy.
     pub forwarded_at: Option<DateTime<Utc>>,
     /// See [`ProcessInfo`].
@@ -211,37 +204,14 @@ impl Ledger {
         Ok(())
     }
 
-    /// Describes the running processes whose schema is older than this program's. The first release does not register,
-    /// and is recognized by claims of the last minutes that belong to no process.
-    pub async fn older_processes(&self) -> Result<Vec<String>, LedgerError> {
-        let query = sqlx::query_scalar!(
-            // `nuncio check` also runs before migrations: hence `to_jsonb`, and `left` instead of token_process().
-            r#"select host || ' (pid ' || pid || ')' as "process!" from process p
-               where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
-                   and coalesce((to_jsonb(p) ->> 'schema_version')::bigint, 0) < $2
-               union all
-               select 'an unregistered worker' where exists (
-                   select from (select owner, attempt, doubt_since from entry
-                       where accepted_at > now() - interval '5 minutes' order by accepted_at desc limit 1000) recent
-                   where attempt = 1 and doubt_since is null and left(owner::text, 13) not in (select id from process))
-               order by 1"#,
-            seconds(HEARTBEAT_TIMEOUT),
-            schema_version(),
-        );
-        self.fetch_all(query).await
-    }
-
     /// Describes the running processes whose time zone data is not `version`.
     pub async fn processes_with_other_tzdata(
         &self,
         version: &str,
     ) -> Result<Vec<String>, LedgerError> {
         let query = sqlx::query_scalar!(
-            // `to_jsonb`, as above.
-            r#"select coalesce(tzdata, 'that of an older nuncio') || ' on ' || host || ' (pid ' || pid || ')' as "process!"
-               from process p, lateral (select to_jsonb(p) ->> 'tzdata_version' as tzdata) t
-               where stopped_at is null and seen_at >= now() - make_interval(secs => $1)
-                   and tzdata is distinct from $2
+            r#"select tzdata_version || ' on ' || host || ' (pid ' || pid || ')' as "process!" from process
+               where stopped_at is null and seen_at >= now() - make_interval(secs => $1) and tzdata_version <> $2
                order by 1"#,
             seconds(HEARTBEAT_TIMEOUT),
             version,
@@ -275,7 +245,7 @@ impl Ledger {
             r#"select host, pid, version, roles, started_at, seen_at,
                     stopped_at is not null as "stopped!",
                     stopped_at is null and seen_at < now() - make_interval(secs => $1) as "died!",
-                    lost_claims, schema_version, forwarded_at, coalesce(failing_logins, '{}') as "failing_logins!",
+                    lost_claims, forwarded_at, coalesce(failing_logins, '{}') as "failing_logins!",
                     now() as "now!"
                from process where seen_at >= now() - make_interval(secs => $2)
                order by host, started_at desc, pid"#,
@@ -297,7 +267,6 @@ mod tests {
         assert!(one.to_string().starts_with(&process.text()));
         assert!(two.to_string().starts_with(&process.text()));
         assert_ne!(one, two);
-        assert_eq!(one.get_version_num(), 8);
         assert_ne!(process.text(), other.text());
     }
 }

@@ -316,7 +316,7 @@ pub(crate) async fn write_deliveries(
                 f.failure is not null and n.delivery = u.delivery and n.delivery_at = coalesce(u.at, now())
                     and o.delivery is distinct from u.delivery as has_failed,
                 case when is_batch_claim(n.phase, n.due_at) and exists (
-                        select from acceptance a where a.token = n.owner and n.id = any(a.ids))
+                        select from acceptance a where a.token = n.token and n.id = any(a.ids))
                     then 'sent' else n.phase end as phase,
                 n.doubt_since is not null as in_doubt,
                 coalesce(n.phase = 'sending' and n.last_request_at > now()

@@ -250,7 +250,7 @@ async fn read(
             absent_at as "absent_at?"
          from (select distinct id from unnest((select $1::uuid[])) id) listed
             cross join lateral (select * from notification_requests(id) offset 0) request
-            -- The function keeps the columns that earlier releases know.
+            -- The columns that the function does not return.
             left join lateral (
                 select blames_account, expects_receipt, wait, waiting_since, absent_at from provider_request r
                 where r.notification_id = id and r.sends = request.sends and request.recorded_at is not null

@@ -6,7 +6,6 @@
 //! statement checks the ledger identity that its process knows.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -31,11 +30,9 @@ pub(crate) struct VerifiedLedger {
     pub redelivery_until: Option<Instant>,
     /// Until when the rows of a gap that are parked or scheduled are compared with the providers' logs.
     pub recent_until: Option<Instant>,
-    /// The gaps and the suppression key's fingerprints as one string, to detect changes. A restore of data alone
-    /// brings the fingerprints later than the heartbeat.
+    /// The gaps, the migrations and the suppression key's fingerprints as one string, to detect changes. A restore of
+    /// data alone brings the fingerprints later than the heartbeat.
     pub digest: Option<String>,
-    /// Whether it is known to have the trigger `guard_attachments`, which a restore may remove.
-    pub is_guarded: AtomicBool,
 }
 
 /// Detection state shared by all handles of a process.
@@ -119,8 +116,8 @@ impl RestoreDetector {
 }
 
 impl Ledger {
-    /// Writes a heartbeat and verifies that the ledger is unchanged, writable, not full, and has a readable
-    /// suppression list. Call it about once a second. While it fails, nothing can be claimed.
+    /// Writes a heartbeat and verifies that the ledger is unchanged, admits this program, is writable and not full, and
+    /// has a readable suppression list. Call it about once a second. While it fails, nothing can be claimed.
     pub async fn beat(&self) -> Result<(), LedgerError> {
         // Set first, because a heartbeat may wait behind every claim that is being retried.
         (self.outages.state().failing_since).get_or_insert_with(Instant::now);
@@ -136,9 +133,14 @@ impl Ledger {
         let known = self.detector.seen.lock().known.clone();
         if let Some(known) = known {
             let began = Instant::now();
+            let beat = self.write_heartbeat(&known.heartbeat, true).await;
+            if beat.as_ref().is_err_and(LedgerError::is_schema_missing) {
+                // What excludes this program may also have changed the statement's tables.
+                self.check_admitted().await?;
+            }
             let Beat {
                 at, digest, marker, ..
-            } = self.write_heartbeat(&known.heartbeat, true).await?;
+            } = beat?;
             if let Some(at) = at
                 && digest == known.digest
             {
@@ -217,7 +219,7 @@ impl Ledger {
                 update heartbeat set
                     at = greatest(at, case when $4 then now() end),
                     written_by = default,
-                    lease = greatest(lease, make_interval(secs => $3))
+                    longest_lease = greatest(longest_lease, make_interval(secs => $3))
                 where identity = $1 and ledger_identity() = $1 and at >= $2 and xmin::text = written_by
                     and (select count(*) from heartbeat) = 1
                 returning at
@@ -227,6 +229,7 @@ impl Ledger {
                     where relname ^@ 'nuncio_session_' and relnamespace = pg_my_temp_schema()) as marker,
                 concat((select string_agg(concat_ws(' ', since, until, sends_end, done, released), ','
                         order by noticed_at, until) from gap),
+                    (select array_agg(version order by version) from nuncio_migration),
                     (select array_agg(hash order by hash) from suppression_fit)) as digest"#,
             known.identity,
             at,
@@ -256,7 +259,6 @@ impl Ledger {
             redelivery_until: previous.redelivery_until,
             recent_until: previous.recent_until,
             digest: beat.digest,
-            is_guarded: false.into(),
         }))
     }
 
@@ -267,6 +269,7 @@ impl Ledger {
         if let Some(known) = known {
             return Ok(known);
         }
+        self.check_admitted().await?;
         self.finished_batches.forget();
         if let Some(known) = self.confirm_previous().await? {
             self.key_ring.clear();
@@ -279,6 +282,8 @@ impl Ledger {
         loop {
             self.mark_gaps().await?;
             if let Some(known) = self.read_gaps().await? {
+                // Again, because the digest may include a migration that was committed since.
+                self.check_admitted().await?;
                 // A restored ledger may have a different suppression key. A later change alters the digest.
                 self.key_ring.clear();
                 self.open_suppression_list().await?;

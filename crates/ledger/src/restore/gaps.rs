@@ -148,7 +148,7 @@ impl Ledger {
                     phase = case when was_due then $6 else n.phase end,
                     attempt = n.attempt + case when was_due or n.attempt > 0 then $5 else 0 end,
                     sends = n.sends + was_due::int,
-                    owner = case when was_due or n.attempt > 0 then gen_random_uuid() end,
+                    token = case when was_due or n.attempt > 0 then gen_random_uuid() end,
                     request_hash = coalesce(n.request_hash, unknown_request_hash()),
                     empty_reads = 0,
                     -- A resend that was decided before its time may have been made in this gap.
@@ -242,6 +242,7 @@ impl Ledger {
                 r#"select identity, at,
                     concat((select string_agg(concat_ws(' ', since, until, sends_end, done, released), ','
                             order by noticed_at, until) from gap),
+                        (select array_agg(version order by version) from nuncio_migration),
                         (select array_agg(hash order by hash) from suppression_fit)) as digest,
                     not exists (select from gap where not done) as "is_done!",
                     (select extract(epoch from max(until) + interval '1 hour' - now()) from gap)::float8 as again_for,
@@ -265,7 +266,6 @@ impl Ledger {
                 redelivery_until: to_deadline(started, state.again_for),
                 recent_until: to_deadline(started, state.recent_for),
                 digest: state.digest,
-                is_guarded: false.into(),
             };
             Ok(state.is_done.then_some(known))
         })

@@ -11,10 +11,6 @@ use nuncio_domain::evidence::gap::{
     GapSignal, HEARTBEAT_SLACK, Heartbeat, RestoreCheck, StoredHeartbeat, detect, end, survived,
 };
 
-/// Rows written this long after the last heartbeat come from a version without heartbeats. Its workers ran alone, so
-/// it is unknown whether a later promotion lost anything.
-const LEGACY_WRITER_MARGIN: TimeDelta = TimeDelta::minutes(1);
-
 /// What a process knows about the server that it last wrote to.
 pub(crate) struct Witness {
     pub last: Option<Heartbeat>,
@@ -55,7 +51,7 @@ pub(crate) async fn detect_gap(
     let here = sqlx::query!(
         r#"select coalesce(ledger_identity(), ledger_has_changed()) as "identity!",
             clock_timestamp() as "now!",
-            greatest($1::float8, (select extract(epoch from max(lease)) from heartbeat)::float8) as "lease!""#,
+            greatest($1::float8, (select extract(epoch from max(longest_lease)) from heartbeat)::float8) as "lease!""#,
         seconds(lease),
     )
     .fetch_one(&mut *transaction)
@@ -81,17 +77,6 @@ pub(crate) async fn detect_gap(
             Some(found),
         ) if witness.lost_nothing(&mut transaction, found).await? => {
             tracing::info!("database switchover completed without data loss");
-            None
-        }
-        (
-            RestoreCheck::Gap {
-                sign: GapSignal::Promoted,
-                ..
-            },
-            Some(found),
-        ) if last.is_none()
-            && last_write_time(&mut transaction, None).await? > found.at + LEGACY_WRITER_MARGIN =>
-        {
             None
         }
         (RestoreCheck::Gap { since, sign }, _) => Some((since, sign)),
@@ -201,7 +186,7 @@ pub(crate) async fn reset_heartbeat(
 ) -> Result<(), sqlx::Error> {
     sqlx::query!(
         "with deleted as (delete from heartbeat)
-         insert into heartbeat (identity, at, lease) values ($1, $2, make_interval(secs => $3))",
+         insert into heartbeat (identity, at, longest_lease) values ($1, $2, make_interval(secs => $3))",
         identity,
         now,
         lease,

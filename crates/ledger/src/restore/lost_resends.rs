@@ -51,7 +51,7 @@ impl Ledger {
                     last_text = case when n.delivery in ('undelivered', 'bounced', 'complained') then n.last_text end,
                     attempt = n.attempt + $5,
                     sends = n.sends + 1,
-                    owner = gen_random_uuid(),
+                    token = gen_random_uuid(),
                     generation = lost.generation,
                     provider = coalesce(lost.provider, n.provider),
                     provider_id = null,

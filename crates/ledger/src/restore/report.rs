@@ -165,7 +165,7 @@ impl Ledger {
 async fn read_report(connection: &mut PgConnection) -> Result<HeartbeatReport, sqlx::Error> {
     let state = sqlx::query!(
         r#"select coalesce(ledger_identity(), ledger_has_changed()) as "identity!", clock_timestamp() as "now!",
-            (select extract(epoch from max(lease)) from heartbeat)::float8 as lease"#
+            (select extract(epoch from max(longest_lease)) from heartbeat)::float8 as lease"#
     )
     .fetch_one(&mut *connection)
     .await?;

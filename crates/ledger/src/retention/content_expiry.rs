@@ -15,7 +15,7 @@ use crate::{Ledger, LedgerError, count, seconds};
 use nuncio_domain::phase::Phase;
 
 /// Rows of all channels that one scan passes.
-pub(super) const SCAN: i64 = 5000;
+const SCAN: i64 = 5000;
 
 /// Contents in memory at once. Each may have 256 KiB.
 const PAGE: i64 = 100;
@@ -24,7 +24,7 @@ const PAGE: i64 = 100;
 const SCAN_LAG: Duration = Duration::from_secs(1);
 
 /// No commit was seen to take nearly this long.
-const SWEEP_LAG: Duration = Duration::from_secs(300);
+const SWEEP_LAG: Duration = Duration::from_mins(5);
 
 impl Ledger {
     /// Closes a page of these channels' parked notifications that have expired. They can no longer be resent, and would
@@ -195,9 +195,6 @@ impl Ledger {
         });
         let erased: Vec<Vec<u8>> = erased.collect();
         self.run(async |connection| {
-            sqlx::query!("select guard_erased_content()::text")
-                .fetch_one(&mut *connection)
-                .await?;
             sqlx::query!(
                 "with erased as (
                     update entry e set content = u.content, request_hash = erased_request_hash(), last_text = null

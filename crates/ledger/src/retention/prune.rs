@@ -64,11 +64,11 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"select exists (
                 select from (
-                    select id, phase, due_at, owner, settled_at from entry
+                    select id, phase, due_at, token, settled_at from entry
                     where accepted_at < $1 order by accepted_at desc limit 1000) e
                 where case when is_batch_claim(phase, due_at)
                     then exists (
-                        select from acceptance a where a.token = e.owner and e.id = any(a.ids) and a.at < $1 offset 0)
+                        select from acceptance a where a.token = e.token and e.id = any(a.ids) and a.at < $1 offset 0)
                     else settled_at < $1 and phase not in ('queued', 'sending', 'parked') end
              ) as "found!""#,
             self.prune_cutoff(age).await?,
@@ -118,7 +118,7 @@ impl Ledger {
                     where accepted_at >= $1 and accepted_at < $2
                         and case when is_batch_claim(phase, due_at)
                             then exists (
-                                select from acceptance a where a.token = e.owner and e.id = any(a.ids) and a.at < $2
+                                select from acceptance a where a.token = e.token and e.id = any(a.ids) and a.at < $2
                                 offset 0)
                             else settled_at < $2 and phase not in ('queued', 'sending', 'parked') end
                     order by accepted_at limit $3 for update skip locked))
@@ -230,14 +230,6 @@ impl Ledger {
                         and not exists (select from entry where id = r.notification_id)
                     limit $2))
                 returning 1
-             ), records as (
-                -- Earlier releases prune notifications without them.
-                delete from provider_request where ctid = any(array(
-                    select ctid from provider_request r
-                    where recorded_at < now() - make_interval(secs => $1)
-                        and not exists (select from entry where id = r.notification_id)
-                    limit $2))
-                returning 1
             ), counted as (
                 delete from stats_resend where ctid = any(array(
                     select ctid from stats_resend r where not exists (select from entry where id = r.notification_id)
@@ -252,7 +244,7 @@ impl Ledger {
                 returning 1
              )
              select greatest((select count(*) from details), (select count(*) from codes),
-                (select count(*) from requests), (select count(*) from records), (select count(*) from counted)) as "deleted!""#,
+                (select count(*) from requests), (select count(*) from counted)) as "deleted!""#,
             seconds(age),
             i64::from(limit),
         );
@@ -303,10 +295,7 @@ impl Ledger {
                 and last_at < now() - make_interval(secs => $1)
                 returning queue, digest, reason
              ), events as (
-                -- Also those whose message an older release has pruned.
-                delete from quarantined_event v
-                where (queue, digest, reason) in (select * from deleted) or not exists (
-                    select from quarantine q where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason))
+                delete from quarantined_event where (queue, digest, reason) in (select * from deleted)
              ), unlinked as (
                 delete from quarantined_key k using deleted d
                 where (k.queue, k.digest, k.reason) = (d.queue, d.digest, d.reason)

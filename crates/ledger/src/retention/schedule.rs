@@ -4,9 +4,6 @@ use std::time::Duration;
 
 use crate::{Ledger, LedgerError, seconds};
 
-/// Processes with an earlier schema do not report their `retention.keep`.
-const REPORTS_KEEP_FROM: i64 = 85;
-
 impl Ledger {
     /// Claims the next pass if it is due. One that did not finish is due again after an hour.
     ///
@@ -21,11 +18,8 @@ impl Ledger {
                 -- Otherwise there is a gap that no process has recorded yet.
                 and (select bool_and(identity = ledger_identity() and xmin::text = written_by) from heartbeat)
                 and not exists (select from gap
-                    where not done or noticed_at > now() - interval '1 day' and released is distinct from 'all')
-                and not exists (select from process
-                    where stopped_at is null and seen_at > now() - interval '1 minute' and coalesce(schema_version, 0) < $2)",
+                    where not done or noticed_at > now() - interval '1 day' and released is distinct from 'all')",
             seconds(every),
-            REPORTS_KEEP_FROM,
         );
         Ok(self.execute(query).await? > 0)
     }

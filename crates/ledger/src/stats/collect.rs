@@ -61,10 +61,9 @@ impl Ledger {
         })
     }
 
-    /// Collects until everything that was committed before the call is counted. Returns at once if the trigger cannot
-    /// be created.
+    /// Collects until everything that was committed before the call is counted. Returns at once if the trigger is
+    /// missing.
     pub async fn catch_up_stats(&self) -> Result<(), LedgerError> {
-        self.enable_stats(1).await?;
         let began = self.now().await?;
         loop {
             match self.collect_stats(Duration::ZERO).await? {

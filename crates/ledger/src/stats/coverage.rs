@@ -80,8 +80,8 @@ impl Coverage {
         let time = |at: DateTime<Utc>| at.format("%F %R UTC");
         let Some(as_of) = self.as_of else {
             return vec![
-                "No statistics are collected yet. They begin when `nuncio run` starts. If its database user does \
-                 not own the ledger, run `nuncio migrate` as the owner."
+                "No statistics are collected yet. They begin when `nuncio run` starts. If it is running, \
+                 run `nuncio migrate` as the ledger's owner."
                     .to_owned(),
             ];
         };

@@ -108,7 +108,7 @@ impl Ledger {
                 (select name from stats_destination
                     where name = destination(recipient) and since <= accepted_at and until > accepted_at
                     limit 1) as destination,
-                case when is_batch_claim(phase, due_at) then owner end as claim,
+                case when is_batch_claim(phase, due_at) then token end as claim,
                 error.reason, error.code, send_at, last_request_at, settled_at,
                 (possible_duplicates > 0 or generation > 1 and (select true from sent_again where notification_id = e.id))
                     is true as "is_resent!", null::text as counted_requests,

@@ -21,10 +21,6 @@ const DELETE_BATCH: i64 = 20_000;
 /// The trigger stops logging after seven days without a collector.
 const MAX_DOWNTIME: TimeDelta = TimeDelta::days(6);
 
-/// How far `stats_state.updated_at` is dated ahead. Collectors of earlier releases, which count neither destinations nor
-/// deferrals, skip their passes until then.
-pub(super) const PRECEDENCE_SECONDS: f64 = 30.0;
-
 pub(super) struct StatsState {
     pub now: DateTime<Utc>,
     pub has_trigger: bool,
@@ -53,8 +49,8 @@ impl Cursor {
 }
 
 impl Ledger {
-    /// Creates the trigger that statistics need. Returns `false` if `entry` stayed locked for all `tries`, the user
-    /// lacks the privilege, or a restore is in progress. Idempotent.
+    /// Creates the trigger that statistics need, if it was dropped. Returns `false` if `entry` stayed locked for all
+    /// `tries`, the user lacks the privilege, or a restore is in progress.
     pub async fn enable_stats(&self, tries: u32) -> Result<bool, LedgerError> {
         for earlier in 0..tries {
             if earlier > 0 {
@@ -111,15 +107,14 @@ impl Ledger {
             r#"
             select now() as "now!", t.oid is not null as "has_trigger!", s.version as "version?",
                 s.counted_from as "counted_from?", s.counted_until as "counted_until?", s.frozen_before,
-                s.missing_before, s.updated_at - make_interval(secs => $1) as "updated_at?",
+                s.missing_before, s.updated_at as "updated_at?",
                 -- Not `min`, which would pass over every pruned row that is not vacuumed yet.
                 (select max(accepted_at) from entry where accepted_at < s.counted_from) is not null as "backfilling!"
             from (select) one
             left join pg_trigger t on tgrelid = 'entry'::regclass and tgname = 'stats_change'
             -- There are two rows if a backup was restored into a ledger that had one.
             left join stats_state s on s.trigger_oid = t.oid and (select count(*) from stats_state) = 1
-            "#,
-            PRECEDENCE_SECONDS,
+            "#
         );
         let row = self.fetch_one(query).await?;
         let cursor = || {
@@ -144,10 +139,9 @@ impl Ledger {
     /// If two processes both succeed, the next pass starts over again.
     pub(super) async fn restart_stats(&self, now: DateTime<Utc>) -> Result<(), LedgerError> {
         let query = sqlx::query_scalar!(
-            "with discarded as (delete from stats_state where updated_at - make_interval(secs => $2) < $1)
+            "with discarded as (delete from stats_state where updated_at < $1)
              select max(before) from forgotten",
             now,
-            PRECEDENCE_SECONDS,
         );
         let today = period::floor(now, DAY.seconds);
         let frozen_before = (self.fetch_one(query).await?)
@@ -158,18 +152,17 @@ impl Ledger {
         }
         let statement = sqlx::query!(
             "with discarded as (delete from stats_resend where not exists (select from stats_state))
-             insert into stats_state (trigger_oid, updated_at, frozen_before, missing_before)
-             select t.oid, now() + make_interval(secs => $3), $1, coalesce((
+             insert into stats_state (trigger_oid, frozen_before, missing_before)
+             select t.oid, $1, coalesce((
                 -- The kept rollups count if they reach up to the new ones.
                 select min(at) from stats_rollup where seconds = $2 and detail = 0
                 having max(at) >= $1::timestamptz - interval '24 hours'), $1)
              from pg_trigger t
              where tgrelid = 'entry'::regclass and tgname = 'stats_change'
                 and not exists (select from stats_state)
-                and pg_try_advisory_xact_lock($4)",
+                and pg_try_advisory_xact_lock($3)",
             frozen_before,
             DAY.seconds,
-            PRECEDENCE_SECONDS,
             advisory_locks::STATS_SETUP,
         );
         self.execute(statement).await?;

@@ -4,7 +4,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::rows::{Resends, RowState};
-use super::state::{Cursor, PRECEDENCE_SECONDS};
+use super::state::Cursor;
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, to_usize};
 use nuncio_domain::stats::Histogram;
@@ -70,7 +70,6 @@ impl Ledger {
                 "read_version": "uuid" = cursor.version,
                 "range_from": "timestamptz" = cursor.counted_from,
                 "range_until": "timestamptz" = cursor.counted_until,
-                "precedence": "float8" = PRECEDENCE_SECONDS,
                 "rollups": "text" = rows,
                 "consumed_ids": "uuid[]" = &changed,
                 "consumed_positions": "bigint[]" = &positions,
@@ -85,7 +84,7 @@ impl Ledger {
             -- Advance the cursor by compare-and-set. Every later step runs only if this succeeds.
             fence as (
                 update stats_state set
-                    version = gen_random_uuid(), updated_at = now() + make_interval(secs => arg.precedence),
+                    version = gen_random_uuid(), updated_at = now(),
                     counted_from = arg.range_from, counted_until = arg.range_until,
                     -- Notifications may have been pruned before the backfill reached them.
                     missing_before = coalesce((

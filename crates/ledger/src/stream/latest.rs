@@ -60,7 +60,7 @@ impl Ledger {
     ) -> Result<HashSet<Uuid>, LedgerError> {
         let query = sqlx::query_scalar!(
             "select n.id from entry n join stream s on s.channel = n.channel and s.name = n.stream
-             where n.id = any($1) and n.owner = $2 and n.attempt = 1 and n.phase = 'sending'
+             where n.id = any($1) and n.token = $2 and n.attempt = 1 and n.phase = 'sending'
                 and is_behind_stream(n.seq, n.id, s.seq, s.taken_by)",
             ids,
             token,

@@ -138,7 +138,7 @@ impl Ledger {
             "with deleted as (
                 delete from channel_minute where at < now() - interval '1 day'
              ), accepted as (
-                -- For the consoles of older versions.
+                -- For the console's JSON.
                 select channel, sum(count) as many from stats_rollup
                 where seconds = 60 and detail = 0 and status = 'accepted'
                     and at = date_trunc('minute', now()) - interval '1 minute'

@@ -322,7 +322,7 @@ impl Ledger {
                     possible_duplicates = case when decided.becomes = 'unconfirmed'
                         then requested_duplicates(n.possible_duplicates, n.sends + replaced_texts(n.id), n.doubt_generation)
                         else n.possible_duplicates end,
-                    owner = arg.token,
+                    token = arg.token,
                     -- A row without a hash is given one before its request.
                     request_hash = coalesce(n.request_hash, unknown_request_hash()),
                     -- The provider's last response is not the reason for a suppression.
@@ -468,14 +468,14 @@ impl Ledger {
                         then doubt_generation end
                 -- Skip rows scheduled for later, of which there may be millions.
                 where due_at <= now() + make_interval(secs => $3)
-                    and attempt > 0 and phase = 'sending' and channel = $1 and owner = any($2)
-                returning id, attempt, owner
+                    and attempt > 0 and phase = 'sending' and channel = $1 and token = any($2)
+                returning id, attempt, token
              ), logged as (
              insert into history (notification_id, attempt, actor, event, detail)
              select id, attempt, 'worker', 'outcome',
                 'certainly not sent, no request was made: the database did not confirm the claim'
              from requeued)
-             select distinct owner as "owner!" from requeued"#,
+             select distinct token as "token!" from requeued"#,
             channel,
             tokens,
             seconds(lease),

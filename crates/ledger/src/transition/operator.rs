@@ -45,7 +45,7 @@ impl Ledger {
             let taken = sqlx::query!(
                 "update entry e set
                     attempt = attempt + 1,
-                    owner = $4,
+                    token = $4,
                     doubt_since = coalesce(doubt_since, due_at),
                     doubt_cause = coalesce(doubt_cause, 'worker_lost'),
                     doubt_generation = coalesce(doubt_generation, generation),

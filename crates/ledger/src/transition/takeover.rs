@@ -115,12 +115,12 @@ impl Ledger {
                         doubt_cause = coalesce(n.doubt_cause, 'worker_lost'),
                         doubt_generation = coalesce(n.doubt_generation, n.generation)
                     from ended where n.id = ended.id
-                    returning n.id, n.owner
+                    returning n.id, n.token
                  ), lost as (
                     insert into lost_claim (notification_id, process)
-                    select id, token_process(owner) from late where owner is not null
+                    select id, token_process(token) from late where token is not null
                  ), by_process as (
-                    select token_process(owner) as process, count(*) as claims from late group by 1
+                    select token_process(token) as process, count(*) as claims from late group by 1
                  ), held as (
                     -- A fixed lock order, for concurrent resolvers.
                     select id from process where id in (select process from by_process) order by id for update
@@ -284,7 +284,7 @@ async fn take(
         -- Lock the rows whose lease is still expired.
         stale as (
             select n.* from arg, unnest(arg.ids) as c(id) cross join lateral (
-                select id, channel, recipient, provider, owner, generation, last_request_at from entry
+                select id, channel, recipient, provider, token, generation, last_request_at from entry
                 -- The coalesce keeps the planner on the primary key, whatever the statistics say.
                 where id = c.id and coalesce(channel = any(arg.channels) and due_at <= now() and attempt > 0, false)
                     -- Nobody claims a queued row that a receipt proves to be sent.
@@ -299,7 +299,7 @@ async fn take(
         scoped as (
             insert into request_scope as r (notification_id, generation, last_request_at, scope)
             select id, generation, last_request_at, scope from stale join process_scope p
-                on (p.process, p.channel, p.provider) = (token_process(owner), stale.channel, stale.provider)
+                on (p.process, p.channel, p.provider) = (token_process(token), stale.channel, stale.provider)
             on conflict (notification_id, generation) do update set
                 last_request_at = excluded.last_request_at,
                 scope = case when r.scope = excluded.scope then r.scope else 'mixed' end
@@ -311,7 +311,7 @@ async fn take(
         update entry n set
             phase = arg.to_sending,
             attempt = n.attempt + 1,
-            owner = arg.token,
+            token = arg.token,
             request_hash = coalesce(n.request_hash, unknown_request_hash()),
             doubt_since = coalesce(n.doubt_since, n.due_at),
             -- An unclassified response is stored before the cause is written, and its worker may have died

@@ -7,7 +7,7 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::sanitize::sanitize;
 use nuncio_domain::send::breaker::TripCause;
 use nuncio_domain::send::outcome::NotSent;
-use nuncio_domain::stored_text::{PAUSED_DETAIL, RUN_DETAIL};
+use nuncio_domain::stored_text::RUN_DETAIL;
 use nuncio_ledger::availability::breakers::UnavailableProvider;
 use nuncio_ledger::availability::failure_runs::FailureRun;
 use nuncio_ledger::availability::routes::{AvoidedRoute, FailingProvider};
@@ -41,9 +41,7 @@ impl Outages {
     pub async fn read(ledger: &Ledger) -> Result<Self, LedgerError> {
         let stored = ledger.availability_snapshot().await?;
         let (mut unavailable, pauses) = (stored.unavailable, stored.pauses);
-        unavailable.retain(|one| {
-            one.detail != PAUSED_DETAIL && (one.cause.needs_probe() || !one.pause_left.is_zero())
-        });
+        unavailable.retain(|one| one.cause.needs_probe() || !one.pause_left.is_zero());
         Ok(Self {
             unavailable,
             pauses,

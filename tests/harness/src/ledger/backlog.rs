@@ -11,7 +11,7 @@ pub async fn seed(world: &World, channel: &str, rows: usize) -> Vec<Uuid> {
         .collect();
     sqlx::query(
         r#"insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
-            request_hash, owner, first_request_at, last_request_at, due_at, doubt_since, doubt_cause, doubt_generation)
+            request_hash, token, first_request_at, last_request_at, due_at, doubt_since, doubt_cause, doubt_generation)
          select id, $1, n, '+' || 447900100000 + n, '{"text":"hello"}', t, 'sending', 1, 1, $1,
             '', gen_random_uuid(), t, t, t + n * interval '1 ms', t, 'timeout', 1
          from unnest($2::uuid[]) with ordinality u(id, n), (select now() - interval '2 hours') past(t)"#,

@@ -38,7 +38,7 @@ impl Sent {
 
     pub async fn insert(&self, ledger: &Harness) {
         let statement = "
-            insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, owner, accepted_at,
+            insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, token, accepted_at,
                 expires_at, first_request_at, last_request_at, settled_at, settled_by, delivery, delivery_at)
             select id, 'sms', id::text, $5 || lpad(n::text, 4, '0'), '{\"text\":\"hello\"}', $3::phase, 1, 1, $4, id, at,
                 at + make_interval(mins => $7), at, at, at, case when $3 = 'sent' then 'answer' end,
@@ -63,7 +63,7 @@ impl Sent {
 /// Inserts notifications that were sent `minutes` ago. `to` is an SQL expression of `n`, which counts from 0.
 pub async fn insert(h: &Harness, count: u32, to: &str, minutes: u32) -> Vec<Uuid> {
     let insert = format!(
-        "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, owner,
+        "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, token,
             settled_by, settled_at)
          select id, 'sms', id::text, {to}, '{{\"text\":\"hello\"}}', at, 'sent', 1, 1, 'gateway', id, 'answer', at
          from (select n, (left(md5(random()::text), 28) || '0001')::uuid as id, now() - interval '{minutes} min' as at

@@ -145,7 +145,7 @@ pub async fn prepare(task: &str, system: &mut System) {
                 let id = ledger.sending(&format!("order/{order}")).await;
                 let queued =
                     Move::new(id, 1, Phase::Sending, Phase::Queued).expect("a legal transition");
-                let queued = queued.wait(Duration::from_secs(60)).without_form(true);
+                let queued = queued.wait(Duration::from_mins(1)).without_form(true);
                 ledger
                     .apply(queued.note("worker", "outcome", "no request can be built".into()))
                     .await;
@@ -177,7 +177,7 @@ pub async fn prepare(task: &str, system: &mut System) {
         }
         "a strict stream is blocked" => {
             let id = ledger.sending("order/42/packed").await;
-            let queued = "phase = 'queued', attempt = 0, sends = 0, owner = null, due_at = null, waits_since = now(), \
+            let queued = "phase = 'queued', attempt = 0, sends = 0, token = null, due_at = null, waits_since = now(), \
                          first_request_at = null, last_request_at = null, stream = 'order/42', seq = 2";
             ledger.set(id, queued).await;
             system.keys = vec!["order/42/packed"];

@@ -51,9 +51,7 @@ async fn a_delete_ends_a_row_in_doubt_unless_its_request_is_in_flight() {
     }
     worker.stop().await;
 
-    world
-        .advance_time(std::time::Duration::from_secs(600))
-        .await;
+    world.advance_time(std::time::Duration::from_mins(10)).await;
     let worker = world.start(&config).await;
     world.wait_until_terminal(4).await;
     worker.stop().await;
@@ -87,9 +85,7 @@ async fn delete_and_forget_stop_the_resend_of_a_request_in_flight() {
     let ended = world.nuncio(&config, &arguments).await;
     assert_eq!(ended.code, Some(3), "{ended:?}");
 
-    world
-        .advance_time(std::time::Duration::from_secs(600))
-        .await;
+    world.advance_time(std::time::Duration::from_mins(10)).await;
     let _worker = world.start(&config).await;
     world.wait_until_terminal(3).await;
     let mut phases = Vec::new();

@@ -4,7 +4,6 @@ mod extended;
 mod intake;
 mod memory;
 mod private_copies;
-mod released;
 mod sending;
 mod simplified;
 mod storage;

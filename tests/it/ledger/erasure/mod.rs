@@ -37,11 +37,12 @@ url = "http://ADDRESS/hook"
 secret = "whsec_bWFkZS11cC1zZWNyZXQtZm9yLWEtdGVzdC1sZWRnZXI="
 "#;
 
-/// The statements with which 5bacbaa erases, with a placeholder for the keyed hashes.
+/// The statements with which 5bacbaa erases, with a placeholder for the keyed hashes, and what the migration adds.
 const ERASE_AS_RELEASED: &str = r#"
     update entry set content =
         '{"content_erased":{"erased":"","kind":"sms","content":"","key":""},"segments":1}';
     delete from unread_answer;
+    insert into erasure_backlog select id from entry;
     select release_attachments(array(select id from entry))"#;
 
 #[derive(Clone, Copy)]
@@ -119,7 +120,7 @@ struct Scenario {
 
 impl Scenario {
     async fn run(provider: SocketAddr, secret: &str) -> Self {
-        let world = World::with_short_intervals().await;
+        let world = World::new().await;
         let channel = |name| {
             let channel = Channel::new(name, AtMostOnce, Supports::Nothing).provider_at(provider);
             channel.max_sends(2).setting("same_text_within = \"1d\"")
@@ -209,9 +210,6 @@ impl Scenario {
                 }
             }
             Erasure::ByEarlierRelease => {
-                // After the scan for earlier erasures, as during a rolling upgrade.
-                let has_expired = "position = 'infinity' from content_cursor where channel = ''";
-                wait_for(&self.world, &format!("(select {has_expired})")).await;
                 execute(&self.world, ERASE_AS_RELEASED).await;
                 wait_until_scrubbed(&self.world).await;
             }
@@ -304,14 +302,14 @@ async fn forget_leaves_no_text_or_unkeyed_hash_in_any_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_erased_by_a_running_earlier_release_are_scrubbed() {
+async fn the_backlog_scrubs_everything_that_an_earlier_release_left() {
     assert_leaves_no_trace(Erasure::ByEarlierRelease).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_were_erased_before_the_upgrade_are_scrubbed() {
     for (release, erased) in [(SECOND, 1), (THIRD, 11)] {
-        let world = World::with_short_intervals().await;
+        let world = World::new().await;
         release.restore(&world).await;
         let worker = world
             .start_with_roles(&release.config(&world), "worker")
@@ -382,16 +380,16 @@ async fn an_event_that_is_committed_during_the_erasure_is_scrubbed() {
 
 #[tokio::test]
 async fn no_trigger_is_installed_while_a_backup_is_being_restored() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let without_foreign_keys = "do $$ declare key record; begin
         for key in select conrelid::regclass as on_table, conname from pg_constraint where confrelid = 'entry'::regclass
         loop execute format('alter table %s drop constraint %I', key.on_table, key.conname); end loop; end $$";
     execute(&world, without_foreign_keys).await;
-    crate::harness::ledger::open(&world, 1)
-        .track_erasures()
-        .await
-        .unwrap();
-    let triggers = sqlx::query("select from pg_trigger where tgname = 'queue_for_scrubbing'");
+    let backlog = "insert into erasure_backlog values (gen_random_uuid())";
+    execute(&world, backlog).await;
+    let ledger = crate::harness::ledger::open(&world, 1);
+    assert!(ledger.scrub_backlog().await.unwrap());
+    let triggers = sqlx::query("select from pg_trigger where tgname = 'guard_erased_text'");
     assert!(
         triggers
             .fetch_all(&world.database.pool)
@@ -403,7 +401,7 @@ async fn no_trigger_is_installed_while_a_backup_is_being_restored() {
 
 #[tokio::test]
 async fn an_unmatched_receipt_loses_its_text_on_its_last_retry() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let ledger = crate::harness::ledger::open(&world, 1);
     ledger.migrate().await.unwrap();
     let receipt = bounce(None, "unknown", SECRET);

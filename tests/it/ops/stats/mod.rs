@@ -20,12 +20,12 @@ use uuid::Uuid;
 use crate::harness::execute;
 use crate::harness::ledger::fresh::{Harness, args, names, non_interactive};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 /// Inserts sent notifications, one per `interval` back from `newest` ago. Every seventh has two segments.
 async fn insert_sent(pool: &PgPool, name: &str, rows: u32, newest: &str, interval: &str) {
     let insert = format!(
-        "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, owner,
+        "insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider, token,
             settled_by, settled_at)
          select md5('{name}' || i)::uuid, (array['sms', 'otp'])[i % 2 + 1], '{name}-' || i,
             (array['+33612345678', '+447400123456', '+447797712345'])[i % 3 + 1],

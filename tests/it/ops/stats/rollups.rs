@@ -77,7 +77,6 @@ fn rollups_match_a_changing_ledger_with_two_concurrent_collectors() {
     on_a_fresh_ledger(async |h| {
         insert_sent(&h.pool, "old", 2940, "3 days", "2 seconds").await;
         insert_sent(&h.pool, "old-recent", 28, "1 minute", "5 minutes").await;
-        assert!(h.ledger.enable_stats(1).await.unwrap());
         let (mut random, mut claims) = (fastrand::Rng::with_seed(28), Vec::new());
         // Receipts as an earlier release writes them, up to three days late.
         for late in ["undelivered", "delivered", "complained"] {
@@ -198,7 +197,6 @@ fn a_backfill_starts_with_the_newest_rows_and_reports_its_coverage() {
     on_a_fresh_ledger(async |h| {
         insert_sent(&h.pool, "old", 2400, "0", "2 minutes").await;
         assert!(report(&h.ledger, 10, &[]).await.coverage.as_of.is_none());
-        assert!(h.ledger.enable_stats(1).await.unwrap());
         let partial = crate::harness::wait_until("a first batch is counted", async || {
             let pass = h.ledger.collect_stats(Duration::ZERO).await.unwrap();
             assert_eq!(pass, StatsPass::Backfilling);

@@ -123,7 +123,7 @@ impl Relay {
             content["extended"] = json!({"message_id": id});
         }
         sqlx::query(
-            "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, owner, accepted_at,
+            "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, token, accepted_at,
                 first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation, parked_at)
              values ($1, 'c', $2, $3, $4, 'parked', 1, 1, 'c', gen_random_uuid(), $5, $5, $5, $5, 'timeout', 1, $5)",
         )

@@ -59,7 +59,7 @@ impl Shop {
         let first = &self.world.sandbox;
         first
             .plan(FaultPlan {
-                log_lag: Some(Duration::from_secs(3600)),
+                log_lag: Some(Duration::from_hours(1)),
                 rates: [(Fault::CutAfterAccept, 1.0)].into(),
                 ..FaultPlan::default()
             })
@@ -223,14 +223,6 @@ async fn a_lookup_that_finds_a_message_for_each_request_settles_the_row() {
         assert_eq!(shop.confirmed().await, ["sms", "sms"]);
         let explained = shop.run("explain k").await;
         assert!(!explained.contains("more than nuncio sent"), "{explained}");
-
-        // As a `prune` of an earlier release does.
-        execute(&shop.world, "delete from entry").await;
-        shop.ledger
-            .prune_error_details(Duration::ZERO, 10)
-            .await
-            .unwrap();
-        assert_eq!(count(&shop.world, "provider_request").await, 0);
     }
 }
 
@@ -439,7 +431,7 @@ async fn forgetting_a_recipient_drops_the_pending_resend() {
 async fn an_incident_counts_no_duplicate_that_a_complete_listing_lacks() {
     use Fault::{CutAfterAccept, Drop};
     let shop = Shop::new(codes(Supports::FuzzyLookup), false).await;
-    let (world, log_lag) = (&shop.world, Some(Duration::from_secs(3600)));
+    let (world, log_lag) = (&shop.world, Some(Duration::from_hours(1)));
     let scripts = [
         ("once", [Drop, Fault::Ok]),
         ("twice", [CutAfterAccept, Fault::Ok]),

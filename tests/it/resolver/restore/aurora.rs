@@ -20,14 +20,6 @@ async fn a_ledger_works_without_wal_positions_and_check_warns_about_it() {
                 .stdout
                 .contains("no usable WAL timeline")
         };
-        let checksum = async || -> Vec<u8> {
-            let query =
-                sqlx::query_scalar("select checksum from nuncio_migration where version = 13");
-            query
-                .fetch_one(&world.database.pool)
-                .await
-                .expect("it is applied")
-        };
         assert!(!warns().await);
         if is_new {
             execute(&world, "drop schema public cascade; create schema public").await;
@@ -40,10 +32,6 @@ async fn a_ledger_works_without_wal_positions_and_check_warns_about_it() {
             .sandbox
             .wait_for_sends(World::reference("amo", "one"), 1)
             .await;
-        let released = <sha2::Sha384 as sha2::Digest>::digest(include_str!(
-            "../../../../migrations/0013_restored.sql"
-        ));
-        assert_eq!(checksum().await, released.to_vec());
         worker.stop().await;
     }
 }

@@ -155,7 +155,7 @@ async fn after_a_restore_republished_messages_are_resolved_and_new_ones_sent_dir
 
 #[tokio::test(flavor = "multi_thread")]
 async fn running_workers_detect_a_restore_and_send_nothing_twice() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let config = config(&world);
     let [one, mut other] = [world.start(&config).await, world.start(&config).await];
     let publisher = world.publisher(&config).await;
@@ -206,7 +206,7 @@ async fn running_workers_detect_a_restore_and_send_nothing_twice() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_is_unready_and_sends_nothing_while_its_tables_are_missing() {
-    let world = World::with_short_intervals().await;
+    let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
@@ -239,7 +239,7 @@ async fn a_gap_that_reconcile_detects_allows_for_the_longest_configured_lease() 
     execute(
         &world,
         r#"insert into entry (id, channel, key, recipient, content, accepted_at, phase, attempt, sends, provider,
-            request_hash, owner, first_request_at, last_request_at, due_at, doubt_since, doubt_cause, doubt_generation)
+            request_hash, token, first_request_at, last_request_at, due_at, doubt_since, doubt_cause, doubt_generation)
          select gen_random_uuid(), 'amo', 'lost', '+442079460018', '{"text":"hello"}', t, 'sending', 1, 1, 'amo',
             '', gen_random_uuid(), t, t, t, t, 'timeout', 1
          from (select now() - interval '2 hours') past(t)"#,

@@ -144,9 +144,7 @@ async fn an_unavailable_provider_is_skipped_by_new_messages_and_by_counted_resen
     make_unavailable(&world, "again").await;
     wait_for_breaker(&mut worker, "account_refused").await;
     let resolver = world.start_with_roles(&config, "resolver").await;
-    world
-        .advance_time(std::time::Duration::from_secs(3600))
-        .await;
+    world.advance_time(std::time::Duration::from_hours(1)).await;
     publisher.send_all(keys("again", 20)).await;
     world.wait_until_terminal(21).await;
     assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (1, 21));

@@ -136,17 +136,8 @@ async fn a_returned_message_waits_for_an_unavailable_provider_only_until_that_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pinned_resend_leaves_a_trial_account_only_if_its_limit_was_the_only_refusal() {
-    let fraud = "refused: HTTP 400: 30450 Blocked";
-    let replayed = format!("repeated the request to p1 under the same key: {fraud}");
-    let limit = format!("refused: HTTP 400: {TRIAL_ACCOUNT} Unverified");
-    for (refusals, code, expected) in [
-        (vec![&*limit], TRIAL_ACCOUNT, (Sent, "p0")),
-        (vec![&limit, fraud], TRIAL_ACCOUNT, (Sending, "p1")),
-        (vec![&limit, &replayed], TRIAL_ACCOUNT, (Sending, "p1")),
-        (vec![], TRIAL_ACCOUNT, (Sending, "p1")),
-        (vec![fraud], NO_ROUTE, (Sending, "p1")),
-    ] {
+async fn a_pinned_resend_stays_with_a_spare_that_refuses_it_for_its_account_or_route() {
+    for code in [TRIAL_ACCOUNT, NO_ROUTE] {
         let world = World::new().await;
         let first = failing_at_first(1).await;
         let spare = Fake::serve(move |_, _| {
@@ -160,16 +151,10 @@ async fn a_pinned_resend_leaves_a_trial_account_only_if_its_limit_was_the_only_r
         world
             .wait_for_row("is in doubt", "codes", "k", |row| row.doubt_cause.is_some())
             .await;
-        // As a worker of 0.4.0 leaves it, once the resolver has decided on another resend.
-        let pin = "with pin as (insert into pinned_resend select id from entry), lines as (
-                insert into history (notification_id, attempt, actor, event, detail)
-                select id, attempt, 'worker', 'outcome', unnest($1::text[]) from entry)
+        // As after a refusal, once the resolver has decided on another resend.
+        let pin = "with pin as (insert into pinned_resend select id from entry)
             update entry set phase = 'queued', due_at = now(), provider = 'p1', possible_duplicates = 1";
-        sqlx::query(pin)
-            .bind(&refusals)
-            .execute(&world.database.pool)
-            .await
-            .unwrap();
+        execute(&world, pin).await;
 
         // A claimed row is `sending` too, so only the recorded request shows that it has gone to the resolver.
         let ended = "select true from entry where phase = 'sent'
@@ -182,14 +167,8 @@ async fn a_pinned_resend_leaves_a_trial_account_only_if_its_limit_was_the_only_r
         })
         .await;
         let row = world.wait_for_row("exists", "codes", "k", |_| true).await;
-        assert_eq!((row.phase, &*row.provider), expected, "{refusals:?}");
+        assert_eq!((row.phase, &*row.provider), (Sending, "p1"), "{code}");
         assert_eq!(row.possible_duplicates, 1);
-        // This release's own pin holds, even where the history has no other refusal.
-        let id = sqlx::query_scalar("select id from entry")
-            .fetch_one(&world.database.pool)
-            .await
-            .unwrap();
-        assert!(!ledger(&world).unpin_resends(id, &limit).await.unwrap());
     }
 }
 

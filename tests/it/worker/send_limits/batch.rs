@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::harness::{World, execute};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 fn terms(per_recipient: u32, budget: u32) -> GateTerms {
     let quota = |limit| Some(Quota { limit, period: DAY });
@@ -93,17 +93,12 @@ async fn one_statement_decides_each_request_and_charges_only_those_that_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batches_in_any_order_stay_exact_beside_the_budget_statement_of_a_release() {
+async fn concurrent_batches_in_any_order_stay_exact() {
     let world = World::new().await;
-    let root = env!("CARGO_MANIFEST_DIR");
-    let queries = std::fs::read(format!("{root}/tests/releases/5bacbaa/queries.json")).unwrap();
-    let queries: Vec<String> = serde_json::from_slice(&queries).unwrap();
-    let is_charge = |query: &&String| query.starts_with("insert into budget_usage");
-    let released = queries.iter().find(is_charge).unwrap();
     let recipients: Vec<String> = (0..50).map(|n| format!("{n}@example.org")).collect();
     let (terms, budget) = (terms(3, 120), 120_i64);
 
-    let new_worker = async |seed: u64| {
+    let worker = async |seed: u64| {
         let ledger = crate::harness::ledger::open(&world, 1);
         let mut requests: Vec<_> = recipients.iter().map(|to| (&**to, 1)).collect();
         let mut snapshots = Vec::new();
@@ -113,22 +108,14 @@ async fn batches_in_any_order_stay_exact_beside_the_budget_statement_of_a_releas
         }
         snapshots
     };
-    let old_worker = async {
-        let mut charged = 0;
-        for _ in 0..60 {
-            let charge = sqlx::query(AssertSqlSafe(released.clone())).bind("sms");
-            let charge = charge.bind(86_400_i64).bind(1_i64).bind(budget);
-            let row = charge.fetch_one(&world.database.pool).await.unwrap();
-            charged += usize::from(row.get::<i64, _>("rejected_units") == 0);
-        }
-        charged
-    };
-    let (new, old) = tokio::join!(join_all([10, 20, 30].map(new_worker)), old_worker);
+    let snapshots = join_all([10, 20, 30].map(worker)).await.concat();
 
-    let new = new.concat();
     let is_reserved = |it: &&Snapshot| matches!(it.recipient_quota, Some((Reserved, _)));
-    assert_eq!(new.iter().filter(is_reserved).count(), 3 * recipients.len());
-    assert_eq!(old + new.iter().filter(|it| is_charged(it)).count(), 120);
+    assert_eq!(
+        snapshots.iter().filter(is_reserved).count(),
+        3 * recipients.len()
+    );
+    assert_eq!(snapshots.iter().filter(|it| is_charged(it)).count(), 120);
     assert_eq!(used(&world).await, budget);
 }
 

@@ -149,39 +149,3 @@ async fn retries_replays_resends_and_failures_use_no_extra_recipient_quota() {
         worker.stop().await;
     }
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn check_warns_of_a_worker_of_the_first_two_releases_which_enforce_no_limits() {
-    let world = World::new().await;
-    let limited = config(&world, "per_recipient = \"5/h\"");
-    let warnings = async |config: &Config| {
-        let ended = world.nuncio(config, &["check", "--json"]).await;
-        let report: Value = serde_json::from_str(&ended.stdout).expect("JSON");
-        let warnings = report["warnings"].as_array().expect("an array").iter();
-        warnings
-            .filter(|text| {
-                text.to_string()
-                    .contains("processes older than this nuncio")
-            })
-            .count()
-    };
-    let worker = world.start(&limited).await;
-    send(&world, &limited, "k", ANN).await;
-    assert_eq!(warnings(&limited).await, 0);
-    // As 0d731e0 registers itself.
-    execute(
-        &world,
-        "insert into process (id, host, pid, version, roles, started_at, seen_at)
-         values ('old', 'host', 1, '0.1.0', 'worker', now(), now() + interval '1 hour')",
-    )
-    .await;
-    assert_eq!(warnings(&limited).await, 1);
-    // 082fca9 does not register.
-    execute(&world, "delete from process where id = 'old'").await;
-    execute(&world, "update entry set owner = gen_random_uuid()").await;
-    assert_eq!(warnings(&limited).await, 1);
-    worker.stop().await;
-    // As before `nuncio migrate`.
-    execute(&world, "drop function token_process").await;
-    assert_eq!(warnings(&limited).await, 1);
-}

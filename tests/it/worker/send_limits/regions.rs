@@ -159,9 +159,7 @@ async fn the_backlog_of_a_rate_limited_region_stays_unclaimed_and_delays_no_othe
     assert!(count(&rows, Queued) >= BACKLOG - 20, "{rows:#?}");
     worker.stop().await;
 
-    world
-        .advance_time(std::time::Duration::from_secs(600))
-        .await;
+    world.advance_time(std::time::Duration::from_mins(10)).await;
     let worker = world.start(&config("100/s")).await;
     assert_eq!(
         count(&world.wait_until_terminal(BACKLOG + 1).await, Sent),

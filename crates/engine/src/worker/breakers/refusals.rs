@@ -88,7 +88,7 @@ impl Breakers {
     ) -> Outcome {
         let (channel, notification) = (gate.channel, gate.notification);
         if provider.is_account_limit(&outcome)
-            && Box::pin(self.record_account_limit(gate, provider, &outcome)).await
+            && Box::pin(self.record_account_limit(gate, provider)).await
         {
             outcome = Outcome::not_sent(NotSent::AccountLimit, describe(&outcome).0.to_owned());
         }

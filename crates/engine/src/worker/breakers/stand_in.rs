@@ -5,7 +5,6 @@ use crate::worker::gate::Gate;
 use nuncio_domain::recipient::destination;
 use nuncio_domain::send::attribution::Hint;
 use nuncio_domain::send::choice::{Candidates, ProviderCandidate};
-use nuncio_domain::send::outcome::{Outcome, describe};
 use nuncio_domain::send::route::CountryRoute;
 use nuncio_ledger::LedgerError;
 use nuncio_provider::Provider;
@@ -13,16 +12,11 @@ use nuncio_provider::Provider;
 impl Breakers {
     /// Records such a refusal. Returns whether the provider [stands in](Candidates::is_stand_in), so that another gets
     /// the message.
-    pub(super) async fn record_account_limit(
-        &self,
-        gate: &Gate<'_>,
-        provider: &Provider,
-        refusal: &Outcome,
-    ) -> bool {
+    pub(super) async fn record_account_limit(&self, gate: &Gate<'_>, provider: &Provider) -> bool {
         if !is_stand_in(gate, provider, &[]) {
             return false;
         }
-        self.record_for_spare(gate, provider, refusal).await.unwrap_or_else(|error| {
+        self.record_for_spare(gate, provider).await.unwrap_or_else(|error| {
             self.metrics.ledger_errors.inc();
             tracing::warn!(provider = %provider.name, %error, "cannot record a refusal; the message will be retried");
             true
@@ -35,7 +29,6 @@ impl Breakers {
         &self,
         gate: &Gate<'_>,
         provider: &Provider,
-        refusal: &Outcome,
     ) -> Result<bool, LedgerError> {
         let notification = gate.notification;
         let (_, refused_by) = self
@@ -55,15 +48,7 @@ impl Breakers {
         self.ledger
             .record_route_failure(&route, &notification.to)
             .await?;
-        let stands_in = is_stand_in(gate, provider, &refused_by);
-        if stands_in && gate.is_bound_resend {
-            // Workers of 0.4.0 pin a resend for this refusal too. Without the pin, its next claim moves.
-            return self
-                .ledger
-                .unpin_resends(notification.id, &describe(refusal).1)
-                .await;
-        }
-        Ok(stands_in)
+        Ok(!gate.is_bound_resend && is_stand_in(gate, provider, &refused_by))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use nuncio_domain::send::breaker::RECEIPT_WAIT;
-use nuncio_domain::stored_text::{PAUSED_DETAIL, RECEIPT_DETAIL};
+use nuncio_domain::stored_text::RECEIPT_DETAIL;
 use nuncio_ledger::availability::breakers::UnavailableProvider;
 
 #[test]
@@ -24,7 +24,7 @@ fn an_accepted_probe_is_not_enough_for_a_provider_that_refuses_the_account_in_re
         issued: now,
         epoch: 0,
         is_early: false,
-        probe_ends: Some(now + Duration::from_secs(60)),
+        probe_ends: Some(now + Duration::from_mins(1)),
     };
     let accepted = Outcome::Accepted {
         provider_id: None,
@@ -92,7 +92,7 @@ fn stored_trip(cause: TripCause, detail: &str) -> Trip {
         detail: detail.into(),
         since,
         times: 7,
-        pause_left: Duration::from_secs(60),
+        pause_left: Duration::from_mins(1),
         probe_left: Duration::ZERO,
         probed_at: None,
         now: since,
@@ -101,14 +101,13 @@ fn stored_trip(cause: TripCause, detail: &str) -> Trip {
 }
 
 #[test]
-fn throttling_and_pauses_allow_no_early_probe() {
+fn throttling_allows_no_early_probe() {
     for (cause, detail, expected) in [
         (TripCause::Failing, "timeout", true),
         (TripCause::Account, "HTTP 401", true),
         (TripCause::Account, RECEIPT_DETAIL, true),
         (TripCause::Throttled, "accepted", true),
         (TripCause::Throttled, "throttled", false),
-        (TripCause::Throttled, PAUSED_DETAIL, false),
     ] {
         assert_eq!(
             stored_trip(cause, detail).early_probe.is_some(),

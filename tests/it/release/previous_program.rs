@@ -1,0 +1,155 @@
+//! An upgrade from the real program of the previous release.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nuncio::domain::phase::Phase::{Parked, Sent};
+use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use nuncio::simulation::sandbox::Fault;
+
+use crate::harness::Supports::{FuzzyLookup, Lookup, Nothing, Replay, Tombstone};
+use crate::harness::{Channel, Config, Worker, World, body, execute, recipient, tools, wait_until};
+
+/// Lets the gate take every registered process for dead, without waiting 15 s.
+const AGE_HEARTBEATS: &str = "update process set seen_at = seen_at - interval '15 seconds'";
+
+async fn previous_program() -> PathBuf {
+    let mut script = tokio::process::Command::new(tools::script("previous-release"));
+    let output = script.arg("dev").output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().into()
+}
+
+/// Starts the previous release on a ledger that it creates.
+async fn start_previous(world: &World, config: &Config) -> Worker {
+    execute(world, "drop schema public cascade; create schema public").await;
+    world
+        .start_binary(&previous_program().await, config, &[])
+        .await
+}
+
+/// Kills the previous release with two requests in flight for each kind of provider and policy, of which the provider
+/// has accepted one. A third message waits in RabbitMQ. Returns how each ends, with or without an upgrade.
+async fn crash_and_finish(upgrades: bool) -> Vec<String> {
+    let world = World::new().await;
+    let mut config = world.config();
+    for supports in [Nothing, Replay, Lookup, FuzzyLookup, Tombstone] {
+        for policy in [AtMostOnce, AtLeastOnce] {
+            let name = format!("{supports:?}-{policy}").to_lowercase();
+            config = config.channel(Channel::new(&name, policy, supports).with_punctual_log());
+        }
+    }
+    let publisher = world.publisher(&config).await;
+    let publish = async |channel: &str, key: &str| {
+        // Distinct recipients, so that a lookup by recipient finds only one message.
+        let mut message = body(channel, key);
+        message["to"] = recipient(&format!("{channel}/{key}")).into();
+        publisher.json(channel, &message).await;
+    };
+    let mut old = start_previous(&world, &config).await;
+    for channel in &config.channels {
+        for (key, fault) in [("accepted", Fault::Hang), ("lost", Fault::HangBefore)] {
+            let id = World::reference(&channel.name, key);
+            world.sandbox.script([(id, vec![fault])]).await;
+            publish(&channel.name, key).await;
+            world.sandbox.wait_for_requests(id, 1).await;
+        }
+    }
+    if upgrades {
+        let refused = world.nuncio(&config, &["migrate"]).await;
+        assert_eq!(refused.code, Some(2), "{refused:?}");
+        let name = format!("(pid {})", old.id());
+        assert!(refused.stderr.contains(&name), "{refused:?}");
+    }
+    old.kill().await;
+    for channel in &config.channels {
+        publish(&channel.name, "waiting").await;
+    }
+
+    execute(&world, AGE_HEARTBEATS).await;
+    if upgrades {
+        // The dead worker's leases are still running.
+        let migrated = world.nuncio(&config, &["migrate"]).await;
+        assert_eq!(migrated.code, Some(0), "{migrated:?}");
+    }
+    world.age_leases(Duration::from_mins(1)).await;
+    let worker = if upgrades {
+        world.start(&config).await
+    } else {
+        let program = previous_program().await;
+        world.start_binary(&program, &config, &[]).await
+    };
+    let rows = world.wait_until_terminal(3 * config.channels.len()).await;
+    worker.stop().await;
+    for phase in [Sent, Parked] {
+        assert!(rows.iter().any(|row| row.phase == phase), "{rows:?}");
+    }
+    let mut results = Vec::new();
+    for row in rows {
+        let copies = world.sandbox.requests_for(row.id).await.accepted;
+        results.push(format!(
+            "{} {}: {} by {:?}, {copies} copies, {} counted",
+            row.channel, row.key, row.phase, row.settled_by, row.possible_duplicates
+        ));
+    }
+    results
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_in_flight_of_a_killed_previous_release_end_as_they_would_have_without_the_upgrade()
+ {
+    let (upgraded, unchanged) = tokio::join!(crash_and_finish(true), crash_and_finish(false));
+    assert_eq!(upgraded, unchanged);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_previous_release_sends_nothing_if_it_was_frozen_during_the_migration_and_cannot_start()
+{
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Nothing));
+    let publisher = world.publisher(&config).await;
+    let mut old = start_previous(&world, &config).await;
+    let mut scheduled = body("sms", "scheduled");
+    scheduled["send_at"] = "2999-01-01T00:00:00Z".into();
+    publisher.json("sms", &scheduled).await;
+    world
+        .wait_for_row("exists", "sms", "scheduled", |_| true)
+        .await;
+    old.suspend();
+    // A statement that it has already sent would finish later.
+    world.database.terminate_program_sessions().await;
+    execute(&world, AGE_HEARTBEATS).await;
+    let migrated = world.nuncio(&config, &["migrate"]).await;
+    assert_eq!(migrated.code, Some(0), "{migrated:?}");
+
+    execute(&world, "update entry set send_at = now(), due_at = now()").await;
+    publisher.send("sms", "new").await;
+    old.resume();
+    old.wait_for_log("cannot write to the database").await;
+    wait_until("it is unready", async || {
+        (old.readiness().await.status == 503).then_some(())
+    })
+    .await;
+    old.kill().await;
+    for command in ["run", "migrate", "check"] {
+        let mut program = tokio::process::Command::new(previous_program().await);
+        program.args([command, "--config"]).arg(world.file(&config));
+        let output = program.kill_on_drop(true).output().await.unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let is_refused = !output.status.success() && text.contains("schema is newer");
+        assert!(is_refused, "{command}: {text}");
+    }
+    for key in ["scheduled", "new"] {
+        let arrivals = world.sandbox.requests_for(World::reference("sms", key));
+        assert_eq!(arrivals.await.accepted, 0, "{key}");
+    }
+
+    let worker = world.start(&config).await;
+    for row in world.wait_until_terminal(2).await {
+        assert_eq!((row.phase, row.sends), (Sent, 1), "{row:?}");
+    }
+    worker.stop().await;
+    world.audit(&config).await;
+}
