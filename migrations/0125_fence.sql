@@ -1,10 +1,11 @@
 -- Excludes every earlier release from the ledger, and removes what served them. No table is rewritten.
 --
 -- `schema::gate` has found no live process of those releases. One that it missed, because it was frozen or cut off,
--- fails on the two renamed columns: it cannot claim or write a heartbeat. A constraint would not do, because those
--- releases blame a violation on the message.
+-- fails on three new names: it cannot claim a row, write a heartbeat, or claim a delivery resend. A constraint would not
+-- do, because those releases blame a violation on the message.
 alter table entry rename owner to token;
 alter table heartbeat rename lease to longest_lease;
+alter function ledger_is rename to require_ledger;
 do $$ begin
     execute replace(pg_get_functiondef('entry_is_sound'::regproc), 'e.owner', 'e.token');
     execute replace(pg_get_functiondef('log_stats_change'::regproc), 'old.owner', 'old.token');
@@ -34,7 +35,8 @@ comment on view nuncio_migration is
 do $$ declare reader text; begin
     for reader in
         select case grantee when 0 then 'public' else grantee::regrole::text end
-        from pg_class, aclexplode(relacl) where oid = 'entry'::regclass and privilege_type = 'SELECT'
+        from pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner)))
+        where oid = 'entry'::regclass and privilege_type = 'SELECT'
     loop
         execute format('grant select on nuncio_migration to %s', reader);
     end loop;

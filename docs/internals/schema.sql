@@ -88,8 +88,8 @@ begin
     return coalesce(cardinality(added), 0);
 end $$;
 
--- From migrations/0099_alert_destinations.sql:
--- When a destination that is not the first may post next. Null once it has posted a finding's change.
+-- From migrations/0126_alert_states.sql:
+-- When a destination may post next. Null once it has posted a finding's change.
 CREATE FUNCTION public.alert_due_at(states jsonb, destination text) RETURNS timestamp with time zone
     LANGUAGE sql STABLE PARALLEL SAFE
     AS $$ select case when states ? destination then (states->destination->>'due_at')::timestamptz else '-infinity' end $$;
@@ -267,7 +267,7 @@ CREATE TABLE public.entry (
     generation integer DEFAULT 1 NOT NULL,
     provider text NOT NULL,
     request_hash bytea,
-    owner uuid,
+    token uuid,
     due_at timestamp with time zone,
     waits_since timestamp with time zone,
     first_request_at timestamp with time zone,
@@ -317,7 +317,7 @@ declare
         when (e.settled_at is null) <> (e.phase in ('queued', 'sending', 'parked'))
             then 'settled_exactly_at_rest'
         when (e.settled_by is not null) <> (e.phase = 'sent') then 'sent_exactly_by_proof'
-        when (e.owner is not null) <> (e.attempt > 0) then 'owned_exactly_once_attempted'
+        when (e.token is not null) <> (e.attempt > 0) then 'owned_exactly_once_attempted'
         when num_nulls(e.doubt_since, e.doubt_cause, e.doubt_generation) not in (0, 3) then 'doubt_is_whole'
         when e.phase in ('parked', 'unconfirmed') and e.doubt_since is null
             then 'parked_and_unconfirmed_are_in_doubt'
@@ -390,47 +390,6 @@ CREATE FUNCTION public.gap_generation() RETURNS integer
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$ select 0 $$;
 
--- From migrations/0047_attachments.sql:
--- Released workers read content with attachments as empty, and would send that. The trigger keeps them from claiming or
--- taking over such a row. It recognizes them by their tokens, which are version 4 UUIDs instead of version 8. Marking a
--- gap makes no request, adds more than 1 to `attempt`, and passes.
---
--- It is installed before the first file is stored, so other ledgers do not pay for it. Runs with the owner's rights.
-CREATE FUNCTION public.guard_attachments() RETURNS void
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET lock_timeout TO '2s'
-    SET search_path TO 'public', 'pg_temp'
-    AS $$
-begin
-    if not exists (select from pg_trigger where tgrelid = 'entry'::regclass and tgname = 'guard_attachments') then
-        create trigger guard_attachments before update of owner on entry for each row
-            when (new.phase = 'sending' and new.attempt = old.attempt + 1 and substr(new.owner::text, 15, 1) <> '8'
-                and substring(old.content for 15) = '{"attachments":')
-            execute function skip_row();
-    end if;
-exception when duplicate_object then
-    null; -- Another process was first.
-end $$;
-
--- From migrations/0050_content_retention.sql:
--- Released workers read erased content as empty, and would send that after an operator's resend. The trigger is
--- installed before the first erasure, so other ledgers do not pay for it. Runs with the owner's rights.
-CREATE FUNCTION public.guard_erased_content() RETURNS void
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET lock_timeout TO '2s'
-    SET search_path TO 'public', 'pg_temp'
-    AS $$
-begin
-    if not exists (select from pg_trigger where tgrelid = 'entry'::regclass and tgname = 'guard_erased_content') then
-        create trigger guard_erased_content before update of phase, due_at on entry for each row
-            when (old.due_at is null and (new.phase in ('queued', 'parked') or new.due_at is not null)
-                and substring(old.content for 18) = '{"content_erased":'::bytea)
-            execute function refuse_erased_content();
-    end if;
-exception when duplicate_object then
-    null; -- Another process was first.
-end $$;
-
 -- From migrations/0059_erasure_scrub.sql:
 -- Scrubs what is written after the erasure, by any release: a late receipt or response, or an event that was being
 -- encoded.
@@ -451,38 +410,6 @@ begin
     return new;
 end $$;
 
--- From migrations/0087_latest_only.sql:
--- Whether a newer message to its recipient overtakes a notification.
-CREATE FUNCTION public.has_newer_message(of_channel text, hash bytea, own uuid) RETURNS boolean
-    LANGUAGE plpgsql STABLE
-    SET plan_cache_mode TO 'force_generic_plan'
-    AS $$
-declare
-    -- Messages that are posted together arrive within this time, and AMQP timestamps have whole seconds.
-    margin constant interval := interval '3 seconds';
-    latest record;
-begin
-    select notification_id, asked_at into latest from recipient_message
-    where recipient = hash and channel = of_channel order by asked_at desc limit 1;
-    if not found or latest.notification_id = own then
-        return false;
-    end if;
-    return exists (
-        select from entry older, lateral (
-            select notification_id from recipient_message
-            where recipient = hash and channel = of_channel
-                -- One that had expired by then was lost, not overtaken.
-                and asked_at <= coalesce(older.expires_at, 'infinity')
-                -- It has no record if it arrived before the setting.
-                and asked_at >= margin + coalesce((
-                    select asked_at from recipient_message where recipient = hash and notification_id = own
-                    order by asked_at desc limit 1), older.accepted_at)
-            offset 0) newer
-        where older.id = own and (
-            select phase not in ('failed', 'suppressed', 'cancelled') and coalesce(send_at <= now(), true)
-            from entry where id = newer.notification_id));
-end $$;
-
 -- From migrations/0063_named_states.sql:
 -- Whether `at` is in a period. Each bound is a time, or seconds before now, or absent.
 CREATE FUNCTION public.in_period(at timestamp with time zone, since timestamp with time zone, since_ago double precision, until timestamp with time zone, until_ago double precision) RETURNS boolean
@@ -492,11 +419,11 @@ CREATE FUNCTION public.in_period(at timestamp with time zone, since timestamp wi
         and at < coalesce(until, now() - make_interval(secs => until_ago), 'infinity')
 $$;
 
--- From migrations/0059_erasure_scrub.sql:
--- Installs one missing trigger, and returns whether there was one. Only one, because a transaction that locks several
--- of these tables could deadlock with the send path. The guards are installed before the first erasure, so other
--- ledgers do not pay for them. Runs with the owner's rights.
-CREATE FUNCTION public.install_erasure_trigger(with_guards boolean) RETURNS boolean
+-- From migrations/0125_fence.sql:
+-- Installs one missing trigger `guard_erased_text`, and returns whether there was one. Only one, because a transaction
+-- that locks several of these tables could deadlock with the send path. They are installed before the first erasure, so
+-- other ledgers do not pay for them. Runs with the owner's rights.
+CREATE FUNCTION public.install_erasure_trigger() RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
     SET lock_timeout TO '2s'
     SET search_path TO 'public', 'pg_temp'
@@ -505,16 +432,13 @@ declare
     missing record;
 begin
     select * into missing from (values
-        ('queue_for_scrubbing', 'entry', 'after update of content', $w$new.request_hash is distinct from 'erased'$w$),
-        ('guard_erased_text', 'entry', 'before update of last_text',
-            $w$new.last_text is not null and new.request_hash = 'erased'$w$),
-        ('guard_erased_text', 'history', 'before insert', $w$new.event <> 'person'$w$),
-        ('guard_erased_text', 'unread_answer', 'before insert', 'true'),
-        ('guard_erased_text', 'webhook_event', 'before insert', $w$strpos(new.body, '"reason_text"') > 0$w$),
-        ('guard_erased_text', 'refused_event', 'before insert', $w$strpos(new.body, '"reason_text"') > 0$w$)
-    ) as t(name, on_table, timing, condition)
-    where (with_guards or name = 'queue_for_scrubbing')
-        and not exists (select from pg_trigger where tgrelid = on_table::regclass and tgname = name)
+        ('entry', 'update of last_text', $w$new.last_text is not null and new.request_hash = 'erased'$w$),
+        ('history', 'insert', $w$new.event <> 'person'$w$),
+        ('unread_answer', 'insert', 'true'),
+        ('webhook_event', 'insert', $w$strpos(new.body, '"reason_text"') > 0$w$),
+        ('refused_event', 'insert', $w$strpos(new.body, '"reason_text"') > 0$w$)
+    ) as t(on_table, event, condition)
+    where not exists (select from pg_trigger where tgrelid = on_table::regclass and tgname = 'guard_erased_text')
     limit 1;
     -- pg_restore would fail on a trigger that exists. It adds foreign keys after triggers.
     if not found or not exists (select from pg_constraint where confrelid = 'entry'::regclass) then
@@ -523,12 +447,9 @@ begin
     -- This lock blocks no writer while it waits for autovacuum or an index build. The next must be granted promptly.
     execute format('lock table %I in share update exclusive mode', missing.on_table);
     perform set_config('lock_timeout', '200ms', true);
-    execute format('create trigger %1$I %2$s on %3$I for each row when (%4$s) execute function %1$I()',
-        missing.name, missing.timing, missing.on_table, missing.condition);
-    if missing.name = 'queue_for_scrubbing' then
-        -- Erasures until now were not queued. The cursor without a channel searches for them.
-        delete from content_cursor where channel = '';
-    end if;
+    execute format(
+        'create trigger guard_erased_text before %s on %I for each row when (%s) execute function guard_erased_text()',
+        missing.event, missing.on_table, missing.condition);
     return true;
 exception when duplicate_object then
     return true; -- Another process was first.
@@ -716,12 +637,6 @@ CREATE FUNCTION public.ledger_identity() RETURNS text
             to_regclass('entry')::oid::text || '/' || wal_timeline() end
     $$;
 
--- From migrations/0013_restored.sql:
--- True, or an error. Every statement asks it that claims something to be sent.
-CREATE FUNCTION public.ledger_is(known text) RETURNS boolean
-    LANGUAGE sql
-    AS $$ select case when ledger_identity() = known then true else ledger_has_changed()::boolean end $$;
-
 -- From migrations/0068_lifted_bounces.sql:
 -- Lifts the `caused_bounces`. An entry stays while it has another cause.
 CREATE FUNCTION public.lift_bounces(ids uuid[], inner_key bytea, outer_key bytea, operator_name text, explanation text, action text) RETURNS void
@@ -839,7 +754,7 @@ begin
         notification_id, accepted_at, provider, phone_prefix, attempt, phase, claim,
         send_at, last_request_at, settled_at, delivery, delivery_at)
     select old.id, old.accepted_at, old.provider, phone_prefix(old.recipient), old.attempt, old.phase,
-        case when old.phase = 'sending' and old.due_at is null then old.owner end,
+        case when old.phase = 'sending' and old.due_at is null then old.token end,
         old.send_at, old.last_request_at, old.settled_at, old.delivery, old.delivery_at
     where exists (select from stats_state where counted_until > now() - interval '7 days');
     return null;
@@ -859,12 +774,20 @@ CREATE FUNCTION public.may_have_own_sender(recipient text, content bytea) RETURN
     select starts_with(recipient, '+') and position('from":"'::bytea in content) > 0
 $$;
 
--- From migrations/0079_requests.sql:
--- Like record_owners(), which earlier releases call without privileges on the table of requests.
+-- From migrations/0125_fence.sql:
+-- The notifications that are known to have the id of a record in a provider's log. Two provider names may share an
+-- account, and two accounts may use the same id for different messages. So an id that is recorded under another name
+-- counts only if the recipient is the same.
 CREATE FUNCTION public.message_owners(provider text, provider_id text, recipient text) RETURNS TABLE(id uuid, recipient text)
     LANGUAGE sql STABLE
     AS $_$
-    select * from record_owners($1, $2, $3)
+    select e.id, e.recipient
+    from (
+        select notification_id from provider_message m where m.provider_id = $2
+        union all
+        select notification_id from resent_message m where m.provider_id = $2
+    ) known join entry e on e.id = known.notification_id
+    where e.provider = $1 or lower(e.recipient) = lower($3)
     union all
     select e.id, e.recipient from provider_request r join entry e on e.id = r.notification_id
     where r.provider_id = $2 and (r.provider = $1 or lower(e.recipient) = lower($3))
@@ -986,17 +909,6 @@ CREATE FUNCTION public.phone_prefix(recipient text) RETURNS text
 $$;
 
 COMMENT ON FUNCTION public.phone_prefix(recipient text) IS 'The leading digits of a phone number, which identify its country. Null for other recipients.';
-
--- From migrations/0059_erasure_scrub.sql:
--- Runs with the owner's rights: the role of an earlier release may have none on the table.
-CREATE FUNCTION public.queue_for_scrubbing() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'public', 'pg_temp'
-    AS $$
-begin
-    insert into erasure_backlog values (new.id) on conflict do nothing;
-    return null;
-end $$;
 
 -- From migrations/0063_named_states.sql:
 -- The reservations that other notifications hold in a recipient's `per_recipient` quota, if there are enough to
@@ -1134,23 +1046,6 @@ begin
     return false;
 end $$;
 
--- From migrations/0057_record_owners.sql:
--- Two provider names may share an account, and two accounts may use the same id for different messages. So an id
--- recorded under another name counts only if the recipient is the same.
-CREATE FUNCTION public.record_owners(provider text, provider_id text, recipient text) RETURNS TABLE(id uuid, recipient text)
-    LANGUAGE sql STABLE
-    AS $_$
-    select e.id, e.recipient
-    from (
-        select notification_id from provider_message m where m.provider_id = $2
-        union all
-        select notification_id from resent_message m where m.provider_id = $2
-    ) known join entry e on e.id = known.notification_id
-    where e.provider = $1 or lower(e.recipient) = lower($3)
-$_$;
-
-COMMENT ON FUNCTION public.record_owners(provider text, provider_id text, recipient text) IS 'The notifications that are known to have the id of a record in a provider''s log.';
-
 -- From migrations/0087_latest_only.sql:
 -- Records those of a batch that were inserted. The first three arrays are parallel. Always returns true.
 -- From migrations/0098_repeats_and_overtaking.sql:
@@ -1188,18 +1083,6 @@ CREATE FUNCTION public.redact_event_keys(body text, new_message_key text, new_ke
         jsonb_set(body::jsonb, '{data,message_key}', to_jsonb(new_message_key), false),
         '{data,key}', coalesce(to_jsonb(new_key), body::jsonb #> '{data,key}', 'null'), false)::text
 $$;
-
-CREATE FUNCTION public.refuse_erased_content() RETURNS trigger
-    LANGUAGE plpgsql
-    AS $$
-begin
-    raise check_violation using
-        message = 'a notification whose content was erased cannot be sent again',
-        detail = format('Notification %s.', new.id),
-        hint = 'Publish it under a new key.',
-        table = 'entry',
-        constraint = 'erased_content_is_final';
-end $$;
 
 -- From migrations/0047_attachments.sql:
 -- Deletes the files that these notifications no longer list, unless others use them. Returns the number of files. Call
@@ -1278,6 +1161,10 @@ CREATE FUNCTION public.requested_duplicates(possible_duplicates integer, sends i
         else least(possible_duplicates, greatest(sends - 1, 0)) end
 $$;
 
+CREATE FUNCTION public.require_ledger(known text) RETURNS boolean
+    LANGUAGE sql
+    AS $$ select case when ledger_identity() = known then true else ledger_has_changed()::boolean end $$;
+
 -- From migrations/0124_cheaper_quotas.sql:
 -- Counts each notification against its recipient's quota, unless others hold all of it. No recipient may appear twice.
 -- The states are 'reserved', 'pending' and 'exhausted'. A tolerated reservation is kept, and does not count.
@@ -1346,53 +1233,6 @@ begin
     return states;
 end $$;
 
--- From migrations/0071_batched_limits.sql:
--- Counts each notification against its recipient's quota, unless others hold all of it. No recipient may appear twice.
--- The states are 'reserved', 'pending' and 'exhausted'.
-CREATE FUNCTION public.reserve_recipients(of_channel text, notifications uuid[], hashes bytea[], quota bigint, seconds double precision) RETURNS text[]
-    LANGUAGE plpgsql
-    SET plan_cache_mode TO 'force_generic_plan'
-    AS $$
-declare
-    period constant interval := make_interval(secs => seconds);
-    states text[];
-begin
-    if cardinality(array_remove(hashes, null)) = 0 then
-        return null;
-    end if;
-    with request as (
-        select * from unnest(notifications, hashes) with ordinality r(id, hash, n)
-    ), known as materialized (
-        select r.n, k.* from request r, lateral (
-            select * from quota_reservations(of_channel, r.hash, r.id, seconds, quota) offset 0) k
-    ), reserved as (
-        insert into recipient_quota as q (channel, recipient, ids, times, until)
-        select of_channel, hash, array[id], array[now()], now() + period from request where hash is not null
-        order by hash
-        -- `q` may be newer than `known`. A reservation that was renewed in between has another time.
-        on conflict (channel, recipient) do update set
-            until = excluded.until,
-            (ids, times) = (
-                select array_agg(id order by n), array_agg(at order by n) from (
-                    select * from unnest(q.ids, q.times) with ordinality as other(id, at, n)
-                    where id <> excluded.ids[1] and at > now() - period
-                        and (id, at) not in (select id, at from known where state = 'free')
-                    union all select excluded.ids[1], now(), 0) kept)
-        where quota > (
-            select count(*) from unnest(q.ids, q.times) as other(id, at)
-            where id <> excluded.ids[1] and at > now() - period
-                and (id, at) not in (select id, at from known where state = 'free'))
-        returning q.recipient
-    )
-    select array_agg(case
-        when hash is null then null
-        when hash in (select recipient from reserved) then 'reserved'
-        when (select count(*) from known k where k.n = r.n and k.state = 'used') >= quota then 'exhausted'
-        else 'pending' end order by n)
-    into states from request r;
-    return states;
-end $$;
-
 -- From migrations/0038_erased_streams.sql:
 -- A trigger, so that it holds for every statement that claims, including those of older workers.
 CREATE FUNCTION public.resume_erased_stream() RETURNS trigger
@@ -1429,12 +1269,6 @@ CREATE FUNCTION public.run_members(of_provider text) RETURNS TABLE(channel text,
 $$;
 
 COMMENT ON FUNCTION public.run_members(of_provider text) IS 'The latest messages of the runs of refusals that no acceptance has ended.';
-
--- From migrations/0063_named_states.sql:
--- The `channel` of the row in `content_cursor` that tracks the search for unscrubbed rows.
-CREATE FUNCTION public.scrub_cursor() RETURNS text
-    LANGUAGE sql IMMUTABLE PARALLEL SAFE
-    AS $$ select ''::text $$;
 
 -- From migrations/0059_erasure_scrub.sql:
 -- Scrubs those of these notifications that are erased. Call it in the transaction that erases them. A scrubbed row has
@@ -1504,15 +1338,6 @@ CREATE FUNCTION public.send_key(id uuid, generation integer) RETURNS uuid
     AS $$
     select (left(id::text, 32) || lpad(to_hex(generation), 4, '0'))::uuid
 $$;
-
--- From migrations/0047_attachments.sql:
--- Skipping the row, instead of raising an error, lets the statement claim its other rows.
-CREATE FUNCTION public.skip_row() RETURNS trigger
-    LANGUAGE plpgsql
-    AS $$
-begin
-    return null;
-end $$;
 
 -- From migrations/0067_destinations.sql:
 -- Named destinations have rollups of their own, at detail 4, with the country, a space and the name in `country`. "other"
@@ -1700,10 +1525,15 @@ CREATE TABLE public._sqlx_migrations (
     installed_on timestamp with time zone DEFAULT now() NOT NULL,
     success boolean NOT NULL,
     checksum bytea NOT NULL,
-    execution_time bigint NOT NULL
+    execution_time bigint NOT NULL,
+    oldest_schema bigint
 );
 
 ALTER TABLE ONLY public._sqlx_migrations REPLICA IDENTITY FULL;
+
+COMMENT ON TABLE public._sqlx_migrations IS 'The migrations that have been applied, from 125 on.';
+
+COMMENT ON COLUMN public._sqlx_migrations.oldest_schema IS 'A program may run if it knows at least this migration. If null, it must know the migration of this row.';
 
 CREATE TABLE public.acceptance (
     token uuid NOT NULL,
@@ -2132,8 +1962,6 @@ CREATE TABLE public.finding_change (
     was_critical boolean NOT NULL,
     count bigint NOT NULL,
     total bigint NOT NULL,
-    alert_due_at timestamp with time zone DEFAULT now(),
-    alert_attempts integer DEFAULT 0 NOT NULL,
     alert_states jsonb
 );
 
@@ -2178,7 +2006,7 @@ CREATE TABLE public.heartbeat (
     identity text NOT NULL,
     written_by text DEFAULT ((txid_current() % '4294967296'::bigint))::text NOT NULL,
     at timestamp with time zone NOT NULL,
-    lease interval NOT NULL
+    longest_lease interval NOT NULL
 )
 WITH (fillfactor='50');
 
@@ -2230,9 +2058,6 @@ CREATE TABLE public.incident (
     ended_at timestamp with time zone,
     record jsonb NOT NULL,
     changed_at timestamp with time zone,
-    posted integer DEFAULT 0 NOT NULL,
-    alert_due_at timestamp with time zone DEFAULT now() NOT NULL,
-    alert_attempts integer DEFAULT 0 NOT NULL,
     alert_states jsonb,
     acknowledged_at timestamp with time zone
 );
@@ -2386,7 +2211,7 @@ CREATE VIEW public.notification AS
     e.generation,
     e.provider,
     e.request_hash,
-    e.owner,
+    e.token AS owner,
     e.due_at,
     e.waits_since,
     e.first_request_at,
@@ -2412,7 +2237,7 @@ CREATE VIEW public.notification AS
      LEFT JOIN LATERAL ( SELECT acceptance.at,
             acceptance.provider_ids[array_position(acceptance.ids, e.id)] AS provider_id
            FROM public.acceptance
-          WHERE ((e.phase = 'sending'::public.phase) AND (e.due_at IS NULL) AND (acceptance.token = e.owner) AND (e.id = ANY (acceptance.ids)))
+          WHERE ((e.phase = 'sending'::public.phase) AND (e.due_at IS NULL) AND (acceptance.token = e.token) AND (e.id = ANY (acceptance.ids)))
          LIMIT 1) a ON (true));
 
 COMMENT ON VIEW public.notification IS 'The current state of every notification. Query this view, not the table "entry".';
@@ -2455,16 +2280,14 @@ COMMENT ON COLUMN public.notification.delivery IS 'The delivery status that the 
 
 COMMENT ON COLUMN public.notification.entry_phase IS 'Like phase, but most sent notifications show as sending. Faster for filtering on other phases.';
 
-CREATE TABLE public.nuncio_migration (
-    version bigint NOT NULL,
-    description text NOT NULL,
-    installed_on timestamp with time zone DEFAULT now() NOT NULL,
-    success boolean NOT NULL,
-    checksum bytea NOT NULL,
-    execution_time bigint NOT NULL
-);
+CREATE VIEW public.nuncio_migration AS
+ SELECT _sqlx_migrations.version,
+    _sqlx_migrations.checksum,
+    _sqlx_migrations.success,
+    _sqlx_migrations.oldest_schema
+   FROM public._sqlx_migrations;
 
-ALTER TABLE ONLY public.nuncio_migration REPLICA IDENTITY FULL;
+COMMENT ON VIEW public.nuncio_migration IS 'The ledger''s _sqlx_migrations, under a name that no other application on the search path uses.';
 
 CREATE VIEW public.open_notification AS
  SELECT n.id,
@@ -3751,8 +3574,6 @@ CREATE INDEX failed_request_of_channel ON public.failed_request USING btree (cha
 CREATE INDEX finding_change_at ON public.finding_change USING btree (at);
 
 CREATE INDEX finding_change_finding ON public.finding_change USING btree (finding_id, at);
-
-CREATE INDEX finding_change_unposted ON public.finding_change USING btree (at) WHERE (alert_due_at IS NOT NULL);
 
 CREATE INDEX finding_ended ON public.finding USING btree (ended_at);
 

@@ -47,6 +47,11 @@ pub enum LedgerError {
         "a dump of an older release was restored over this ledger, which is now incomplete: restore the dump into an empty database, and run `nuncio migrate` there. See \"the ledger was restored\" in runbook.md"
     )]
     RestoredOver,
+    /// The ledger lacks what a restore creates last.
+    #[error(
+        "the ledger has no foreign keys, so a restore is still running or has failed: wait for it, or restore the dump into an empty database"
+    )]
+    RestoreUnfinished,
     /// The schema has no ledger, but sqlx's migration table.
     #[error(
         "the table _sqlx_migrations belongs to another application: give nuncio a schema of its own, see \"The database\" in docs/reference/configuration.md"
@@ -110,6 +115,7 @@ impl LedgerError {
                     | Self::SuppressionKeyMismatch
                     | Self::DiskFull
                     | Self::MigrationBlocked
+                    | Self::RestoreUnfinished
             );
         };
         pgbouncer_problem(error).is_none()

@@ -116,7 +116,7 @@ fn rows_restored_from_a_backup_record_no_events() {
 fn each_notification_in_an_accepted_batch_gets_an_event() {
     on_a_fresh_ledger(async |h| {
         assert!(h.ledger.enable_events(Exchange, 1).await.unwrap());
-        // Workers of every version write one acceptance record for a whole batch.
+        // A worker writes one acceptance record for a whole batch.
         sqlx::raw_sql(
             "insert into entry (id, channel, key, recipient, content, provider, request_hash, phase, attempt, sends,
                 token, first_request_at, last_request_at)

@@ -124,8 +124,10 @@ async fn check_and_run_name_ignored_parameters_without_their_values() {
         .query_pairs_mut()
         .append_pair("sslpassword", "MARK");
 
-    let mut worker = world.spawn_with(&config, &[], &[]);
-    worker.ready().await;
+    // The outbox is not installed, so the process never becomes ready.
+    let mut worker = world.spawn(&config, &[]);
+    worker.wait_for_log("outbox.shop.url").await;
+    worker.wait_for_log("started").await;
     for ended in [world.nuncio(&config, &["check"]).await, worker.stop().await] {
         let output = ended.stdout + &ended.stderr;
         for warning in [

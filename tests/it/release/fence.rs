@@ -3,8 +3,11 @@
 use regex::Regex;
 use sqlx::{AssertSqlSafe, Executor as _, SqlSafeStr as _};
 
-use crate::harness::World;
 use crate::harness::releases::{FIRST, PREVIOUS, RELEASES};
+use crate::harness::{World, execute};
+
+const REMEDY: &str = "restore the dump into an empty database";
+const EMPTY: &str = "drop schema public cascade; create schema public";
 
 /// The SQLSTATE with which preparing each statement fails.
 async fn prepare(world: &World, statements: &[String]) -> Vec<Option<String>> {
@@ -20,9 +23,9 @@ async fn prepare(world: &World, statements: &[String]) -> Vec<Option<String>> {
 
 #[tokio::test]
 async fn no_claim_takeover_or_heartbeat_of_an_earlier_release_works_after_the_migration() {
-    // Each starts a request, takes a row over, or lets a process become ready.
+    // Each precedes a request, takes a row over, or lets a process become ready.
     let is_fenced = Regex::new(
-        r"(?s)into entry.*into claim_batch|update entry.*sends \+ 1|stale as.*update entry|update heartbeat set",
+        r"(?s)into entry.*into claim_batch|update entry.*sends \+ 1|stale as.*update entry|update heartbeat set|^select ledger_is",
     )
     .unwrap();
     for release in RELEASES {
@@ -38,15 +41,17 @@ async fn no_claim_takeover_or_heartbeat_of_an_earlier_release_works_after_the_mi
         let ledger = crate::harness::ledger::open(&world, 1);
         ledger.migrate().await.unwrap();
         for (code, statement) in prepare(&world, &statements).await.iter().zip(&statements) {
-            // undefined_column, which no release blames on the message
-            assert_eq!(code.as_deref(), Some("42703"), "{statement}");
+            // undefined_column and undefined_function, which no release blames on the message
+            assert!(
+                matches!(code.as_deref(), Some("42703" | "42883")),
+                "{statement}"
+            );
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_dump_that_is_restored_over_the_ledger_stops_every_process_and_names_the_remedy() {
-    const REMEDY: &str = "restore the dump into an empty database";
     for (release, options) in [
         (PREVIOUS, &[][..]),
         (PREVIOUS, &["--clean", "--if-exists"]),
@@ -72,24 +77,55 @@ async fn an_older_dump_that_is_restored_over_the_ledger_stops_every_process_and_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_has_failed_or_not_finished_is_not_migrated() {
+    let (world, unfinished) = tokio::join!(World::new(), World::new());
+    PREVIOUS.restore(&world).await;
+    let backup = world.database.dump().await;
+    let ledger = crate::harness::ledger::open(&world, 1);
+    ledger.migrate().await.unwrap();
+    let clean = ["--clean", "--if-exists", "--exit-on-error"];
+    let restored = world.database.restore_with(&backup, &clean).await;
+    assert!(!restored.status.success());
+    execute(&unfinished, EMPTY).await;
+    let sections = ["--section=pre-data", "--section=data"];
+    unfinished.database.restore_with(&backup, &sections).await;
+
+    for world in [&world, &unfinished] {
+        let ended = world.nuncio(&PREVIOUS.config(world), &["migrate"]).await;
+        assert!(
+            ended.code == Some(2) && ended.stderr.contains(REMEDY),
+            "{ended:?}"
+        );
+    }
+    let mut worker = unfinished.spawn(&PREVIOUS.config(&unfinished), &[]);
+    worker.wait_for_log(REMEDY).await;
+    let rest = ["--section=post-data", "--exit-on-error"];
+    let restored = unfinished.database.restore_with(&backup, &rest).await;
+    assert!(restored.status.success(), "{restored:?}");
+    worker.ready().await;
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_older_dump_that_is_restored_into_an_empty_database_is_migrated_and_has_its_gap() {
     let (old, world) = tokio::join!(World::new(), World::new());
     PREVIOUS.restore(&old).await;
-    crate::harness::execute(&world, "drop schema public cascade; create schema public").await;
+    execute(&world, EMPTY).await;
     let backup = old.database.dump().await;
     let restored = world.database.restore_with(&backup, &["--no-owner"]).await;
     assert!(restored.status.success(), "{restored:?}");
 
     for (world, gaps) in [(&old, false), (&world, true)] {
-        let ledger = crate::harness::ledger::open(world, 1);
-        ledger.migrate().await.unwrap();
         let query = "select count(*) from gap";
         let count = async || -> i64 {
             let count = sqlx::query_scalar(query).fetch_one(&world.database.pool);
             count.await.unwrap()
         };
         let before = count().await;
-        ledger.beat().await.unwrap();
+        let worker = world
+            .start_with_roles(&PREVIOUS.config(world), "resolver")
+            .await;
+        worker.stop().await;
         assert_eq!(count().await > before, gaps);
     }
 }

@@ -51,14 +51,8 @@ async fn beside_an_older_process_commands_name_it_and_change_nothing_and_run_wai
     let lock = sqlx::raw_sql("lock table entry, claim_batch in row exclusive mode");
     lock.execute(&mut *claim).await.unwrap();
 
-    for command in [
-        "migrate",
-        "prune",
-        "reconcile",
-        "suppress add +442079460018 --by ann --reason asked",
-    ] {
-        let arguments = Vec::from_iter(command.split(' '));
-        let ended = world.nuncio(&config, &arguments).await;
+    for command in ["migrate", "prune", "reconcile"] {
+        let ended = world.nuncio(&config, &[command]).await;
         assert_eq!(ended.code, Some(2), "{ended:?}");
         assert!(
             ended.stderr.contains("is running: web-1 (pid 42)."),
@@ -160,6 +154,23 @@ async fn a_process_that_registers_while_the_migration_waits_for_its_locks_is_not
         matches!(result, Err(LedgerError::OlderProcesses(_))),
         "{result:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_that_waits_for_its_turn_to_migrate_holds_no_lock_that_the_migration_needs() {
+    let world = World::new().await;
+    PREVIOUS.restore(&world).await;
+    let mut session = world.database.session().await;
+    let mut turn = session.begin().await.unwrap();
+    // `advisory_locks::MIGRATION`
+    let lock = sqlx::query("select pg_advisory_xact_lock(4850193)");
+    lock.execute(&mut *turn).await.unwrap();
+    let mut waiting = world.spawn_command(&PREVIOUS.config(&world), &["migrate"]);
+    world.database.wait_for_blocked_session("it waits").await;
+    let lock = sqlx::raw_sql("lock table _sqlx_migrations, nuncio_migration nowait");
+    lock.execute(&mut *turn).await.unwrap();
+    turn.rollback().await.unwrap();
+    assert_eq!(waiting.ended().await.code, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

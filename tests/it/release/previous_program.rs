@@ -118,9 +118,8 @@ async fn the_previous_release_sends_nothing_if_it_was_frozen_during_the_migratio
         .wait_for_row("exists", "sms", "scheduled", |_| true)
         .await;
     old.suspend();
-    // A statement that it has already sent would finish later.
-    world.database.terminate_program_sessions().await;
-    execute(&world, AGE_HEARTBEATS).await;
+    // Its sessions and prepared statements survive. A heartbeat in flight could undo `AGE_HEARTBEATS`.
+    execute(&world, "update process set stopped_at = now()").await;
     let migrated = world.nuncio(&config, &["migrate"]).await;
     assert_eq!(migrated.code, Some(0), "{migrated:?}");
 

@@ -7,7 +7,7 @@ use crate::named_query::named_query;
 use crate::transition::takeover::StaleRow;
 use crate::{Ledger, LedgerError, seconds};
 
-/// The `delay` of a resend that no recovery hastens. Released resolvers read that column, and it cannot be null.
+/// The `delay` of a resend that no recovery hastens. That column cannot be null.
 const NO_RECOVERY: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// What a notification's [next resend](nuncio_domain::send::resends::NextResend) waits for.

@@ -116,7 +116,7 @@ impl Ledger {
         known: &VerifiedLedger,
     ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "delete from claim_batch where token = any($1) and (select ledger_is($2))",
+            "delete from claim_batch where token = any($1) and (select require_ledger($2))",
             tokens,
             known.heartbeat.identity,
         );

@@ -115,7 +115,7 @@ pub fn read_content(bytes: &[u8]) -> Result<Content, Undecodable> {
         if let Some(ErasedContent { mut metadata, .. }) = ErasedContent::read(bytes) {
             let rendered_by = read_rendered_by(&metadata);
             metadata.remove(ERASED_SENDER);
-            // Older releases erase the content around it.
+            // Some releases left it in erased content.
             metadata.remove(EVENT_TIME);
             let headers = metadata.remove(HEADERS).unwrap_or_default();
             return Ok(Content {

@@ -141,7 +141,7 @@ impl Ledger {
                 where (u.occurred_at is null or u.occurred_at > greatest(
                         now() - make_interval(secs => arg.retention), (select before from forgotten where one_row)))
                     and coalesce((select clock_timestamp()) < arg.deadline, true)
-                    and (select ledger_is(arg.ledger))
+                    and (select require_ledger(arg.ledger))
                 on conflict (id) do nothing
                 returning id, stream, seq, attempt, send_at, waits_since, doubt_since
             ),

@@ -291,7 +291,7 @@ impl Ledger {
                             now() - make_interval(secs => arg.retention), (select before from forgotten where one_row)))
                         and (select is_claim_in_time(arg.token, arg.deadline) from arg) is not false
                         -- Raises an error after a restore.
-                        and (select ledger_is(arg.ledger))
+                        and (select require_ledger(arg.ledger))
                     -- Without this, Postgres evaluates the phase again at every use.
                     offset 0
                 ) decided

@@ -204,8 +204,7 @@ impl Ledger {
         Ok(self.fetch_one(query).await?.id)
     }
 
-    /// Adds the opt-outs of a proof file to its decision. They are stored as processed, so no count includes them, and
-    /// earlier releases skip them.
+    /// Adds the opt-outs of a proof file to its decision. They are stored as processed, so no count includes them.
     pub async fn store_opt_outs(
         &self,
         id: i64,

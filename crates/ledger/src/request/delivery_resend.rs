@@ -236,7 +236,8 @@ impl Ledger {
         let known = self.verified().await?;
         self.run(async |connection| {
             let mut transaction = connection.begin().await?;
-            let is_known = sqlx::query_scalar!("select ledger_is($1)", known.heartbeat.identity);
+            let is_known =
+                sqlx::query_scalar!("select require_ledger($1)", known.heartbeat.identity);
             let is_known = is_known.fetch_one(&mut *transaction).await? == Some(true);
             let mut locked = LockedRequests::lock(&mut transaction, &[id]).await?;
             let requests = locked.edited.get_mut(&id).filter(|_| is_known);

@@ -41,7 +41,7 @@ impl Ledger {
     pub async fn may_lack_rows(&self) -> Result<bool, LedgerError> {
         let known = self.verified().await?;
         let query = sqlx::query_scalar!(
-            r#"select ledger_is($1) and exists (
+            r#"select require_ledger($1) and exists (
                 select from gap where released is distinct from 'all'
                     and coalesce(sends_end >= (select before from forgotten where one_row), true)) as "may!""#,
             known.heartbeat.identity,

@@ -27,8 +27,8 @@ pub struct Tombstone {
     /// Of the recipient, as on the suppression list.
     erased: String,
     kind: Kind,
-    /// Of the recipient and the visible content. A repeat must match one half, because released workers reject a further
-    /// field. The second half ignores Content-IDs, and for an event it is of the recipient and the event's time.
+    /// Of the recipient and the visible content. A repeat must match one half. The second half ignores Content-IDs, and
+    /// for an event it is of the recipient and the event's time.
     content: String,
     /// The key's fingerprint, which shows whether the other hashes were made with the current key.
     key: String,

@@ -1,7 +1,7 @@
 //! Compares the migrations that a ledger has with those of this program.
 
-use sqlx::PgConnection;
 use sqlx::migrate::Migration;
+use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::{MIGRATIONS, schema_version};
 use crate::{Ledger, LedgerError};
@@ -30,8 +30,9 @@ impl AppliedMigrations {
             // cache, which waiting for the migration lock does not.
             r#"select to_regclass('_sqlx_migrations') is not null as "has_table!",
                 to_regtype('phase') is not null and to_regtype('delivery') is not null as "has_types!",
-                exists (select from pg_class where oid = to_regclass('nuncio_migration') and relkind = 'r')
-                    as "has_second_table!""#
+                -- `pg_restore` adds foreign keys last, and with `--clean` drops them first.
+                exists (select from pg_constraint where confrelid = to_regclass('entry')) as "is_complete!",
+                to_regclass('nuncio_migration') is not null as "has_second_table!""#
         )
         .fetch_one(&mut *connection)
         .await?;
@@ -41,15 +42,22 @@ impl AppliedMigrations {
         if !found.has_types {
             return Err(LedgerError::ForeignMigrations);
         }
-        // Not checked at compile time, because the tables differ before the fence.
-        let query = if found.has_second_table {
-            "select version, checksum, null::bigint as oldest_schema
-             from (table _sqlx_migrations union all table nuncio_migration) m where success"
-        } else {
-            "select version, checksum, (to_jsonb(m) ->> 'oldest_schema')::bigint as oldest_schema
-             from _sqlx_migrations m where success"
+        if !found.is_complete {
+            return Err(LedgerError::RestoreUnfinished);
+        }
+        // Not checked at compile time, because the tables differ before the fence, which may be committed meanwhile.
+        let select = |table| {
+            format!(
+                "select version, checksum, (to_jsonb(m) ->> 'oldest_schema')::bigint as oldest_schema
+                 from {table} m where success"
+            )
         };
-        Ok(Self(sqlx::query_as(query).fetch_all(connection).await?))
+        let mut query = select("_sqlx_migrations");
+        if found.has_second_table {
+            query = format!("{query} union {}", select("nuncio_migration"));
+        }
+        let rows = sqlx::query_as(AssertSqlSafe(query)).fetch_all(connection);
+        Ok(Self(rows.await?))
     }
 
     /// The last migration, or `None` if there is no ledger.

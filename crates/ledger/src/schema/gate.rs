@@ -2,7 +2,7 @@
 //!
 //! The gate sees a process by its heartbeats, so it misses one that is frozen or cut off. That process stops at its next
 //! heartbeat, when it finds a migration that excludes it. Releases up to 0.10.0 do not look for one, and fail on the
-//! columns that migration 125 renamed.
+//! columns and the function that migration 125 renamed.
 
 use sqlx::migrate::Migration;
 use sqlx::{Connection as _, PgConnection};

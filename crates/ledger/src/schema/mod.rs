@@ -118,8 +118,11 @@ fn explain_failure(error: LedgerError) -> LedgerError {
     needs_owner(error)
 }
 
-async fn is_up_to_date(connection: &mut PgConnection) -> Result<bool, LedgerError> {
-    let applied = AppliedMigrations::read(connection).await?;
+/// Keeps no lock: a process that holds one while it waits for its turn would deadlock with the process that migrates.
+async fn is_up_to_date(transaction: &mut PgConnection) -> Result<bool, LedgerError> {
+    let mut savepoint = transaction.begin().await?;
+    let applied = AppliedMigrations::read(&mut savepoint).await?;
+    savepoint.rollback().await?;
     Ok(applied.pending()?.is_empty())
 }
 

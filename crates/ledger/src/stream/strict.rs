@@ -161,12 +161,12 @@ impl Ledger {
                 select t.* from arg, unnest(arg.names, arg.holders, arg.check_times, arg.ids, arg.seqs, arg.leaves, arg.takes,
                     arg.delays, arg.details) as t(name, taken_by, look_at, id, seq, leaves, takes, again, detail)
             ),
-            -- Lock the streams whose holder has not changed. `ledger_is` raises an error after a restore.
+            -- Lock the streams whose holder has not changed. `require_ledger` raises an error after a restore.
             locked as (
                 select s.name, s.look_at is not distinct from t.look_at as unchanged
                 from arg, t, stream s
                 where s.channel = arg.own_channel and s.name = t.name collate "C"
-                    and s.taken_by is not distinct from t.taken_by and (select ledger_is(arg.ledger) from arg)
+                    and s.taken_by is not distinct from t.taken_by and (select require_ledger(arg.ledger) from arg)
                 order by s.name for update of s
             ),
             -- Give each stream its new holder, and its next poll unless a concurrent message has requested one.

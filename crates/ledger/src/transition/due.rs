@@ -281,7 +281,7 @@ impl Ledger {
                      limit arg.max_rows)
                 ) locked
                 -- Raises an error after a restore.
-                where (select ledger_is(arg.ledger))
+                where (select require_ledger(arg.ledger))
             ),
             -- On an ordered channel, advance each stream to its newest row.
             advanced as (

@@ -292,7 +292,7 @@ async fn take(
                     -- A row that still has its request's lease has not had its grace period.
                     and (arg.ignores_grace or phase = 'queued' or is_request_lease(due_at, last_request_at) is not true)
                     -- Raises an error after a restore.
-                    and (select ledger_is(arg.ledger) from arg)
+                    and (select require_ledger(arg.ledger) from arg)
                 for update skip locked) n
         ),
         -- Record the log scope in which the previous owner sent, before the row loses that owner.

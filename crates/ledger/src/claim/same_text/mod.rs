@@ -6,7 +6,7 @@
 //!
 //! An expired reservation can still apply to a repeat from a backlog, so [`Ledger::prune_quotas`] keeps it for that long.
 //!
-//! An email with Content-IDs also reserves its `hash_with_ids`, the only one that releases up to 0.8.0 know.
+//! An email with Content-IDs also reserves its `hash_with_ids`, under which releases up to 0.8.0 stored their reservations.
 //!
 //! An original is remembered for `same_text_within` plus the channel's `lease`, counted from its last attempt. If both
 //! due times are known, it is remembered until the channel has finished the messages that were in the ledger and due by
