@@ -201,7 +201,8 @@ impl<'a> ConsumerSession<'a> {
                 }
                 () = consumer.wait_for_ledger_outage() => return SessionEnd::LedgerUnavailable,
                 () = tokio::time::sleep_until(renewal), if claims.is_empty() => {
-                    renewal = Instant::now() + idle;
+                    // This arm restarts the wait for a provider, which must be able to reach `MAX_HOLD`.
+                    renewal = Instant::now() + if self.is_quiet() { idle } else { RENEW_AFTER };
                     if matches!(self.mode, ConsumeMode::OneByOne(_)) && self.is_quiet() {
                         return SessionEnd::Quiet;
                     }
