@@ -240,14 +240,18 @@ async fn pghostaddr_applies_to_a_database_url_without_a_host_and_is_refused_besi
         ("PGHOSTADDR", "127.0.0.2".to_owned()),
         ("PGHOST", "127.0.0.3".to_owned()),
     ];
-    for (url, expected) in [
-        ("postgres://localhost:1/nuncio", "unset PGHOSTADDR"),
-        ("postgres:///nuncio?port=1", "the database at 127.0.0.2:1"),
+    for (url, code, expected) in [
+        ("postgres://localhost:1/nuncio", 64, "unset PGHOSTADDR"),
+        (
+            "postgres:///nuncio?port=1",
+            2,
+            "the database at 127.0.0.2:1",
+        ),
     ] {
         let mut config = world.config().channel(channel("sms"));
         *config.database_url() = url.parse().unwrap();
         let ended = world.nuncio_with(&config, &["list"], &variables).await;
-        assert_mentions(&ended, 2, expected);
+        assert_mentions(&ended, code, expected);
     }
 }
 

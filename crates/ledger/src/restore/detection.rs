@@ -121,7 +121,12 @@ impl Ledger {
     pub async fn beat(&self) -> Result<(), LedgerError> {
         // Set first, because a heartbeat may wait behind every claim that is being retried.
         (self.outages.state().failing_since).get_or_insert_with(Instant::now);
-        self.heartbeat_or_verify().await?;
+        let result = self.heartbeat_or_verify().await;
+        if result.as_ref().is_err_and(LedgerError::is_schema_missing) {
+            // Whatever excludes this program may also have changed the heartbeat's tables.
+            self.check_admitted().await?;
+        }
+        result?;
         self.outages.state().failing_since = None;
         match self.detector.is_full() {
             true => Err(LedgerError::DiskFull),
@@ -133,14 +138,9 @@ impl Ledger {
         let known = self.detector.seen.lock().known.clone();
         if let Some(known) = known {
             let began = Instant::now();
-            let beat = self.write_heartbeat(&known.heartbeat, true).await;
-            if beat.as_ref().is_err_and(LedgerError::is_schema_missing) {
-                // What excludes this program may also have changed the statement's tables.
-                self.check_admitted().await?;
-            }
             let Beat {
                 at, digest, marker, ..
-            } = beat?;
+            } = self.write_heartbeat(&known.heartbeat, true).await?;
             if let Some(at) = at
                 && digest == known.digest
             {
@@ -269,12 +269,12 @@ impl Ledger {
         if let Some(known) = known {
             return Ok(known);
         }
-        self.check_admitted().await?;
         self.finished_batches.forget();
         if let Some(known) = self.confirm_previous().await? {
             self.key_ring.clear();
             return Ok(self.detector.remember(known));
         }
+        self.check_admitted().await?;
         let witness = self.detector.witness(self.outages.state().shutdown_at);
         let lease = self.longest_lease;
         self.run(async |connection| detect_gap(connection, &witness, lease).await)

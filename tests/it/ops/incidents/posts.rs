@@ -158,7 +158,7 @@ async fn no_credit_lasts_until_a_delivery_and_what_it_dropped_can_be_resent() {
 async fn a_broken_template_is_posted_with_its_line() {
     let mut shop = Shop::open("format = 'discord'", CONSOLE).await;
     break_template(&mut shop).await;
-    insta::assert_snapshot!(stable(&shop.posts(1).await), @r#"{"allowed_mentions":{"parse":[]},"content":"nuncio CRITICAL: Messages were refused at intake (channel `events`). Count: 5. Since TIME UTC. Cause: a template failed at `1.toml:37`. Next: Correct that line of the template, restart nuncio, and have your application repeat the refused requests. https://nuncio.example.com/incidents/ID","flags":4}"#);
+    insta::assert_snapshot!(stable(&shop.posts(1).await), @r#"{"allowed_mentions":{"parse":[]},"content":"nuncio CRITICAL: Messages were refused at intake (channel `events`). Count: 5. Since TIME UTC. Cause: a template failed at `1.toml:38`. Next: Correct that line of the template, restart nuncio, and have your application repeat the refused requests. https://nuncio.example.com/incidents/ID","flags":4}"#);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,7 +173,7 @@ async fn two_unrelated_faults_are_two_incidents_that_end_separately() {
     let mut posts = shop.posts(3).await;
     posts[..2].sort_by_key(Value::to_string);
     insta::assert_snapshot!(stable(&posts), @r#"
-    {"text":"nuncio CRITICAL: Messages were refused at intake (channel `events`). Count: 5. Since TIME UTC. Cause: a template failed at `1.toml:37`. Next: Correct that line of the template, restart nuncio, and have your application repeat the refused requests. (details: `nuncio status`)"}
+    {"text":"nuncio CRITICAL: Messages were refused at intake (channel `events`). Count: 5. Since TIME UTC. Cause: a template failed at `1.toml:38`. Next: Correct that line of the template, restart nuncio, and have your application repeat the refused requests. (details: `nuncio status`)"}
     {"text":"nuncio CRITICAL: twilio has rejected the credentials (20003) since TIME UTC. 1 message waits on codes, and 1 on orders. Next: Correct what twilio means by error 20003; if that is unclear, replace the token or key of twilio, and restart the workers. `nuncio providers try twilio` (details: `nuncio status`)"}
     {"text":"nuncio RESOLVED: twilio is back after TIME. 2 messages were sent late. Next: `nuncio findings`"}
     "#);
