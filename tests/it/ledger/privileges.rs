@@ -70,7 +70,7 @@ async fn a_user_without_ddl_privileges_can_do_everything_but_migrate() {
     assert_eq!(ended.code, Some(1), "{ended:?}");
     insta::assert_snapshot!(last_line(&ended.stderr), @"nuncio: this database user is not permitted to create or update the schema: run `nuncio migrate` as the schema's owner, see docs/reference/configuration.md (schema migration failed: while executing migrations: error returned from database: permission denied for schema public)");
     let ended = world.nuncio(&worker, &["check"]).await;
-    insta::assert_snapshot!(lines_with(&ended.stdout, "nuncio migrate"), @"failed the database: this database user is not permitted to create or update the schema: run `nuncio migrate` as the schema's owner, see docs/reference/configuration.md (it cannot create tables, or does not own them)");
+    insta::assert_snapshot!(lines_with(&ended.stdout, "not permitted"), @"failed the database: this database user is not permitted to create or update the schema: run `nuncio migrate` as the schema's owner, see docs/reference/configuration.md (it cannot create tables, or does not own them)");
     let ended = world.nuncio(&owner, &["migrate"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
 
