@@ -99,12 +99,15 @@ fn file(
             name = attachment.default_name();
         }
     }
-    // Older mail programs do not read the `filename*` of a long or non-ASCII name.
+    // Older mail programs do not read the `filename*` of a long or non-ASCII name. An encoded `name` is customary, but
+    // RFC 2047 forbids it, so an ordinary email has none.
     let has_name = content_type.to_ascii_lowercase().contains("name=");
-    if !name.is_empty() && !has_name {
-        let value = match name.is_ascii() && !name.contains(['"', '\\']) {
-            true => name.clone(),
-            false => encoded_words(&name),
+    let is_plain = name.is_ascii() && !name.contains(['"', '\\']);
+    if !name.is_empty() && !has_name && (is_plain || message.content.extended.is_some()) {
+        let value = if is_plain {
+            name.clone()
+        } else {
+            encoded_words(&name)
         };
         let rest = content_type.trim_end_matches([';', ' ']);
         content_type = format!("{rest}; name=\"{value}\"");
