@@ -48,7 +48,9 @@ pub(super) async fn test(config: &Config, report: &mut CheckReport) -> Result<()
         Err(error) if error.is_schema_missing() => {
             // Unless a migration is pending, which has its own warning, a table was dropped.
             if upgrade == Upgrade::Done {
-                report.warnings.push(LedgerError::NO_SCHEMA.into());
+                report.warnings.push(
+                    "the ledger has every migration, but lacks a table: restore a backup into an empty database".into(),
+                );
             }
             return Ok(());
         }

@@ -38,7 +38,7 @@ pub enum LedgerError {
     SchemaTooNew(i64),
     /// A migration changed nothing, because it would exclude these live processes.
     #[error(
-        "the ledger was not migrated, because an older release of nuncio is running: {}. Stop these processes first; one that was killed counts for {} more seconds. See docs/operations/upgrading.md",
+        "the ledger was not migrated, because an older release of nuncio is running: {}. Stop it first; a process that was killed counts for {} more seconds. See docs/operations/upgrading.md",
         .0.join(", "), HEARTBEAT_TIMEOUT.as_secs()
     )]
     OlderProcesses(Vec<String>),
@@ -98,9 +98,6 @@ pub enum LedgerError {
 }
 
 impl LedgerError {
-    /// The explanation of an error for which [`Self::is_schema_missing`] holds.
-    pub const NO_SCHEMA: &str = "the ledger is not set up for this version of nuncio yet: `nuncio run` or `nuncio migrate` creates or upgrades it";
-
     /// Whether the error is transient, so that a retry may succeed.
     #[must_use]
     pub fn is_transient(&self) -> bool {
@@ -237,7 +234,9 @@ fn describe(error: &sqlx::Error) -> String {
             "a sequence is behind its table, as after a move by logical replication: run `nuncio migrate` as the schema's owner ({error})"
         )
     } else if lacks_schema(error) {
-        format!("{} ({error})", LedgerError::NO_SCHEMA)
+        format!(
+            "the ledger is not set up for this version of nuncio yet: `nuncio migrate` creates it, and for an existing ledger `nuncio check` says what to do ({error})"
+        )
     } else {
         format!("database error: {error}")
     }

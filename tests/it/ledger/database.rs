@@ -37,7 +37,7 @@ async fn before_the_first_start_commands_explain_how_to_create_the_schema() {
         let ended = world.nuncio(&config, command).await;
         assert_eq!(ended.code, Some(2), "{ended:?}");
         insta::allow_duplicates! {
-        insta::assert_snapshot!(ended.stderr.split(" (").next().expect("a message"), @"nuncio: the ledger is not set up for this version of nuncio yet: `nuncio run` or `nuncio migrate` creates or upgrades it");
+        insta::assert_snapshot!(ended.stderr.split(" (").next().expect("a message"), @"nuncio: the ledger is not set up for this version of nuncio yet: `nuncio migrate` creates it, and for an existing ledger `nuncio check` says what to do");
         }
     }
     let check = world.nuncio(&config, &["check"]).await.stdout;

@@ -5,7 +5,7 @@ use sqlx::Connection as _;
 use crate::harness::releases::{FIRST, PREVIOUS, RELEASES, SECOND};
 use crate::harness::{Channel, Config, Supports, World, execute, wait_until};
 use nuncio::domain::policy::Policy::AtMostOnce;
-use nuncio::ledger::LedgerError;
+use nuncio::ledger::{Ledger, LedgerError};
 
 /// Registers a process as 0d731e0 and every later release can.
 const REGISTER: &str = "insert into process (id, host, pid, version, roles, started_at)
@@ -60,7 +60,7 @@ async fn beside_an_older_process_commands_name_it_and_change_nothing_and_run_wai
         );
     }
     let check = world.nuncio(&config, &["check"]).await.stdout;
-    assert!(check.contains("Still running: web-1 (pid 42)."), "{check}");
+    assert!(check.contains("Still running: web-1 (pid 42)"), "{check}");
     let mut worker = world.spawn(&config, &[]);
     worker.wait_for_log("web-1 (pid 42)").await;
     assert_eq!(worker.readiness().await.status, 503);
@@ -73,6 +73,21 @@ async fn beside_an_older_process_commands_name_it_and_change_nothing_and_run_wai
     let check = world.nuncio(&config, &["check"]).await.stdout;
     assert!(!check.contains("needs a stop"), "{check}");
     assert_eq!(worker.stop().await.code, Some(0));
+}
+
+#[tokio::test]
+async fn a_user_that_may_not_migrate_learns_it_while_the_older_release_still_runs() {
+    let world = World::new().await;
+    PREVIOUS.restore(&world).await;
+    execute(&world, format!("{REGISTER}; {KEEP_ALIVE}")).await;
+    let mut url = world.database.url.clone();
+    url.query_pairs_mut()
+        .append_pair("options[role]", "pg_read_all_data");
+    let result = Ledger::open(url.as_str()).unwrap().migrate().await;
+    assert!(
+        matches!(result, Err(LedgerError::NotOwner(_))),
+        "{result:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -164,6 +164,8 @@ async fn update(transaction: &mut PgConnection) -> Result<usize, LedgerError> {
     }
     let is_empty = is_empty_database(transaction).await?;
     if !is_empty {
+        // Before the gate, so that a restricted user does not learn this only after sending has stopped.
+        may_update(transaction).await?;
         // Waiting for a table lock blocks all later writers.
         sqlx::query("set local lock_timeout = '2s'")
             .execute(&mut *transaction)
