@@ -114,7 +114,7 @@ groups:
           max by (cluster, namespace, job, level, channel) (nuncio_health_finding{code="channel_failing"}) > 0
           unless on (cluster, namespace, job, channel) (
             (ALERTS{alertname=~"NuncioChannelStopped|NuncioQueueNotRead"}
-              or ALERTS{severity="page",code=~"parked|refusals|budget|backlog_expiring|no_worker|overdue|resolver_stalled|unrenderable|quarantined|intake_refused"}
+              or ALERTS{severity="page",code=~"parked|refusals|budget|backlog_expiring|queue_blocked|no_worker|overdue|resolver_stalled|unrenderable|quarantined|intake_refused"}
                 unless (ALERTS{alertstate="firing"} offset 15m
                   unless on (cluster, namespace, job, channel) nuncio_health_finding{code="channel_failing"} offset 15m > 0)
               or nuncio_recent_messages and on (cluster, namespace, job, provider) ALERTS{alertname="NuncioNoHealthyProvider"})
@@ -517,6 +517,16 @@ groups:
           summary: "Another program reads a queue{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
           runbook_url: runbook.md#task-another-program-reads-a-queue
 
+      - alert: NuncioQueueBlocked
+        expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="queue_blocked"}) > 0
+          unless on (cluster, namespace, job, level, channel) (max_over_time(ALERTS{alertname="NuncioChannelFailing"}[15m])
+            unless on (cluster, namespace, job, channel) ALERTS{code="queue_blocked",severity="page",alertstate="firing"})
+        for: 5m
+        labels: { severity: page, code: queue_blocked }
+        annotations:
+          summary: "An unreadable message blocks a queue{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-a-worker-is-not-ready
+
       - alert: NuncioOverdue
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="no_worker"}) > 0
           unless on (cluster, namespace, job, level, channel) (max_over_time(ALERTS{alertname="NuncioChannelFailing"}[15m])
@@ -659,13 +669,6 @@ groups:
         annotations:
           summary: "An application's token is rejected{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
           runbook_url: runbook.md#task-messages-are-refused-at-intake
-
-      - alert: NuncioApiExposed
-        expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="api_exposed"}) > 0
-        labels: { severity: ticket, code: api_exposed }
-        annotations:
-          summary: "The API is open through a proxy{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
-          runbook_url: runbook.md#task-the-api-is-open-through-a-proxy
 
       - alert: NuncioLoginFailing
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="login_failing"}) > 0

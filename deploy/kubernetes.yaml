@@ -29,7 +29,6 @@ data:
     [suppression]
     key = "env:NUNCIO_SUPPRESSION_KEY"      # openssl rand -hex 32. Back it up: once used, it is required
     key_optional = true                     # start without it, until the ledger has been sealed with it
-    strict_import = true                    # refuse a file in which it is unclear who opted out
 
     [retention]
     prune_every = false                     # the CronJob below prunes
@@ -75,14 +74,12 @@ data:
     # providers = ["twilio"]
     # from = "+15005550010"
     # ignores_suppression = true            # an opt-out must not lock anyone out
-    # hide_content = true                   # nobody can read a code in the console
 
     [providers.twilio]
     kind = "twilio"
     account_sid = "AC0123456789abcdef0123456789abcdef"
     secret = "env:TWILIO_AUTH_TOKEN"
     resend_absent = true
-    reconcile_every = "1h"
 ---
 apiVersion: apps/v1
 kind: Deployment

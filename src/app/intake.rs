@@ -3,8 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
-
 use super::{RunningProcess, StartError};
 use nuncio_api::Api;
 use nuncio_api::search::Searches;
@@ -126,10 +124,6 @@ impl RunningProcess {
         let api = Arc::new(api);
         let (ledger, stop) = (self.ledger.clone(), self.background_stop.clone());
         self.spawn_background(api.refusals.clone().keep_flushing(ledger, stop));
-        let state = (api.forwarded.clone(), self.ledger.clone());
-        self.spawn_periodic(state, |(forwarded, ledger)| {
-            forwarded.report(ledger).boxed()
-        });
         let certificate = intake.certificate.map(|certificate| {
             let (served, renewals) = ServedCertificate::new(certificate, self.stop.clone());
             self.spawn_background(renewals);

@@ -10,7 +10,6 @@ mod providers;
 mod samples;
 mod shared_senders;
 pub(crate) mod spares;
-mod submission;
 #[cfg(test)]
 mod tests;
 pub(crate) mod text;
@@ -143,7 +142,6 @@ pub async fn run(config: &Config, offline: bool) -> CheckReport {
     shared_senders::check(config, &mut report);
     spares::check_opt_outs(config, &mut report);
     vendors::list_remaining_tracking(config, &mut report);
-    report.warnings.extend(submission::warnings(config));
     report.warnings.extend(advice::guessable_codes(config));
     report.warnings.extend(advice::warnings(config));
     for secret in &config.unchecked_secrets {

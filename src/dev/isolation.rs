@@ -69,7 +69,6 @@ impl LocalServices {
                     .flat_map(|it| it.destinations.clone())
                     .collect(),
                 keep: file.names.keep,
-                strict_import: file.names.strict_import,
             },
             channels,
             providers,
@@ -158,7 +157,6 @@ impl LocalServices {
                 serves_containers: self.ports.is_exposed(),
                 warn: Arc::new(move |text| inbox.warn(text)),
             }),
-            local_only: true,
         }
     }
 

@@ -178,6 +178,17 @@ tests:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 30m }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 190m }
 
+  - name: a renamed category pages, although its channel counts as paused
+    interval: 1m
+    input_series:
+      - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_channel_paused_by_hand{job="n",instance="a",channel="sms"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="category_renamed",level="critical",channel="sms"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples: [{ labels: '{alertname="NuncioCategoryRenamed",severity="page"}', value: 1 }]
+
   - name: the provider receives requests and does not respond
     interval: 1m
     input_series:
@@ -395,13 +406,12 @@ tests:
           - { labels: '{alertname="NuncioReceiptsRejected",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioUnsent",severity="ticket"}', value: 2 }
 
-  - name: messages are refused at intake or held in quarantine, the API is exposed, a login fails, and prune does not run
+  - name: messages are refused at intake or held in quarantine, a login fails, and prune does not run
     interval: 1m
     input_series:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="intake_refused",level="warning",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="prune_overdue",level="warning"}', values: "1x20" }
-      - { series: 'nuncio_health_finding{job="n",instance="a",code="api_exposed",level="warning"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="login_failing",level="warning"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="token_rejected",level="warning",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="quarantined",level="warning"}', values: "1x20" }
@@ -410,7 +420,6 @@ tests:
         eval_time: 8m
         exp_samples:
           - { labels: '{alertname="NuncioIntakeRefused",severity="ticket"}', value: 1 }
-          - { labels: '{alertname="NuncioApiExposed",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioLoginFailing",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioTokenRejected",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioPruneOverdue",severity="ticket"}', value: 1 }
@@ -429,18 +438,20 @@ tests:
           - { labels: '{alertname="NuncioRepeatedMessages",severity="ticket"}', value: 1 }
           - { labels: '{alertname="NuncioForeignConsumers",severity="ticket"}', value: 1 }
 
-  - name: the broker has an alarm, and queues were deleted
+  - name: the broker has an alarm, and queues were deleted or are blocked
     interval: 1m
     input_series:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="broker_blocked",level="critical"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="topology_broken",level="critical",channel="sms"}', values: "1x20" }
       - { series: 'nuncio_health_finding{job="n",instance="a",code="topology_recreated",level="warning"}', values: "1x20" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="queue_blocked",level="critical",channel="sms"}', values: "1x20" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 8m
         exp_samples:
           - { labels: '{alertname="NuncioBrokerBlocked",severity="page"}', value: 1 }
+          - { labels: '{alertname="NuncioQueueBlocked",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioTopologyBroken",severity="page"}', value: 1 }
           - { labels: '{alertname="NuncioTopologyRecreated",severity="ticket"}', value: 1 }
 

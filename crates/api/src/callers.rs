@@ -58,6 +58,10 @@ impl Callers {
         }
     }
 
+    pub(super) fn requires_token(&self) -> bool {
+        self.anonymous.is_none()
+    }
+
     /// The caller with this token. If none is required, any is valid.
     pub fn find(&self, token: &str) -> Option<Arc<ApiCaller>> {
         let known = self.by_token.get(&hash_token(token));

@@ -7,7 +7,7 @@
 
 mod body_budget;
 pub mod callers;
-pub(crate) mod forwarded;
+mod forwarded;
 mod headers;
 mod in_flight;
 mod json_body;
@@ -34,7 +34,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::body_budget::BodyBudget;
 use self::callers::Callers;
-use self::forwarded::ForwardedRequests;
 use self::in_flight::InFlightKeys;
 use self::request_metrics::measured;
 use self::search::Searches;
@@ -64,7 +63,6 @@ pub struct Api {
     in_flight: Arc<InFlightKeys>,
     pub body_budget: BodyBudget,
     pub refusals: Arc<RefusalLog>,
-    pub forwarded: Arc<ForwardedRequests>,
     waiters: Waiters,
     searches: Searches,
     decode_ce_headers: bool,
@@ -97,7 +95,6 @@ impl Api {
             body_budget,
             searches,
             refusals: Arc::default(),
-            forwarded: Arc::new(ForwardedRequests::new(config)),
             decode_ce_headers,
         }
     }
@@ -137,7 +134,7 @@ impl Api {
             router = router.route(route, measured(route, handlers, metrics));
         }
         let refusals = from_fn_with_state(self.refusals.clone(), refusals::record);
-        let forwarded = from_fn_with_state(self.forwarded.clone(), forwarded::guard);
+        let forwarded = from_fn_with_state(self.callers.requires_token(), forwarded::guard);
         router.layer(forwarded).layer(refusals).with_state(self)
     }
 }

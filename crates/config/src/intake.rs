@@ -24,8 +24,6 @@ pub struct IntakeConfig {
     pub smtp: Option<SmtpConfig>,
     /// If empty, there is no authentication, and the listeners are on loopback addresses.
     pub callers: Vec<Caller>,
-    /// Without tokens, the HTTP API refuses requests that came through a proxy.
-    pub local_only: bool,
     pub dev: Option<DevAccess>,
 }
 
@@ -73,7 +71,10 @@ pub(super) fn intake(
     // `[intake.smtp]` implies the table `[intake]`, but must not open a second port.
     let default = SocketAddr::from((Ipv4Addr::LOCALHOST, 8082));
     let listen = listen.or((!section.has("smtp")).then_some(default));
-    let local_only = section.optional("local_only", boolean);
+    section.always_on(
+        "local_only",
+        "give each application behind a proxy a token, with `nuncio token NAME`",
+    );
     let tokens = section.section("tokens");
     let has_tokens = tokens.is_some();
     let callers = tokens.map_or(Some(Vec::new()), |tokens| read_callers(tokens, names));
@@ -93,7 +94,6 @@ pub(super) fn intake(
         listen,
         smtp,
         callers: callers?,
-        local_only: local_only.unwrap_or_default(),
         dev: None,
     })
 }

@@ -95,7 +95,6 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
     let process::SuppressionSection {
         key: suppression_key,
         stop_keywords,
-        strict_import,
     } = process::suppression(&mut file);
     let retention = retention::retention(&mut file);
     let alerts = alerts::alerts(&mut file);
@@ -123,9 +122,7 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
             .as_ref()
             .map_or(Vec::new(), |it| it.destinations.clone()),
         keep: Some(retention.keep),
-        strict_import,
     };
-    // A top-level key, so that `nuncio init` can set it without enabling the listener.
     let decode_ce_headers = file.optional("decode_ce_headers", section::values::boolean);
     let intake = intake::intake(&mut file, &names, &channels);
     let console = console::console(&mut file);
@@ -178,7 +175,7 @@ fn read(mut file: Section<'_, '_>, used: UsedSettings) -> Option<Config> {
         log,
         receipts,
         intake,
-        decode_ce_headers: decode_ce_headers.unwrap_or_default(),
+        decode_ce_headers: decode_ce_headers.unwrap_or(true),
         console,
         outboxes,
         events,

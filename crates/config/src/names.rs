@@ -18,8 +18,6 @@ pub struct ConfiguredNames {
     pub events: Vec<Destination>,
     /// `retention.keep`.
     pub keep: Option<Duration>,
-    /// `suppression.strict_import`.
-    pub strict_import: bool,
 }
 
 impl ConfiguredNames {

@@ -82,7 +82,7 @@ pub(super) fn amqp_name(value: ValueInner<'_>) -> Result<String, String> {
 
 /// Reads and checks the URL of the ledger's database.
 fn database_url(section: &mut Section<'_, '_>, key: &str) -> Option<SecretString> {
-    let (url, source) = unchecked_url(section, key, "NUNCIO_DATABASE_URL")?;
+    let (url, source) = unchecked_url(section, key, "NUNCIO_DATABASE_URL", "")?;
     check_postgres_url(section, key, &source, url)
 }
 
@@ -120,11 +120,12 @@ fn check_postgres_url(
 }
 
 /// Reads `url`, or else the variable, and returns it with its `source` for [`check_url`]. `key` is where errors are
-/// reported: `url`, or the name of a missing section.
+/// reported: `url`, or the name of a missing section. `alternative` ends the error for a missing URL.
 pub(super) fn unchecked_url(
     section: &mut Section<'_, '_>,
     key: &str,
     variable: &str,
+    alternative: &str,
 ) -> Option<(SecretString, String)> {
     if key == "url" {
         if section.has("url") {
@@ -138,7 +139,7 @@ pub(super) fn unchecked_url(
             let location = section.location(key);
             section
                 .context
-                .missing_secret(&location, format!("is missing, and {message}"));
+                .missing_secret(&location, format!("is missing, and {message}{alternative}"));
             None
         }
     }
@@ -298,16 +299,18 @@ pub(super) fn resolver(file: &mut Section<'_, '_>) -> ResolverConfig {
 pub(super) struct SuppressionSection {
     pub key: Vec<SecretString>,
     pub stop_keywords: Vec<String>,
-    pub strict_import: bool,
 }
 
 pub(super) fn suppression(file: &mut Section<'_, '_>) -> SuppressionSection {
     let Some(mut section) = file.section("suppression") else {
         return SuppressionSection::default();
     };
+    section.always_on(
+        "strict_import",
+        "choose the rows of an ambiguous file with `--where` or `--all-rows`",
+    );
     let suppression = SuppressionSection {
         stop_keywords: super::consent::stop_keywords(&mut section),
-        strict_import: section.optional("strict_import", boolean) == Some(true),
         key: suppression_key(&mut section),
     };
     section.finish();

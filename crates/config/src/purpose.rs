@@ -18,7 +18,8 @@ use nuncio_toml::values::choice;
 
 /// Every value that a purpose sets. A row's conditions see the file's keys and the rows above it.
 ///
-/// A release may tune the times. It never changes a policy, consent, erasure or keys, and never tightens a limit.
+/// A release may tune the times. It never changes a policy, consent or keys. Any other change needs a row in
+/// `docs/operations/upgrading.md`.
 pub const PURPOSE_VALUES: &[PurposeValue] = {
     use Condition::*;
     use Preset::*;
@@ -37,22 +38,21 @@ pub const PURPOSE_VALUES: &[PurposeValue] = {
         row(Codes, "resend.undelivered_after", Text("45s"), &[Resends, ShorterThan("expires_after")]),
         row(Codes, "per_recipient", Text("15/h"), &[]),
         row(Codes, "keep_content", Text("1h"), &[]),
+        row(Codes, "hide_content", Flag(true), &[]),
         row(Codes, "tracking", Flag(false), &[Email, NoPermissionNeeded]),
-        row(Codes, "strict_rules", Flag(true), &[Has("rules")]),
 
         row(Transactional, "policy", Text("at-least-once"), &[]),
         row(Transactional, "resend.within", Text("1m"), &[Resends, AtLeast("resend.first"), LongerThan("resend.after_error")]),
         row(Transactional, "resend.again_at", List(&["3m", "15m", "90m"]), &[Resends, NoOwnSchedule, Has("resend.within"), BeginsAfter("resend.within")]),
         row(Transactional, "resend.undelivered", Flag(true), &[Resends]),
         row(Transactional, "max_attachments", Text("7MB"), &[Email]),
+        // Also beside a provider that can show the other recipients, so that each provider can stand in for the other.
         row(Transactional, "private_copies", Flag(true), &[Email, ProviderLacksMime]),
-        row(Transactional, "strict_rules", Flag(true), &[Has("rules")]),
 
         row(Marketing, "policy", Text("at-most-once"), &[]),
         row(Marketing, "category", Text("marketing"), &[]),
         row(Marketing, "per_recipient", Text("3/d"), &[]),
-        row(Marketing, "one_click_unsubscribe", Flag(true), &[Email, Has("category"), Lacks("ignores_suppression"), HttpsReceipts]),
-        row(Marketing, "strict_rules", Flag(true), &[Has("rules")]),
+        row(Marketing, "one_click_unsubscribe", Flag(true), &[Email, Has("category"), HttpsReceipts]),
     ];
     ROWS
 };
@@ -207,8 +207,9 @@ pub(super) fn apply(
 ) -> Option<Purpose> {
     let purpose = section.optional("purpose", parse)??;
     for row in PURPOSE_VALUES {
-        // A policy cannot be off, and `tracking` is on unless it is false.
-        if settings.is_off(row.key) && row.key != "policy" && row.preset != Preset::Flag(false) {
+        // A policy cannot be off, and for the others `false` differs from an absent key.
+        let keeps_false = ["policy", "private_copies", "tracking"].contains(&row.key);
+        if settings.is_off(row.key) && !keeps_false {
             section.replace(row.key, None);
         }
     }

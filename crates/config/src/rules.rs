@@ -99,14 +99,15 @@ pub(super) fn read(
     key_optional: bool,
 ) -> Option<Rules> {
     let (sections, context) = (channel.sections("rules"), channel.context);
-    let is_strict = channel
-        .optional("strict_rules", boolean)
-        .unwrap_or_default();
+    channel.always_on(
+        "strict_rules",
+        "give each optional field in a skip rule a `default`, as in `event.test | default(false)`",
+    );
     let event_headers = channel.optional("event_headers", |value| one_or_more(value, event_header));
     let vars = channel.section("vars").map(|vars| {
         minijinja::Value::from_pairs(vars.valid_entries(|name, value| Ok((name, string(value)?))))
     });
-    for key in ["strict_rules", "event_headers", "vars"] {
+    for key in ["event_headers", "vars"] {
         if sections.is_empty() && channel.is_specified(key) {
             channel.error(key, "has no effect, because the channel has no rules");
         }
@@ -136,24 +137,10 @@ pub(super) fn read(
         rules.push(reader.rule(&mut section));
         section.finish();
     }
-    let mut from_skip = rules
-        .iter()
-        .skip_while(|rule| rule.action != RuleAction::Skip);
-    if let Some(skip) = from_skip.next().filter(|_| !is_strict)
-        && from_skip.any(|rule| rule.action == RuleAction::Send)
-    {
-        let warning = format!(
-            "if the skip rule at {} reads a missing field, as after a producer renames it, a later rule sends the \
-             event: set `strict_rules = true`",
-            skip.location
-        );
-        channel.warn("strict_rules", warning);
-    }
     Some(Rules {
         rules,
         templates: reader.templates,
         event_headers: event_headers.unwrap_or_default(),
-        is_strict,
         vars,
     })
 }

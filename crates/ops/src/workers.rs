@@ -153,7 +153,6 @@ mod tests {
             stopped: false,
             died: seen > 15,
             lost_claims: 2,
-            forwarded_at: None,
             failing_logins: Vec::new(),
             now,
         }

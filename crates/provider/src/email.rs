@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use super::attachments::encoded_size;
 use super::{Message, NamedAddress, Provider, RenderError, mime};
 use nuncio_domain::message::attachment::Attachment;
+use nuncio_domain::message::copies::PrivateCopies;
 use nuncio_domain::message::email::{ExtendedEmail, INVITATION_NAME, ShownRecipients};
 use nuncio_domain::message::email_headers::MAX_LINE;
 use nuncio_domain::message::notification::Content;
@@ -60,10 +61,10 @@ impl Provider {
             return Err(error);
         }
         let takes_files = self.adapter.attachment_limits().is_some();
-        let mut needed = Simplification::ALL.to_vec();
+        let mut needed = Simplification::OF_REQUESTS.to_vec();
         needed.retain(|it| takes_files || *it != Simplification::CalendarAsFile);
         self.check_simplified(content, &needed)?;
-        for change in Simplification::ALL {
+        for change in Simplification::OF_REQUESTS {
             let others = Vec::from_iter(needed.iter().copied().filter(|it| *it != change));
             if self.check_simplified(content, &others).is_ok() {
                 needed = others;
@@ -104,7 +105,7 @@ impl Provider {
     /// Whether it may send an email that has further recipients.
     #[must_use]
     pub fn carries_copies(&self) -> bool {
-        self.private_copies || self.facts.sends_mime
+        self.private_copies != PrivateCopies::Off || self.facts.sends_mime
     }
 
     fn check_features(

@@ -47,6 +47,7 @@ use uuid::Uuid;
 use nuncio_domain::evidence::capability::Capability;
 use nuncio_domain::evidence::scope_header::ScopeHeader;
 use nuncio_domain::limit::rate::Rate;
+use nuncio_domain::message::copies::PrivateCopies;
 use nuncio_domain::message::notification::{Content, Kind, Notification};
 use nuncio_domain::message::simplify::simplify;
 use nuncio_domain::message::unsubscribe;
@@ -323,7 +324,7 @@ pub struct Provider {
     pub extra: Arc<extra::ExtraValues>,
     /// Whether it may send a copy that does not show the other recipients. Only a channel's own providers forbid it,
     /// so that a replay does not depend on the setting.
-    pub private_copies: bool,
+    pub private_copies: PrivateCopies,
     /// The request template, which is stored so that a replay survives a configuration change.
     pub template: Arc<RequestTemplate>,
 }

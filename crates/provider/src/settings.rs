@@ -7,7 +7,7 @@ use std::time::Duration;
 use url::Url;
 
 use super::extra::ExtraValues;
-use super::facts::VendorFacts;
+use super::facts::{InboundTexts, VendorFacts};
 use super::listing::ReconcileSchedule;
 use super::read_slots::ReadSlots;
 use super::template::{RequestTemplate, as_json};
@@ -17,6 +17,7 @@ use nuncio_domain::evidence::capability::Capability;
 use nuncio_domain::evidence::controls::AbsenceTrust;
 use nuncio_domain::limit::rate::Rate;
 use nuncio_domain::message::attachment::parse_size;
+use nuncio_domain::message::copies::PrivateCopies;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::recipient::mailbox;
 use nuncio_domain::recipient::regions::Regions;
@@ -56,10 +57,8 @@ pub struct ProviderSettings {
     pub trust_absence: AbsenceTrust,
     /// When `nuncio run` reconciles its log, if at all.
     pub reconcile: Option<ReconcileSchedule>,
-    /// Whether the file sets `reconcile_every`, even to `false`.
-    pub has_explicit_reconcile: bool,
-    /// `None` if the file does not set it. See [`ProviderSettings::resends_absent`].
-    pub resend_absent: Option<bool>,
+    /// See [`ProviderSettings::resends_absent`].
+    pub resend_absent: bool,
     /// The senders of other applications on its account.
     pub other_senders: Arc<[String]>,
     /// The senders that both nuncio and another application use.
@@ -93,7 +92,13 @@ impl ProviderSettings {
     /// Whether the resolver [resends what its listing lacks](nuncio_domain::evidence::absent_resend).
     #[must_use]
     pub fn resends_absent(&self) -> bool {
-        self.resend_absent == Some(true) && self.trust_absence != AbsenceTrust::Never
+        self.resend_absent && self.trust_absence != AbsenceTrust::Never
+    }
+
+    /// Whether continuous reconciliation finds its STOP replies.
+    #[must_use]
+    pub fn has_opt_outs_reconciled(&self) -> bool {
+        self.facts.inbound_texts == InboundTexts::WebhookOrLog && self.reconcile.is_some()
     }
 
     /// Whether the resolver lists its log after a gap in the ledger.
@@ -157,6 +162,9 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The longest lag among the built-in listings of providers that have no lookup.
 const ASSUMED_LISTING_SETTLE: Duration = Duration::from_mins(15);
+
+/// The default of `reconcile_every` where listing is free. Without a webhook, a STOP can take this long to reach nuncio.
+const RECONCILE_EVERY: Duration = Duration::from_hours(1);
 
 /// The default of `reconcile_window`. Nearly all delivery states are final after a day.
 const RECONCILE_WINDOW: Duration = Duration::from_hours(24);
@@ -283,9 +291,11 @@ pub(super) fn read(
     }
     let trust_absence = read_trust_absence(&mut section, capability);
     let adapter = own.as_ref().and_then(|own| own.adapter.as_deref());
-    let reconcile = read_reconcile(&mut section, adapter);
-    let resend_absent = section.optional("resend_absent", boolean);
-    if resend_absent == Some(true) && adapter.is_some_and(|it| it.listing().is_none()) {
+    let is_listable = facts.is_listable || section.is_specified("listing");
+    let is_listing_paid = facts.is_listing_paid || paid == Some(true);
+    let reconcile = read_reconcile(&mut section, adapter, is_listable && !is_listing_paid);
+    let resend_absent = section.optional("resend_absent", boolean) == Some(true);
+    if resend_absent && adapter.is_some_and(|it| it.listing().is_none()) {
         let message =
             "this provider's log cannot be listed: configure its listing, or remove the key";
         section.error("resend_absent", message);
@@ -303,8 +313,8 @@ pub(super) fn read(
         carries: service.map_or(&[], |service| service.carries),
         facts,
         capability,
-        is_listable: facts.is_listable || section.is_specified("listing"),
-        is_listing_paid: facts.is_listing_paid || paid == Some(true),
+        is_listable,
+        is_listing_paid,
         listing_settle: adapter
             .and_then(|it| Some(it.listing()?.properties().settle))
             .or(capability.and_then(|it| Some(it.look_up.times()?.0)))
@@ -315,7 +325,6 @@ pub(super) fn read(
         rate,
         trust_absence,
         reconcile,
-        has_explicit_reconcile: section.is_specified("reconcile_every"),
         resend_absent,
         other_senders: other_senders.into(),
         shared_senders: shared_senders.unwrap_or_default().into(),
@@ -339,7 +348,7 @@ pub(super) fn read(
             )),
             adapter,
             extra,
-            private_copies: true,
+            private_copies: PrivateCopies::Configured,
             template: Arc::default(),
         }),
         settings,
@@ -363,25 +372,25 @@ fn read_trust_absence(
 fn read_reconcile(
     section: &mut Section<'_, '_>,
     adapter: Option<&dyn Adapter>,
+    is_listing_free: bool,
 ) -> Option<ReconcileSchedule> {
     let every = section.optional("reconcile_every", |value| match value.as_bool() {
         Some(false) => Ok(None),
         Some(true) | None => duration(value).map(Some),
     });
-    let every = every.flatten();
     let window = section.optional("reconcile_window", duration);
-    if !section.is_specified("reconcile_every") && window.is_some() {
+    if !is_listing_free && !section.is_specified("reconcile_every") && window.is_some() {
         section.error(
             "reconcile_window",
             "has no effect without `reconcile_every`".to_owned(),
         );
     }
-    if every.is_some() && adapter.is_some_and(|adapter| adapter.listing().is_none()) {
+    if every.flatten().is_some() && adapter.is_some_and(|adapter| adapter.listing().is_none()) {
         let remedy = "this provider's log cannot be listed: configure its listing, or compare exports with `nuncio reconcile --full --file`";
         section.error("reconcile_every", remedy.to_owned());
     }
     Some(ReconcileSchedule {
-        every: every?,
+        every: every.unwrap_or(is_listing_free.then_some(RECONCILE_EVERY))?,
         window: window.unwrap_or(RECONCILE_WINDOW),
     })
 }
@@ -443,7 +452,7 @@ fn lookup_rate_defaults_to_the_documented_limit() {
 }
 
 #[test]
-fn continuous_reconciliation_needs_a_listing() {
+fn continuous_reconciliation_needs_a_listing_and_is_hourly_if_that_is_free() {
     let provider = |kind: &str, lines: &str| parse(&format!("[providers.p]\n{kind}\n{lines}"));
     let brevo = "kind = \"brevo\"\napi_key = \"env:KEY\"";
     let both = "reconcile_every = \"10m\"\nreconcile_window = \"3d\"";
@@ -451,12 +460,17 @@ fn continuous_reconciliation_needs_a_listing() {
         ["", both].map(|lines| provider(brevo, lines).expect("valid").remove(0));
     let seconds = |it: ReconcileSchedule| (it.every.as_secs(), it.window.as_secs());
     assert_eq!(scheduled.reconcile.map(seconds), Some((600, 3 * 86_400)));
-    assert_eq!(plain.reconcile, None);
+    assert_eq!(plain.reconcile.map(seconds), Some((3600, 86_400)));
     let declined = provider(brevo, "reconcile_every = false").expect("valid");
     assert_eq!(declined[0].reconcile, None);
-    assert!(provider(brevo, "reconcile_window = \"1h\"").is_err());
+    let window = "reconcile_window = \"1h\"";
+    assert!(provider(brevo, window).is_ok());
+    let paid = "kind = 'vonage-sms'\napi_key = 'k'\napi_secret = 's'";
+    assert_eq!(provider(paid, "").expect("valid")[0].reconcile, None);
+    assert!(provider(paid, window).is_err());
     let smtp = "kind = \"smtp\"\nurl = \"smtps://mail.example.com\"";
-    assert!(provider(smtp, "").is_ok() && provider(smtp, both).is_err());
+    assert_eq!(provider(smtp, "").expect("valid")[0].reconcile, None);
+    assert!(provider(smtp, both).is_err());
 }
 
 #[test]

@@ -49,8 +49,6 @@ pub struct Rules {
     pub templates: Templates,
     /// The headers that rules may read, in lower case.
     pub event_headers: Vec<String>,
-    /// `strict_rules`: an event is not sent after a skip rule has read a missing field.
-    pub is_strict: bool,
     /// The channel's `vars`.
     pub vars: Option<Value>,
 }
@@ -126,8 +124,6 @@ pub struct RenderedMessage<'r> {
     pub language: String,
     /// The earlier conditions that read a missing field, which may be a typo.
     pub missed: Vec<&'r str>,
-    /// The first of them that belongs to a skip rule, if this rule sends.
-    pub missed_skip: Option<&'r str>,
     /// The location of the rule's `language`, if that read a missing field.
     pub missed_language: Option<&'r str>,
     /// The invalid entries of its lists, which `json` lacks.
@@ -139,7 +135,8 @@ pub struct RenderedMessage<'r> {
 }
 
 impl Rules {
-    /// Applies the first rule that matches. `smtputf8`: the channel can send to non-ASCII addresses.
+    /// Applies the first rule that matches, but sends nothing after a skip rule has read a missing field.
+    /// `smtputf8`: the channel can send to non-ASCII addresses.
     pub fn render(
         &self,
         body: &[u8],
@@ -152,11 +149,11 @@ impl Rules {
             .iter()
             .find(|it| it.action == RuleAction::Skip && rule.action == RuleAction::Send)
             .map(|it| it.description);
-        if let Some(when) = missed_skip.filter(|_| self.is_strict) {
+        if let Some(when) = missed_skip {
             return Err(RuleError::Failed {
                 field: "when".into(),
                 detail: format!(
-                    "{when} reads a missing field, so this event may have to be skipped (`strict_rules`): correct the \
+                    "{when} reads a missing field, so this event may have to be skipped: correct the \
                      name, or give an optional field a `default`"
                 ),
             });
@@ -183,7 +180,6 @@ impl Rules {
             rule: &rule.location,
             language,
             missed: missed.iter().map(|it| it.description).collect(),
-            missed_skip,
             missed_language,
             dropped,
             cancels: rule.action == RuleAction::Cancel,

@@ -314,6 +314,20 @@ impl<'r, 'de> Section<'r, 'de> {
         }
     }
 
+    /// Accepts `true` for a former flag whose behaviour is now the only one, and refuses `false` with the `remedy`. The
+    /// key is not a known one, so it is neither suggested nor documented.
+    pub fn always_on(&mut self, name: &str, remedy: &str) {
+        let value = self.table.remove(name);
+        match value.map(|value| values::boolean(inner(value))) {
+            None | Some(Ok(true)) => {}
+            Some(Ok(false)) => self.error(
+                name,
+                format!("can no longer be turned off: remove this key, and {remedy}"),
+            ),
+            Some(Err(message)) => self.error(name, message),
+        }
+    }
+
     /// Reads a required key.
     pub fn required<T>(
         &mut self,

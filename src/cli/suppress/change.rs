@@ -23,7 +23,6 @@ use nuncio_ledger::Ledger;
 use nuncio_ops::suppress::{ListChange, ListUpdate, SuppressRequest};
 use nuncio_ops::{OpsError, operator};
 use nuncio_output::progress::Progress;
-use nuncio_output::terminal::print_stderr;
 use nuncio_output::{format, json, plural};
 
 /// Arguments of `suppress add` and `suppress remove`.
@@ -54,7 +53,7 @@ pub(super) struct ChangeArgs {
     /// Show what would be done, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation. Only `remove --file` and an ambiguous file ask, and only on a terminal.
+    /// Do not ask for confirmation. Only `remove --file` asks, and only on a terminal.
     #[arg(long)]
     yes: bool,
     /// Region of phone numbers without a country code, such as GB. [default: the channels' default_region, if they agree]
@@ -87,8 +86,6 @@ struct ChangeReport {
     refused: Vec<RefusedInput>,
     columns: Vec<ColumnReport>,
     dry_run: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
 }
 
 /// How a file was read.
@@ -96,7 +93,6 @@ struct ChangeReport {
 struct ImportReport {
     columns: Vec<ColumnReport>,
     notes: String,
-    warning: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -169,16 +165,12 @@ async fn apply(
     let (input, report) = match &args.file {
         Some(path) => (
             "line",
-            import(&mut update, names, path, (change, region), args, terminal).await?,
+            import(&mut update, path, (change, region), args, terminal).await?,
         ),
         None => {
             update.addresses(&args.to).await?;
-            ("address", Some(ImportReport::default()))
+            ("address", ImportReport::default())
         }
-    };
-    let Some(report) = report else {
-        terminal.print("Nothing was changed.\n")?;
-        return Ok(NOT_CHANGED);
     };
     let mut text = report.notes;
     let ListUpdate {
@@ -212,7 +204,6 @@ async fn apply(
             refused: refused.collect(),
             columns: report.columns,
             dry_run: args.dry_run,
-            warnings: Vec::from_iter(report.warning),
         });
     } else {
         text.extend(parser.errors.iter().map(|error| error.format(input)));
@@ -241,15 +232,14 @@ async fn apply(
     })
 }
 
-/// Applies a file. `None` if it is ambiguous and the operator declines.
+/// Applies a file, unless it is ambiguous.
 async fn import(
     update: &mut ListUpdate<'_>,
-    names: &ConfiguredNames,
     path: &Path,
     (change, region): (ListChange, Option<Region>),
     args: &ChangeArgs,
     terminal: &mut Terminal<'_>,
-) -> Result<Option<ImportReport>, OpsError> {
+) -> Result<ImportReport, OpsError> {
     let (selection, why_skipped) = match change {
         _ if args.all_rows => (RowSelection::All, ""),
         _ if !args.conditions.is_empty() => (
@@ -277,20 +267,9 @@ async fn import(
     let source = || reopen(path, piped.as_deref());
     let file = RecipientFile::open(source, args.encoding, &args.column, selection, region);
     let mut file = file.map_err(unreadable)?;
-    let warning = file.ambiguity.take().map(|why| format!("{name}: {why}"));
-    if let Some(warning) = &warning {
-        if names.strict_import {
-            return Err(OpsError::Usage(format!("{warning}. Nothing was changed")));
-        }
-        print_stderr(&format_args!("warning: {warning}"));
-        if !terminal.confirm(&Confirmation {
-            yes: args.yes || args.dry_run || !terminal.is_interactive(args.json),
-            json: args.json,
-            question: "Ignore these values, and continue?",
-            remedy: "use --yes",
-        })? {
-            return Ok(None);
-        }
+    if let Some(why) = &file.ambiguity {
+        let refusal = format!("{name}: {why}. Nothing was changed");
+        return Err(OpsError::Usage(refusal));
     }
     let progress = Progress::spinner();
     let report =
@@ -328,11 +307,7 @@ async fn import(
     if file.is_legacy() && args.encoding.is_none() {
         notes += "Lines that are not UTF-8 were read as Windows-1252; use --encoding for another encoding.\n";
     }
-    Ok(Some(ImportReport {
-        columns,
-        notes,
-        warning,
-    }))
+    Ok(ImportReport { columns, notes })
 }
 
 fn reopen<'a>(path: &Path, piped: Option<&'a [u8]>) -> io::Result<Box<dyn BufRead + 'a>> {

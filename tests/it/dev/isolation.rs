@@ -195,10 +195,10 @@ async fn every_kind_of_provider_sends_to_the_inbox_without_its_secrets() {
         assert_eq!(dev.post(name, message, &[]).await, 202, "{name}");
         assert_eq!(dev.wait_for_copies(name, 1).await[0]["provider"], *name);
     }
-    let mut with_copy = email("copy");
-    with_copy["cc"] = json!(["bob@example.org"]);
+    let mut two_replies = email("replies");
+    two_replies["reply_to"] = json!(["bob@example.org", "cy@example.org"]);
     assert_eq!(
-        dev.post("postmark", with_copy, &[]).await,
+        dev.post("brevo", two_replies, &[]).await,
         422,
         "as in production"
     );

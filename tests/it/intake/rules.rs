@@ -26,7 +26,7 @@ fn bound(world: &World, settings: &str) -> Config {
 /// No event spells its recipient out.
 fn rules(key: &str, text: &str) -> String {
     format!(
-        "[[channels.sms.rules]]\nwhen = 'event.ignore'\nskip = true\n[[channels.sms.rules]]\nwhen = 'event.id'\n\
+        "[[channels.sms.rules]]\nwhen = 'event.ignore | default(false)'\nskip = true\n[[channels.sms.rules]]\nwhen = 'event.id'\n\
          key = {key:?}\ntext = {text:?}\noccurred_at = '{{{{ event.time }}}}'\nto = '+4420794600{{{{ event.line }}}}'"
     )
 }
@@ -335,18 +335,17 @@ async fn a_cancel_event_stops_every_copy_whether_it_comes_after_with_or_before_i
 }
 
 #[tokio::test]
-async fn listed_headers_survive_a_strict_quarantine_until_they_are_forgotten() {
+async fn listed_headers_survive_the_quarantine_of_a_skip_rule_until_they_are_forgotten() {
     let world = world().await;
     let producer = Producer::new(&world).await;
-    let settings = |strict: bool| {
-        let rules = rules(
-            "{{ event_headers['X-Topic'] }}/{{ cloudevent is defined }}",
-            "Hi",
-        );
-        format!("strict_rules = {strict}\nevent_headers = ['X-Topic', 'x-user']\n{rules}")
-    };
-    let strict = with_http_and_outbox(&world, bound(&world, &settings(true))).await;
-    let mut worker = world.start_with_roles(&strict, "worker,intake").await;
+    let rules = rules(
+        "{{ event_headers['X-Topic'] }}/{{ cloudevent is defined }}",
+        "Hi",
+    );
+    let settings = format!("event_headers = ['X-Topic', 'x-user']\n{rules}");
+    let without_default = settings.replace(" | default(false)", "");
+    let faulty = with_http_and_outbox(&world, bound(&world, &without_default)).await;
+    let mut worker = world.start_with_roles(&faulty, "worker,intake").await;
     let event = event(1);
     let (status, problem) = post(&mut worker, &event).await;
     assert_eq!((status, &problem["reason"]), (422, &json!("render_failed")));
@@ -360,11 +359,11 @@ async fn listed_headers_survive_a_strict_quarantine_until_they_are_forgotten() {
     producer.publish("a", &json!({}), &only_in_header).await;
     wait_for_count(&mut worker, "nuncio_quarantined_total", 3.0).await;
     worker.stop().await;
-    let explained = world.nuncio(&strict, &["explain", "b/false"]).await.stdout;
+    let explained = world.nuncio(&faulty, &["explain", "b/false"]).await.stdout;
     assert!(explained.contains("quarantine show"), "{explained}");
     run(
         &world,
-        &strict,
+        &faulty,
         "forget eve@example.org --yes --by anna --reason asked",
     )
     .await;
@@ -372,18 +371,17 @@ async fn listed_headers_survive_a_strict_quarantine_until_they_are_forgotten() {
     let stored: Vec<String> = stored.fetch_all(&world.database.pool).await.unwrap();
     assert_eq!(stored, [r#"{"x-topic":"a"}"#, r#"{"x-topic":"b"}"#]);
 
-    let mut lenient = bound(&world, &settings(false));
-    lenient.end.clone_from(&strict.end);
-    let mut worker = world.start_with_roles(&lenient, "worker,intake").await;
+    let mut corrected = bound(&world, &settings);
+    corrected.end.clone_from(&faulty.end);
+    let mut worker = world.start_with_roles(&corrected, "worker,intake").await;
     let release = format!("quarantine release --all --to {PHONE} --yes --by anna");
-    run(&world, &lenient, &release).await;
+    run(&world, &corrected, &release).await;
     post(&mut worker, &event).await;
     assert_eq!(
         sent_keys(&world, 3).await,
         ["a/false", "b/false", "posted/true"]
     );
     worker.stop().await;
-    assert_eq!(world.count_log_lines("a skip rule read a missing field"), 1);
 }
 
 #[tokio::test]
@@ -474,7 +472,7 @@ async fn a_missing_exchange_fails_check_is_a_finding_and_is_never_declared() {
 }
 
 #[tokio::test]
-async fn only_the_amqp_message_id_ranks_last_and_only_with_the_setting() {
+async fn seven_publishes_with_random_message_ids_are_one_message_unless_the_setting_is_off() {
     let world = world().await;
     let producer = Producer::new(&world).await;
     let mut config = with_http_and_outbox(&world, bound(&world, "")).await;
@@ -482,12 +480,13 @@ async fn only_the_amqp_message_id_ranks_last_and_only_with_the_setting() {
         json!({"to": PHONE, "text": "a"}),
         json!({"to": PHONE, "text": "a", "stream": "s", "seq": 1}),
     );
+    config.top = "amqp_message_id_last = false".into();
     let worker = world.start(&config).await;
     producer.publish("a", &in_stream, &[]).await;
     assert!(sent_keys(&world, 1).await[0].parse::<Uuid>().is_ok());
     worker.stop().await;
 
-    config.top = "amqp_message_id_last = true".into();
+    config.top.clear();
     let mut worker = world
         .start_with_roles(&config, "worker,intake,outbox")
         .await;

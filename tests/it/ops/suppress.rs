@@ -328,20 +328,22 @@ fn a_removal_by_file_shows_its_plan_and_asks_on_a_terminal() {
 }
 
 #[test]
-fn an_ambiguous_file_is_refused_if_strict_and_otherwise_asks_or_warns() {
+fn an_ambiguous_file_changes_nothing_with_or_without_a_terminal_until_rows_are_selected() {
     on_a_fresh_ledger(async |h| {
         let file = "email,lettre\na@example.org,Oui\nb@example.org,Non\nc@example.org,Oui\n";
-        for (strict_import, flags, reply, expected, total) in [
-            (true, &["--yes"][..], None, "--all-rows", 0),
-            (false, &[], Some("n"), "Nothing was changed", 0),
-            (true, &["--where", "lettre=Non"], None, "Added 1 ", 1),
-            (false, &["--json"], None, "warnings", 3),
-            (false, &[], Some("y"), "3 already", 3),
+        let refusal = "--all-rows if you mean everyone in the file. Nothing was changed";
+        for (flags, reply, expected, total) in [
+            (&["add"][..], None, refusal, 0),
+            (&["add", "--json"], None, refusal, 0),
+            (&["add", "--dry-run"], None, refusal, 0),
+            (&["add"], Some("y"), refusal, 0),
+            (&["add", "--yes"], Some("y"), refusal, 0),
+            (&["add", "--where", "lettre=Non"], None, "Added 1 ", 1),
+            (&["add", "--all-rows"], None, "Added 2 ", 3),
+            (&["remove"], None, refusal, 3),
+            (&["remove"], Some("y"), refusal, 3),
         ] {
-            let names = ConfiguredNames {
-                strict_import,
-                ..ConfiguredNames::default()
-            };
+            let names = ConfiguredNames::default();
             let (mut out, mut piped, mut reply) =
                 (Vec::new(), file.as_bytes(), reply.map(str::as_bytes));
             let mut terminal = Terminal {
@@ -349,8 +351,7 @@ fn an_ambiguous_file_is_refused_if_strict_and_otherwise_asks_or_warns() {
                 input: reply.as_mut().map(|it| it as _),
                 piped: Some(&mut piped),
             };
-            let args =
-                args::<SuppressArgs>(&[&["add", "--file", "-"], flags, &AUDIT_ARGS[..]].concat());
+            let args = args::<SuppressArgs>(&[flags, &["--file", "-"], &AUDIT_ARGS[..]].concat());
             let text = match suppress::run(&h.ledger, &names, &args, &mut terminal).await {
                 Err(OpsError::Usage(text)) => text,
                 other => other.map(|_| String::from_utf8(out).unwrap()).unwrap(),

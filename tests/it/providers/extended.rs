@@ -377,7 +377,7 @@ async fn json_providers_get_private_copies_in_the_fields_that_they_document() {
 
 #[tokio::test]
 async fn an_email_that_shows_no_recipient_needs_no_private_copies() {
-    let mut account = open(POSTMARK, "").await;
+    let mut account = open(POSTMARK, "private_copies = false").await;
     submit(&mut account, json!({}));
     extended(&mut account).shown = shown(&[], &[]);
     assert_eq!(json_body(&account)["To"], "ann@example.org");
@@ -443,7 +443,7 @@ async fn what_a_provider_cannot_carry_is_refused_with_the_field_and_the_cause() 
         &plain_gateway,
     ] {
         fields += settings.split('"').nth(1).unwrap();
-        let mut account = open(settings, "").await;
+        let mut account = open(settings, "private_copies = false").await;
         for change in changes {
             submit(&mut account, json!({}));
             change(&mut account);

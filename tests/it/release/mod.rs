@@ -6,6 +6,7 @@ mod gate;
 mod ledger;
 mod leftovers;
 mod previous_program;
+mod removed_findings;
 mod resume;
 mod stored_text;
 mod surface;

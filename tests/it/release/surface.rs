@@ -28,6 +28,14 @@ use super::upgraded::{
 use crate::harness::releases::PREVIOUS;
 use crate::harness::{World, openapi};
 
+/// The released names that were removed together with their subject. The upgrade guide lists each.
+const REMOVED: [&str; 2] = ["NuncioApiExposed", "check.channels[].settings.strict_rules"];
+
+fn kept(kind: &str) -> impl Iterator<Item = String> {
+    let names = PREVIOUS.surface(kind).into_iter();
+    names.filter(|name| !REMOVED.iter().any(|removed| name.starts_with(removed)))
+}
+
 fn help(command: &str) -> String {
     let mut words = command.split(' ');
     let program = match words.next() {
@@ -74,7 +82,7 @@ async fn every_released_json_field_and_view_column_still_exists() {
     .await
     .expect("the catalog can be read");
     found.extend(columns);
-    assert_present(PREVIOUS.surface("json "), &found);
+    assert_present(kept("json "), &found);
     assert_present(PREVIOUS.surface("column "), &found);
 }
 
@@ -259,7 +267,7 @@ fn every_released_alert_still_exists() {
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
         .map(str::to_owned)
         .collect();
-    assert_present(PREVIOUS.surface("alert "), &alerts);
+    assert_present(kept("alert "), &alerts);
 }
 
 #[test]

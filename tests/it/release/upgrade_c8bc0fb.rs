@@ -7,7 +7,8 @@ use super::upgraded::{Receiver, Upgraded, assert_outcome_fields, lines, url};
 use crate::harness::releases::SEVENTH;
 use crate::harness::{HttpClient, wait_until};
 
-/// Starts with a receiver for both gateways, events and alerts, and with a rule that also takes `settled`.
+/// Starts with a receiver for both gateways, events and alerts, and with a rule that also takes `settled`. The skip rule's
+/// optional field gets the `default` that the upgrade guide asks for.
 async fn start() -> (Upgraded, Receiver) {
     let receiver = Receiver::serve().await;
     let upgraded = Upgraded::start_edited(&SEVENTH, |file, sandbox| {
@@ -16,6 +17,7 @@ async fn start() -> (Upgraded, Receiver) {
             &format!("http://{}/", receiver.address),
         )
         .replace("== 'paid'", "in ['paid', 'settled']")
+        .replace("event.test", "event.test | default(false)")
     });
     (upgraded.await, receiver)
 }

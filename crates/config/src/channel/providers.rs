@@ -6,10 +6,12 @@ use toml_span::value::ValueInner;
 
 use crate::types::LEASE_MARGIN;
 use nuncio_domain::duration::format_duration;
+use nuncio_domain::message::copies::PrivateCopies;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::recipient::mailbox;
 use nuncio_provider::Provider;
-use nuncio_provider::settings::{ProviderEntries, ProviderEntry};
+use nuncio_provider::facts::SuppressionScope;
+use nuncio_provider::settings::{ProviderEntries, ProviderEntry, ProviderSettings};
 use nuncio_toml::values::{boolean, duration, line, nearest, string, type_name};
 use nuncio_toml::{Section, inner};
 
@@ -68,10 +70,15 @@ pub(super) fn usable(
             check_provider(section, kind, provider);
         }
     }
-    let private_copies = section.optional("private_copies", boolean);
+    let can_show = listed.iter().any(|it| it.settings.facts.sends_mime);
+    let private_copies = match section.optional("private_copies", boolean) {
+        Some(true) => PrivateCopies::Configured,
+        None if !can_show => PrivateCopies::Needed,
+        Some(false) | None => PrivateCopies::Off,
+    };
     let of_channel = |listed: &&ProviderEntry| {
         Some(Provider {
-            private_copies: private_copies.unwrap_or_default(),
+            private_copies,
             ..listed.provider.clone()?
         })
     };
@@ -107,6 +114,46 @@ fn check_provider(section: &Section<'_, '_>, kind: Kind, provider: &Provider) {
         section.error(
             "providers",
             format!("the `from` of {name} is not an email address"),
+        );
+    }
+}
+
+/// Refuses a campaign's provider whose opt-outs nuncio cannot learn of, if another provider could take over its recipients.
+pub(super) fn check_spares(section: &Section<'_, '_>, listed: &[&ProviderEntry]) {
+    let all = || listed.iter().map(|it| &it.settings);
+    for provider in all() {
+        let shares_recipients = |other: &ProviderSettings| {
+            let regions = provider.regions.as_ref().zip(other.regions.as_ref());
+            other.name != provider.name && regions.is_none_or(|(a, b)| !a.0.is_disjoint(&b.0))
+        };
+        let keeps_opt_outs = provider.facts.suppression != SuppressionScope::Unknown;
+        let reports_them = provider.has_receipts || provider.has_opt_outs_reconciled();
+        if keeps_opt_outs && !reports_them && all().any(shares_recipients) {
+            let name = &provider.name;
+            section.error(
+                "providers",
+                format!(
+                    "opt-outs at {name} cannot reach nuncio, so a failover would send campaigns to people who opted \
+                     out there: set up [providers.{name}.receipts], or give the channel one provider. See \
+                     docs/guides/suppression.md#opt-outs-and-spares"
+                ),
+            );
+        }
+    }
+}
+
+/// Requires the `rate` without which a provider's own queue defeats the channel's `send_window`.
+pub(super) fn require_rate(section: &Section<'_, '_>, listed: &[&ProviderEntry]) {
+    let queueing = listed.iter().find(|it| it.settings.kind == "twilio");
+    if let Some(provider) = queueing.filter(|_| !section.is_specified("rate")) {
+        section.error(
+            "rate",
+            format!(
+                "is required with a `send_window`: {} accepts texts faster than a number can send them, so they would \
+                 leave its queue after the window closes. Set it to the segments that the number can send, such as \
+                 \"1/s\". See docs/guides/campaign.md#typical-rates",
+                provider.settings.name
+            ),
         );
     }
 }

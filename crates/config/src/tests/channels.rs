@@ -257,6 +257,35 @@ fn resend_keys_that_could_have_no_effect_or_lose_messages_are_errors() {
 }
 
 #[test]
+fn a_protection_that_is_always_on_accepts_true_and_refuses_false_with_its_remedy() {
+    let in_channel = |keys: &str| MINIMAL.replacen("policy =", &format!("{keys}\npolicy ="), 1);
+    let in_table = |table: &str| format!("{MINIMAL}\n{table}");
+    for (text, remedy) in [
+        (in_channel("strict_rules = FLAG"), "a `default`"),
+        (
+            in_channel("purpose = 'transactional'\nstrict_rules = FLAG"),
+            "a `default`",
+        ),
+        (
+            in_table("[suppression]\nstrict_import = FLAG"),
+            "`--where` or `--all-rows`",
+        ),
+        (
+            in_table("[intake]\nlocal_only = FLAG"),
+            "`nuncio token NAME`",
+        ),
+    ] {
+        parse_valid(&text.replace("FLAG", "true"));
+        let errors = errors_of(&text.replace("FLAG", "false"));
+        assert!(
+            errors.contains("can no longer be turned off") && errors.contains(remedy),
+            "{errors}"
+        );
+        assert!(errors_of(&text.replace("FLAG", "'no'")).contains("expected"));
+    }
+}
+
+#[test]
 fn resend_latest_only_is_refused_with_advice_for_its_value() {
     for (value, advice) in [
         (false, "set `latest_only = false` on the channel"),

@@ -10,6 +10,9 @@ twilio = { kind = "twilio", account_sid = "AC1", secret = "s" }
 own = { kind = "twilio", account_sid = "AC1", secret = "s", validity = "1h", request_timeout = "10s" }
 absent = { kind = "twilio", account_sid = "AC1", secret = "s", resend_absent = true }
 vonage = { kind = "vonage-sms", api_key = "k", api_secret = "s" }
+unlisted = { kind = "twilio", account_sid = "AC1", secret = "s", reconcile_every = false }
+british = { kind = "twilio", account_sid = "AC1", secret = "s", regions = ["GB"] }
+german = { kind = "vonage-sms", api_key = "k", api_secret = "s", regions = ["DE"] }
 postmark = { kind = "postmark", server_token = "a" }
 ses = { kind = "ses", region = "eu-west-1", access_key_id = "a", secret_access_key = "s" }
 [providers.forgetful]
@@ -18,14 +21,20 @@ dedupe = { kind = "replay", window = "47s" }
 send = { url = "https://sms.example", json = { key = "{{ send_key }}", to = "{{ to }}", text = "{{ text }}" }, answers = [{ status = 200, id = "$.id", means = "accepted" }] }
 "#;
 const RULES: &str = "rules = [{ skip = true }]";
+const OBEYING: &str = "ignores_suppression = false\n";
 const HTTPS: &str = "[receipts]\nurl = 'https://hooks.example.com'";
 
 /// A file with the channel `c`. `channel` is its kind, its purpose and its providers.
 fn file(channel: &str, lines: &str) -> String {
     let words = Vec::from_iter(channel.split(' '));
     let (kind, purpose, providers) = (words[0], words[1], &words[2..]);
+    let consent = if lines.contains("ignores_suppression") {
+        ""
+    } else {
+        OBEYING
+    };
     format!(
-        "[channels.c]\nkind = '{kind}'\npurpose = '{purpose}'\nproviders = {providers:?}\n{lines}\n{PROVIDERS}"
+        "[channels.c]\nkind = '{kind}'\npurpose = '{purpose}'\nproviders = {providers:?}\n{consent}{lines}\n{PROVIDERS}"
     )
 }
 
@@ -56,7 +65,7 @@ fn the_promised_policies_consent_erasure_and_limits_never_change() {
                 .map(|it| (it.limit, it.period.as_secs())),
             limit
         );
-        assert!(it.rules.as_ref().expect("rules").is_strict);
+        assert_eq!(it.hide_content, purpose == "codes");
         assert!(!it.ignores_suppression && it.limits.budget.is_none());
     }
 }
@@ -78,10 +87,10 @@ fn only_codes_without_a_spare_get_a_quick_resend() {
 
 #[test]
 fn an_explicit_key_wins_and_false_turns_a_value_off() {
-    let lines = "resend = { within = '30s', undelivered_after = false }\nper_recipient = false\nkeep_content = '0s'\ntracking = true";
+    let lines = "resend = { within = '30s', undelivered_after = false }\nper_recipient = false\nkeep_content = '0s'\ntracking = true\nhide_content = false";
     let it = channel("email codes postmark", lines);
     assert_eq!(it.resends.within, Some(Duration::from_secs(30)));
-    assert!(it.resends.undelivered && it.latest_only && it.tracking);
+    assert!(it.resends.undelivered && it.latest_only && it.tracking && !it.hide_content);
     assert_eq!(
         (it.resends.undelivered_after, it.limits.per_recipient),
         (None, None)
@@ -102,7 +111,6 @@ fn an_explicit_key_wins_and_false_turns_a_value_off() {
 
 #[test]
 fn a_value_that_does_not_suit_the_channel_is_left_out() {
-    let ignoring = format!("ignores_suppression = true\n{HTTPS}");
     let uncategorized = format!("category = false\n{HTTPS}");
     #[rustfmt::skip]
     let table = [
@@ -118,12 +126,10 @@ fn a_value_that_does_not_suit_the_channel_is_left_out() {
         ("sms codes twilio", "expires_after = false", "latest_only"),
         ("sms codes twilio", "resend.undelivered_after = '10m'", "expires_after"),
         ("sms transactional twilio", "resend.first = '2m'", "resend.within"),
-        ("sms transactional twilio", "rules = []", "strict_rules"),
         ("email codes postmark ses", "", "tracking"),
         ("email transactional ses", "", "private_copies"),
         ("email marketing ses", "", "one_click_unsubscribe"),
         ("email marketing ses", "[receipts]\nurl = 'http://localhost'", "one_click_unsubscribe"),
-        ("email marketing ses", &ignoring, "one_click_unsubscribe"),
         ("email marketing ses", &uncategorized, "one_click_unsubscribe"),
     ];
     for (name, lines, key) in table {
@@ -156,7 +162,7 @@ fn the_validity_of_codes_follows_their_expiry_at_providers_without_their_own() {
 }
 
 #[test]
-fn adding_a_purpose_to_a_valid_channel_never_causes_an_error_or_a_warning() {
+fn the_values_of_a_purpose_never_cause_an_error_or_a_warning() {
     let keys = [
         "max_sends = 1",
         "max_possible_duplicates = 0",
@@ -169,7 +175,6 @@ fn adding_a_purpose_to_a_valid_channel_never_causes_an_error_or_a_warning() {
         "resend.undelivered_after = '1h'",
         "ordering = 'strict'",
         "lease = '16s'",
-        "ignores_suppression = true",
         "category = 'news'",
         "tracking = false",
         "validity = '1h'",
@@ -178,10 +183,11 @@ fn adding_a_purpose_to_a_valid_channel_never_causes_an_error_or_a_warning() {
     ];
     let channels = [
         "sms ? twilio",
-        "sms ? vonage own",
+        "sms ? own forgetful",
+        "sms ? vonage",
         "sms ? forgetful",
         "email ? postmark",
-        "email ? ses postmark",
+        "email ? ses",
     ];
     let (mut rng, mut valid) = (fastrand::Rng::with_seed(1), 0);
     for _ in 0..300 {
@@ -218,6 +224,9 @@ fn a_mistake_around_a_purpose_is_one_error() {
         (file("sms otp twilio", ""), r#"purpose: expected "codes", "transactional" or "marketing""#),
         (codes("").replace("'codes'", "true"), "purpose: expected a name"),
         (codes("").replace("'codes'", "false"), "policy: is missing"),
+        (codes("").replace(OBEYING, ""), "ignores_suppression: is required"),
+        (file("sms marketing twilio", "ignores_suppression = true"), "people who have opted out"),
+        (file("email marketing ses", &format!("ignores_suppression = true\n{HTTPS}")), "people who have opted out"),
         (codes("policy = false"), "policy: expected a string"),
         (codes("resend = false"), "resend: expected a table"),
         (codes("resend.withn = false"), "did you mean `within`?"),
@@ -232,8 +241,92 @@ fn a_mistake_around_a_purpose_is_one_error() {
     }
 }
 
+/// The errors of a file, or nothing.
+fn refusal(channel: &str, lines: &str) -> String {
+    let errors = parse("nuncio.toml", &file(channel, lines), &env).err();
+    errors.map(|it| it.to_string()).unwrap_or_default()
+}
+
 #[test]
-fn the_timeout_is_24_seconds_if_every_channel_has_a_purpose_and_no_spare_and_the_times_allow_it() {
+fn a_campaign_has_a_spare_only_if_the_opt_outs_of_its_vendors_reach_nuncio() {
+    let hooked = format!(
+        "{HTTPS}\n[providers.hooked]\nkind = 'vonage-sms'\napi_key = 'k'\napi_secret = 's'\nreceipts.secret = 's'"
+    );
+    for (of, refused) in [
+        ("sms marketing unlisted", None),
+        ("sms marketing unlisted twilio", Some("unlisted")),
+        ("sms marketing twilio vonage", Some("vonage")),
+        ("sms marketing twilio hooked", None),
+        ("sms marketing forgetful twilio", None),
+        ("sms marketing german twilio", Some("german")),
+        ("sms marketing german british", None),
+        ("email marketing postmark ses", Some("postmark")),
+        ("sms transactional unlisted vonage", None),
+    ] {
+        let errors = refusal(of, &hooked);
+        match refused {
+            Some(name) => assert!(
+                errors.contains(&format!("opt-outs at {name} ")),
+                "{of}: {errors}"
+            ),
+            None => assert_eq!(errors, "", "{of}"),
+        }
+    }
+}
+
+#[test]
+fn a_send_window_at_twilio_needs_a_rate() {
+    let window = "send_window = { hours = '09:00-20:00', time_zone = 'UTC' }";
+    let errors = refusal("sms transactional vonage twilio", window);
+    assert!(errors.contains("rate: is required"), "{errors}");
+    assert_eq!(refusal("sms marketing vonage", window), "");
+    assert_eq!(
+        refusal("sms marketing twilio", &format!("{window}\nrate = '1/s'")),
+        ""
+    );
+}
+
+#[test]
+fn codes_and_campaigns_exclude_premium_rate_and_satellite_numbers_without_regions() {
+    use nuncio_domain::recipient::regions::RegionFault::{NoCountry, PremiumRate};
+    let excluded = [None, Some(PremiumRate), Some(NoCountry)];
+    for (purpose, expected) in [
+        ("codes", excluded),
+        ("marketing", excluded),
+        ("transactional", [None; 3]),
+    ] {
+        let it = channel(&format!("sms {purpose} twilio"), "");
+        let numbers = ["+4915123456789", "+449098790000", "+881612345678"];
+        assert_eq!(
+            numbers.map(|to| it.region_fault(to, true)),
+            expected,
+            "{purpose}"
+        );
+    }
+    let email = channel("email codes ses", "");
+    assert_eq!(email.region_fault("ann@example.org", true), None);
+}
+
+#[test]
+fn a_quarantined_body_is_erased_only_if_it_is_a_code_that_has_expired() {
+    for (purpose, lines, minutes) in [
+        ("codes", "", Some(60)),
+        ("codes", "keep_content = '0s'", Some(10)),
+        ("codes", "keep_content = false", None),
+        ("codes", "expires_after = false", None),
+        (
+            "transactional",
+            "keep_content = '0s'\nexpires_after = '10m'",
+            None,
+        ),
+    ] {
+        let kept = channel(&format!("sms {purpose} twilio"), lines).keep_quarantined_body();
+        assert_eq!(kept, minutes.map(Duration::from_mins), "{purpose} {lines}");
+    }
+}
+
+#[test]
+fn the_timeout_is_24_seconds_if_no_channel_has_a_spare_and_the_times_allow_it() {
     let other = |lines| format!("[channels.d]\nkind = 'sms'\npolicy = 'at-most-once'\n{lines}");
     #[rustfmt::skip]
     let table = [
@@ -245,9 +338,9 @@ fn the_timeout_is_24_seconds_if_every_channel_has_a_purpose_and_no_spare_and_the
         ("shutdown_grace = '25s'\n", "twilio", "lease = '30s'", 24),
         ("shutdown_grace = '24s'\n", "twilio", "", 10),
         ("", "twilio", &other("providers = ['vonage']"), 24),
-        ("", "twilio", &other("providers = ['twilio']"), 10),
-        ("", "twilio", &other("providers = ['twilio']\npurpose = false"), 10),
-        ("", "twilio", &other("providers = ['vonage', 'twilio']\npurpose = 'codes'"), 10),
+        ("", "twilio", &other("providers = ['twilio']"), 24),
+        ("", "twilio", &other("providers = ['twilio']\npurpose = false"), 24),
+        ("", "twilio", &other("providers = ['vonage', 'twilio']"), 10),
     ];
     for (head, providers, lines, seconds) in table {
         let text = format!("{head}{}", file(&format!("sms codes {providers}"), lines));

@@ -164,9 +164,10 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
             ("View", filtered(&[("phase", "any")]))
         }
         FindingCode::Retrying => ("View", filtered(&[("phase", "retrying")])),
-        FindingCode::ProviderUnavailable | FindingCode::Paused | FindingCode::LedgerGap => {
-            ("View queued", filtered(&[("phase", "queued")]))
-        }
+        FindingCode::ProviderUnavailable
+        | FindingCode::Paused
+        | FindingCode::CategoryRenamed
+        | FindingCode::LedgerGap => ("View queued", filtered(&[("phase", "queued")])),
         FindingCode::NotConfigured if finding.provider.is_some() => ("View", filtered(&[])),
         FindingCode::NotConfigured => ("View", filtered(&[("phase", "queued,sending,parked")])),
         FindingCode::Unrenderable | FindingCode::ChannelFailing if finding.example.is_some() => {
@@ -187,7 +188,6 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         FindingCode::StatsStale
         | FindingCode::NoWorker
         | FindingCode::CrashLoop
-        | FindingCode::ApiExposed
         | FindingCode::LoginFailing
         | FindingCode::ForeignConsumers
         | FindingCode::OutboxUnreadable
@@ -205,6 +205,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
         FindingCode::Quarantined => ("View quarantine", "/quarantine".into()),
         FindingCode::BrokerUnreachable
         | FindingCode::BrokerBlocked
+        | FindingCode::QueueBlocked
         | FindingCode::TopologyBroken
         | FindingCode::TopologyRecreated
         | FindingCode::IntakeRefused

@@ -117,6 +117,11 @@ catalogue! {
     /// The processes of one host keep crashing.
     CrashLoop = "crash_loop" => define(Critical, "A worker is crash-looping", "runbook.md#task-a-worker-is-crash-looping")
         .remedy("Stop the worker on that host, and fix what kills it: see its log, its memory limit and its liveness probe."),
+    /// A channel is held, because the opt-outs of its former category would no longer stop anything.
+    CategoryRenamed = "category_renamed" =>
+        define(Critical, "A channel's category has changed", "runbook.md#task-a-category-was-renamed")
+        .acknowledgeable().alert("NuncioCategoryRenamed", 0)
+        .remedy("Give {channel} its former category again, or acknowledge the change if it may send to those who opted out of that category."),
     /// A provider's log has messages that the ledger says were certainly not sent.
     BrokenGuarantee = "broken_guarantee" =>
         define(Critical, "Messages recorded as not sent were sent", "runbook.md#task-the-log-or-the-bill-differs-from-the-ledger")
@@ -248,6 +253,11 @@ catalogue! {
         define(Warning, "Another program reads a queue", "runbook.md#task-another-program-reads-a-queue")
         .reads(&[Queues]).acknowledgeable().alert("NuncioForeignConsumers", 0)
         .remedy("Stop the other consumer of the queue of {channel}, or give it a queue of its own."),
+    /// The next message in a queue cannot be parsed, and closes the connection of each worker that receives it.
+    QueueBlocked = "queue_blocked" =>
+        define(Critical, "An unreadable message blocks a queue", "runbook.md#task-a-worker-is-not-ready")
+        .reads(&[Queues, Sending]).alert("NuncioQueueBlocked", 5)
+        .remedy("Give the queue of {channel} a RabbitMQ policy with a `delivery-limit`, and make its producers write properties such as `correlation_id` in UTF-8."),
     /// Messages wait, and no worker is running or consumes their queue.
     NoWorker = "no_worker" => define(Critical, "Messages wait for a worker", "runbook.md#task-a-worker-is-not-ready")
         .reads(&[Queues, Sending]).alert("NuncioOverdue", 5)
@@ -335,11 +345,6 @@ catalogue! {
         define(Warning, "An application's token is rejected", "runbook.md#task-messages-are-refused-at-intake")
         .reads(&[Statistics]).alert("NuncioTokenRejected", 0)
         .remedy("Give the application that posts to {channel} a token that nuncio's configuration has, unless the requests come from a stranger."),
-    /// An API without tokens serves requests that came through a proxy.
-    ApiExposed = "api_exposed" =>
-        define(Warning, "The API is open through a proxy", "runbook.md#task-the-api-is-open-through-a-proxy")
-        .alert("NuncioApiExposed", 0)
-        .remedy("Give each application a token, or set `intake.local_only = true`, and restart the intake processes."),
     /// A URL's file has a new Postgres login that keeps failing its test.
     LoginFailing = "login_failing" =>
         define(Warning, "A new database login keeps failing", "runbook.md#task-rotate-a-key")

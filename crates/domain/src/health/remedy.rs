@@ -35,7 +35,7 @@ impl FindingKey {
                 "Fix the database error that the process logs as `cannot evaluate delivery health`."
             }
             code => FindingCode::from_name(code).map_or(
-                "Ask the newest version of nuncio that you run, which reported this finding.",
+                "Another release of nuncio reported this finding: look for its code in the changelog.",
                 |code| code.definition().remedy,
             ),
         })

@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use super::email::ShownRecipients;
 use super::notification::Notification;
+use super::simplify::Simplification;
 use crate::phase::Phase;
 use crate::recipient::mailbox;
 
@@ -25,10 +26,22 @@ pub struct Recipients {
     pub shown: ShownRecipients,
     /// They come from an SMTP envelope. A relay may split one email into several transactions, so each is independent.
     pub is_envelope: bool,
-    /// No copy shows the other recipients, whichever provider sends it.
-    pub is_private: bool,
+    /// Holds for every copy, whichever provider sends it.
+    pub private_copies: PrivateCopies,
     /// The invalid entries of an event's lists.
     pub dropped: Vec<DroppedRecipient>,
+}
+
+/// Whether each copy names only its own recipient, for the providers that cannot show To and Cc.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PrivateCopies {
+    /// No. Such a provider cannot carry an email that shows other recipients.
+    #[default]
+    Off,
+    /// Yes, because the channel has `private_copies = true`.
+    Configured,
+    /// Yes, because no provider of the channel can show them. Each copy that it changes records the simplification.
+    Needed,
 }
 
 /// An entry of a list that gets no copy. It never quotes the entry.
@@ -70,8 +83,15 @@ impl Recipients {
         if extended.is_some() || shown.is_some() || recipient.name.is_some() {
             let extended = extended.get_or_insert_default();
             extended.recipient_name.clone_from(&recipient.name);
+            // Any provider can carry an email that has only blind copies.
+            let names_others = shown.as_ref().is_some_and(|it| it.addresses().count() > 0);
+            let is_simplified = self.private_copies == PrivateCopies::Needed && names_others;
+            let is_private = self.private_copies == PrivateCopies::Configured || is_simplified;
             // A private copy is extended too, because its stored form and its request must not change.
-            extended.shown = shown.filter(|_| !self.is_private);
+            extended.shown = shown.filter(|_| !is_private);
+            let changes = &mut extended.simplified;
+            changes.retain(|it| *it != Simplification::PrivateCopy);
+            changes.extend(is_simplified.then_some(Simplification::PrivateCopy));
         }
     }
 }

@@ -24,10 +24,13 @@ pub enum Simplification {
     InlineImagesAsFiles,
     AsciiFileNames,
     NoSenderHeader,
+    /// Made when the copy is [addressed](super::copies::Recipients::address), so no request has to apply it.
+    PrivateCopy,
 }
 
 impl Simplification {
-    pub const ALL: [Self; 4] = [
+    /// Those that [`simplify`] applies to each request.
+    pub const OF_REQUESTS: [Self; 4] = [
         Self::CalendarAsFile,
         Self::InlineImagesAsFiles,
         Self::AsciiFileNames,
@@ -41,6 +44,7 @@ impl Simplification {
             Self::InlineImagesAsFiles => "inline images are attached as ordinary files",
             Self::AsciiFileNames => "file names are converted to ASCII",
             Self::NoSenderHeader => "the Sender header is omitted",
+            Self::PrivateCopy => "each copy names only its own recipient in To and Cc",
         }
     }
 }
@@ -48,7 +52,7 @@ impl Simplification {
 /// Applies the changes. Each file keeps its index. The result lacks the rest of large bodies, so join them first.
 #[must_use]
 pub fn simplify<'c>(content: Cow<'c, Content>, changes: &[Simplification]) -> Cow<'c, Content> {
-    if changes.is_empty() {
+    if !(changes.iter()).any(|it| Simplification::OF_REQUESTS.contains(it)) {
         return content;
     }
     let mut files = content.named_files();
@@ -194,7 +198,7 @@ mod tests {
         };
         let extended = content.extended.get_or_insert_default();
         extended.calendar = calendar.map(str::to_owned);
-        extended.simplified = Simplification::ALL.to_vec();
+        extended.simplified = Simplification::OF_REQUESTS.to_vec();
         content
     }
 

@@ -59,14 +59,10 @@ pub fn proxy_user<'h>(
     Some(String::from_utf8_lossy(name.as_bytes()))
 }
 
-/// Whether the `Host` header names a loopback address. Listeners without tokens require it, to prevent DNS rebinding:
+/// Checks that the `Host` header names a loopback address. Listeners without tokens require it, to prevent DNS rebinding:
 /// a web page could otherwise point its own domain at this machine and send requests as its visitor.
-#[must_use]
-pub fn is_loopback_host(headers: &HeaderMap) -> bool {
-    check_host(headers, false).is_ok()
-}
-
-/// Like [`is_loopback_host`]. With `serves_containers`, it also takes the hosts that no public domain can be.
+///
+/// With `serves_containers`, it also takes the hosts that no public domain can be.
 ///
 /// # Errors
 /// A description of the hosts that it takes.
@@ -165,7 +161,7 @@ mod tests {
         ] {
             let headers = HeaderMap::from_iter([(HOST, host.parse().expect("a header"))]);
             assert_eq!(check_host(&headers, true).is_ok(), expected, "{host}");
-            assert!(!is_loopback_host(&headers), "{host}");
+            assert!(check_host(&headers, false).is_err(), "{host}");
         }
     }
 
@@ -180,8 +176,8 @@ mod tests {
             ("192.0.2.7", false),
         ] {
             let headers = HeaderMap::from_iter([(HOST, host.parse().expect("a header"))]);
-            assert_eq!(is_loopback_host(&headers), expected, "{host}");
+            assert_eq!(check_host(&headers, false).is_ok(), expected, "{host}");
         }
-        assert!(!is_loopback_host(&HeaderMap::new()));
+        assert!(check_host(&HeaderMap::new(), false).is_err());
     }
 }

@@ -2,7 +2,6 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Instant;
 
 use chrono::{DateTime, Utc};
 
@@ -95,13 +94,7 @@ pub(super) fn prepare(
         mut notification,
         recipients,
         reschedule,
-        missed_skip,
     } = decoded?;
-    if let Some(rule) = missed_skip
-        && let Some(events) = lane.missed_skips.record(rule.clone(), 1, Instant::now())
-    {
-        tracing::warn!(channel = %channel.name, rule, events, "a skip rule read a missing field, so its event is sent: set `strict_rules = true`");
-    }
     let times = RequestedTimes::of(&notification, reschedule, message.redelivered);
     if let (Some(after), Some(now)) = (channel.expires_after, now) {
         // The Date of an email from SMTP counts for restore detection and `latest_only`, but not for the expiry.

@@ -192,7 +192,7 @@ fn an_unmatched_event_names_the_condition_with_a_missing_field() {
 }
 
 #[test]
-fn strict_rules_send_nothing_after_a_skip_rule_read_a_missing_field() {
+fn rules_send_nothing_after_a_skip_rule_read_a_missing_field() {
     let skip = |when: &str| format!("{RULE}when = {when:?}\nskip = true\n");
     let send = email("text = 't'");
     let cancel = format!("{RULE}cancel = true\nkey = '{{{{ event.id }}}}'");
@@ -209,46 +209,12 @@ fn strict_rules_send_nothing_after_a_skip_rule_read_a_missing_field() {
         (skip("event.y"), &skip("event.x"), Some("skipped")),
         (skip("event.y"), &cancel, Some("cancels")),
     ] {
-        let channel = channel("email", &format!("strict_rules = true\n{first}{second}"));
+        let channel = channel("email", &format!("{first}{second}"));
         let rejection = apply(&channel, &event(1.into())).err();
         assert_eq!(rejection.map(|it| it.reason), reason, "{first}{second}");
     }
-    let rules = skip("not event.consent") + &send;
-    let body = event(1.into()).to_string();
-    let lenient = decode_message(
-        &channel("email", &rules),
-        body.as_bytes(),
-        &Envelope::default(),
-    );
-    assert!(
-        lenient
-            .unwrap()
-            .missed_skip
-            .unwrap()
-            .ends_with("`not event.consent`")
-    );
-    let strict = channel("email", &format!("strict_rules = true\n{rules}"));
-    insta::assert_snapshot!(apply(&strict, &event(1.into())).unwrap_err().detail, @"nuncio.toml:9 (channels.c.rules[1].when): `not event.consent` reads a missing field, so this event may have to be skipped (`strict_rules`): correct the name, or give an optional field a `default`");
-}
-
-#[test]
-fn only_a_skip_rule_before_a_sending_one_needs_strict_rules() {
-    let (skip, send) = (
-        format!("{RULE}when = 'event.x'\nskip = true\n"),
-        email("text = 't'\nwhen = 'event.y'"),
-    );
-    for (settings, warns) in [
-        (format!("{skip}{send}"), true),
-        (format!("{send}{skip}"), false),
-        (format!("strict_rules = true\n{skip}{send}"), false),
-    ] {
-        let warnings = parse_config("email", &settings, &[]).unwrap().warnings;
-        assert_eq!(
-            warnings.concat().contains("strict_rules = true"),
-            warns,
-            "{settings}"
-        );
-    }
+    let renamed = channel("email", &(skip("not event.consent") + &send));
+    insta::assert_snapshot!(apply(&renamed, &event(1.into())).unwrap_err().detail, @"nuncio.toml:8 (channels.c.rules[1].when): `not event.consent` reads a missing field, so this event may have to be skipped: correct the name, or give an optional field a `default`");
 }
 
 #[test]
@@ -397,42 +363,6 @@ fn a_list_drops_its_invalid_entries_unless_it_has_no_valid_one() {
             expected.map(|(count, fields)| (count, fields.to_owned())),
             "{to} {body}"
         );
-    }
-}
-
-#[test]
-fn if_one_provider_hides_the_other_recipients_no_copy_is_stored_with_them() {
-    let message = json!({"key": "k", "to": ["ann@example.org", "bo@example.net"], "cc": "cy@example.com", "subject": "s", "text": "t"});
-    for (providers, private_copies, is_shown) in [
-        ("'api', 'relay'", true, false),
-        ("'relay', 'api'", true, false),
-        ("'api', 'relay'", false, true),
-        ("'relay'", true, true),
-    ] {
-        let text = format!(
-            "broker.enabled = false\ndatabase.url = 'postgres://localhost/nuncio'\n[channels.c]\nkind = 'email'\n\
-             policy = 'at-most-once'\nfrom = 'a@example.org'\nproviders = [{providers}]\nprivate_copies = {private_copies}\n\
-             [providers]\napi = {{ kind = 'postmark', server_token = 't' }}\nrelay = {{ kind = 'smtp', url = 'smtps://relay.example' }}"
-        );
-        let config = config::parse("nuncio.toml", &text, &|_| None)
-            .unwrap_or_else(|errors| panic!("{errors}"));
-        for smtp_recipients in [vec![], vec!["ann@example.org".to_owned()]] {
-            let envelope = Envelope {
-                smtp_recipients,
-                ..Envelope::default()
-            };
-            let copy = decode(
-                &config.channels[0],
-                message.to_string().as_bytes(),
-                &envelope,
-            )
-            .unwrap();
-            assert_eq!(
-                copy.content.extended.unwrap().shown.is_some(),
-                is_shown,
-                "{text}"
-            );
-        }
     }
 }
 
@@ -805,7 +735,7 @@ fn mistakes_are_configuration_errors() {
         (email("skip = true"), &[], "has no effect"),
         (email("cancel = true"), &[], "only cancels its `key`"),
         (format!("{RULE}cancel = true"), &[], "key: is missing"),
-        ("strict_rules = true".into(), &[], "has no rules"),
+        ("event_headers = 'x-type'".into(), &[], "has no rules"),
         (when("event_headers.type"), &[], "no variable"),
         (
             when("true") + "attachments = [{ path = '{{ event.x }}' }]",

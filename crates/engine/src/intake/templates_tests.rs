@@ -312,7 +312,6 @@ fn generated_expressions_equal_plain_minijinja_or_fail() {
             }],
             templates,
             event_headers: Vec::new(),
-            is_strict: true,
             vars: None,
         };
         let ours = |event: &str| {

@@ -11,6 +11,7 @@ use super::slots::Slots;
 use nuncio_config::LEASE_MARGIN;
 use nuncio_domain::gate::Path;
 use nuncio_domain::message::attachment::total_size;
+use nuncio_domain::message::copies::PrivateCopies;
 use nuncio_domain::send::choice::{Binding, Candidates};
 use nuncio_domain::send::diversion::FailedRequest;
 use nuncio_domain::send::outcome::{NotSent, Outcome};
@@ -256,7 +257,7 @@ fn render(
     let is_same_provider = *row.provider == *provider.name;
     // A row in doubt has already been tried there as a private copy, if it needs to be one.
     if row.claim.in_doubt && is_same_provider {
-        provider.to_mut().private_copies = true;
+        provider.to_mut().private_copies = PrivateCopies::Configured;
     }
     let message = |generation| lane.channel.message(&row.notification, generation);
     let request = provider.request(&message(row.generation))?;

@@ -27,7 +27,6 @@ use nuncio_ledger::claim::ClaimTerms;
 use nuncio_ledger::claim::batch::OwnClaim;
 use nuncio_provider::Request;
 use nuncio_provider::client::Client;
-use nuncio_telemetry::log_throttle::LogThrottle;
 use nuncio_telemetry::metrics::{Metrics, result};
 
 /// A claim with all that its request needs.
@@ -95,8 +94,6 @@ pub struct Lane {
     pub due: Notify,
     /// How far the queue has been read.
     pub watermark: Watermark,
-    /// Throttles the log of skip rules that read a missing field, by their condition.
-    pub missed_skips: LogThrottle<60, String>,
     /// See [`super::budget`].
     pub(super) over_budget: AtomicBool,
     pub(super) acceptances: NewAcceptances,
@@ -149,7 +146,6 @@ impl Lane {
             attachments: AttachmentBudget::default(),
             due: Notify::new(),
             watermark: Watermark::default(),
-            missed_skips: LogThrottle::default(),
             acceptances: NewAcceptances::default(),
             over_budget: AtomicBool::new(false),
         }

@@ -78,8 +78,6 @@ pub struct ProcessRecord {
     pub died: bool,
     /// Claims whose lease ended before it recorded a result. The resolver settles them.
     pub lost_claims: i64,
-    /// When its API, without tokens, last served a request that came through a proxy.
-    pub forwarded_at: Option<DateTime<Utc>>,
     /// See [`ProcessInfo`].
     pub failing_logins: Vec<String>,
     /// The database's clock.
@@ -181,16 +179,6 @@ impl Ledger {
         self.fetch_one(query).await
     }
 
-    /// Sets this process's [`ProcessRecord::forwarded_at`].
-    pub async fn record_forwarded_request(&self) -> Result<(), LedgerError> {
-        let query = sqlx::query!(
-            "update process set forwarded_at = now() where id = $1",
-            self.process.text()
-        );
-        self.execute(query).await?;
-        Ok(())
-    }
-
     /// Records a graceful shutdown.
     ///
     /// # Errors
@@ -245,7 +233,7 @@ impl Ledger {
             r#"select host, pid, version, roles, started_at, seen_at,
                     stopped_at is not null as "stopped!",
                     stopped_at is null and seen_at < now() - make_interval(secs => $1) as "died!",
-                    lost_claims, forwarded_at, coalesce(failing_logins, '{}') as "failing_logins!",
+                    lost_claims, coalesce(failing_logins, '{}') as "failing_logins!",
                     now() as "now!"
                from process where seen_at >= now() - make_interval(secs => $2)
                order by host, started_at desc, pid"#,

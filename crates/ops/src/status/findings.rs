@@ -130,7 +130,6 @@ impl StatusSnapshot {
         all.extend(self.database.iter().flat_map(database::findings));
         all.extend(self.stalls(names));
         all.extend(self.intake_findings(names));
-        all.extend(super::exposure::finding(&self.processes));
         all.extend(super::logins::finding(&self.processes));
         all.extend(self.delivery_findings(names));
         let levels = Vec::from_iter(all.iter().map(|one| one.code.level(self.extent(one, &all))));
@@ -215,8 +214,11 @@ impl StatusSnapshot {
         resends::add_rests(&mut all, &self.health, now);
         let waiting = self.health.waiting_resends.iter();
         all.extend(waiting.filter_map(|one| resends::waiting(one, now)));
+        let running = self.processes.iter().filter(|one| one.is_running());
+        let running_since = running.map(|one| one.started_at).min();
         for provider in names.providers.keys() {
-            for (code, run) in self.health.history_of(names, provider).evaluate(now) {
+            let history = self.health.history_of(names, provider, running_since);
+            for (code, run) in history.evaluate(now) {
                 let acknowledged_at = self.health.acknowledged_at(code, None, Some(provider));
                 if run.is_none_or(|run| Some(runs::newest_affected(code, run)) > acknowledged_at) {
                     all.push(reconciliation(code, provider, run, now));

@@ -14,7 +14,6 @@ pub mod database;
 mod doubts;
 mod evaluation;
 mod evidence;
-mod exposure;
 mod failing;
 mod failing_channels;
 mod faults;

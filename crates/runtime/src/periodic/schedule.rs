@@ -57,6 +57,8 @@ schedule! {
     HEARTBEAT: 1_000 ms, Each;
     /// Records that the process runs, and renews its leases.
     PRESENCE: 5_000 ms, Each;
+    /// Renews the holds of the channels whose category has changed, while there are any.
+    CATEGORY_HOLDS: 2_000 ms, Each;
     /// Records which providers have accepted or failed requests, if there were any.
     PROVIDER_RESULTS: 1_000 ms, Each;
     /// Finds expired leases and settles doubt. `resolver.every` sets the period.
@@ -71,8 +73,6 @@ schedule! {
     UNMATCHED_RECEIPTS: 15_000 ms, Each;
     /// Records how many requests the API and the receipt listener refused, if any.
     REFUSED_REQUESTS: 5_000 ms, Each;
-    /// Records that a proxy has forwarded a request without a token, if one has.
-    FORWARDED_REQUESTS: 2_000 ms, Each;
     /// Reads an outbox, in the application's database. Its `every` sets the period.
     OUTBOX: 200 ms, Each;
     /// Marks an outbox's rows of unknown channels, and deletes old rejected rows.
@@ -101,6 +101,8 @@ schedule! {
     CREDENTIALS: 60_000 ms, First, background;
     /// Erases texts after `keep_content`. If that is under 30 minutes, the period is a sixtieth of it, and at least a second.
     EXPIRED_CONTENT: 30_000 ms, Holder, background;
+    /// Erases replies after 30 days.
+    EXPIRED_REPLIES: 600_000 ms, Holder, background;
     /// Closes parked notifications that have expired, on channels with `keep_content`.
     EXPIRED_PARKED: 10_000 ms, Holder, background;
     /// Closes parked notifications that a newer one has overtaken, on channels with `latest_only`.
@@ -109,7 +111,7 @@ schedule! {
     ERASURE_BACKLOG: 10_000 ms, Holder, background;
     /// Deletes the expired counters of send limits.
     EXPIRED_COUNTERS: 60_000 ms, Holder, background;
-    /// Deletes quarantined messages after `retention.quarantine`.
+    /// Deletes quarantined messages after `retention.quarantine`, and erases the bodies of expired codes there.
     QUARANTINE: 60_000 ms, Holder, background;
     /// Prunes the ledger, if `retention.prune_every` is due.
     PRUNING: 60_000 ms, Holder, background;

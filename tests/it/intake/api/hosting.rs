@@ -6,10 +6,8 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::{Application, config, with_json};
-use crate::harness::ledger::health::findings;
 use crate::harness::{
-    Channel, Config, HttpClient, HttpResponse, Nginx, Supports, Worker, World, body, reserve_port,
-    wait_until,
+    Channel, HttpClient, HttpResponse, Nginx, Supports, Worker, World, body, reserve_port,
 };
 
 async fn logged_address(worker: &mut Worker, text: &str) -> String {
@@ -24,11 +22,6 @@ async fn fetch(request: RequestBuilder) -> HttpResponse {
         status: response.status().as_u16(),
         text: response.text().await.expect("a body"),
     }
-}
-
-async fn is_exposed(world: &World, config: &Config) -> bool {
-    let list = world.nuncio(config, &["list", "--stuck", "--json"]).await;
-    findings(&list.stdout).contains(&"warning api_exposed - 0".to_owned())
 }
 
 #[tokio::test]
@@ -98,18 +91,13 @@ async fn one_address_serves_the_api_and_receipts_and_hides_metrics_and_names() {
 }
 
 #[tokio::test]
-async fn behind_nginx_listeners_without_tokens_refuse_or_warn() {
+async fn behind_nginx_listeners_without_tokens_refuse_every_request() {
     let world = World::new().await;
     let hash = hex::encode(Sha256::digest("secret"));
     let tokens =
         format!("intake.tokens.shop.sha256 = '{hash}'\nconsole.tokens.ann.sha256 = '{hash}'");
-    let local_only = "intake.local_only = true";
     // The statuses of the console and the API, through the proxy.
-    for (settings, expected) in [
-        (local_only.to_owned(), [403, 403]),
-        (String::new(), [403, 202]),
-        (format!("{local_only}\n{tokens}"), [200, 202]),
-    ] {
+    for (settings, expected) in [(String::new(), [403, 403]), (tokens, [200, 202])] {
         let mut config = world
             .config()
             .channel(Channel::new("sms", AtMostOnce, Supports::Nothing));
@@ -152,14 +140,6 @@ async fn behind_nginx_listeners_without_tokens_refuse_or_warn() {
             for refused in [page, post].iter().filter(|it| it.status == 403) {
                 assert!(refused.text.contains("nuncio token NAME"));
             }
-        }
-        if settings.is_empty() {
-            wait_until("a finding warns", async || {
-                is_exposed(&world, &config).await.then_some(())
-            })
-            .await;
-        } else {
-            assert!(!is_exposed(&world, &config).await, "{settings}");
         }
         worker.stop().await;
     }

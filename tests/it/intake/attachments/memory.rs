@@ -36,7 +36,7 @@ async fn a_backlog_of_large_emails_takes_less_memory_than_its_requests() {
         std::future::pending::<()>()
     };
     let url = serve(axum::Router::new().fallback(never_respond)).await;
-    let config = super::private_copies::allowing(limited_by_memory(&world, &url));
+    let config = limited_by_memory(&world, &url);
     let publisher = world.publisher(&config).await;
     let worker = world.start(&config).await;
     let idle_kib = worker.peak_kib();

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::{Service, config};
 use crate::harness::{Config, Row, World, execute, wait_until};
 
-pub fn allowing(mut config: Config) -> Config {
-    let setting = "private_copies = true\nmax_attachments";
-    config.end = config.end.replace("max_attachments", setting);
+fn with_private_copies(mut config: Config, is_allowed: bool) -> Config {
+    let setting = format!("private_copies = {is_allowed}\nmax_attachments");
+    config.end = config.end.replace("max_attachments", &setting);
     config
 }
 
@@ -18,10 +18,28 @@ fn with_cc() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn by_default_each_recipient_gets_a_private_copy_and_explain_says_so() {
+    let (world, service) = (World::new().await, Service::serve().await);
+    let config = config(&world, "1MB", &[("resend", &service.url)]);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    publisher.json("mail", &with_cc()).await;
+    let rows = world.wait_until_terminal(2).await;
+    worker.stop().await;
+    assert!(rows.iter().all(|row| row.phase == Sent));
+    assert_eq!(service.state().requests.len(), 2);
+    let copy = rows.iter().find(|row| row.key != "k").unwrap();
+    let explained = world.nuncio(&config, &["explain", &copy.key]).await.stdout;
+    assert!(explained.contains("only its own recipient"), "{explained}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn forbidding_private_copies_holds_a_queued_one_of_0_6_0_and_replays_one_in_doubt() {
     let (world, service) = (World::new().await, Service::serve().await);
-    let forbidding = config(&world, "1MB", &[("resend", &service.url)]);
-    let allowing = allowing(config(&world, "1MB", &[("resend", &service.url)]));
+    let [allowing, forbidding] = [true, false].map(|is_allowed| {
+        let config = config(&world, "1MB", &[("resend", &service.url)]);
+        with_private_copies(config, is_allowed)
+    });
     let failures = [StatusCode::BAD_GATEWAY; 2];
     service.state().failures.extend(failures);
     // Without the resolver, both copies stay in doubt.

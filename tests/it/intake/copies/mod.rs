@@ -333,7 +333,7 @@ async fn the_date_of_an_email_counts_only_for_restore_detection() {
 
 #[tokio::test]
 async fn no_copy_is_accepted_if_the_provider_cannot_carry_one() {
-    let mut office = Office::new("").await;
+    let mut office = Office::new("private_copies = false").await;
     let resend = format!(
         "kind = \"resend\"\napi_key = \"hush\"\ntest_url = \"http://{}\"\n",
         office.world.sandbox.address

@@ -12,6 +12,7 @@ use std::sync::{Arc, LazyLock};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nuncio::config::{self, Channel};
+use nuncio::domain::message::copies::PrivateCopies;
 use nuncio::domain::message::notification::Notification;
 use nuncio::intake::decode::{Rejection, decode};
 use nuncio::intake::raw::RawMessage;
@@ -87,7 +88,7 @@ fn request(provider: &str, email: impl AsRef<[u8]>) -> String {
     let notification = accept(email).unwrap();
     let provider = CHANNEL.providers.iter().find(|it| *it.name == *provider);
     let mut provider = provider.unwrap().clone();
-    provider.private_copies = true;
+    provider.private_copies = PrivateCopies::Configured;
     let request = provider.request(&CHANNEL.message(&notification, 1));
     String::from_utf8_lossy(&request.unwrap().body).into_owned()
 }

@@ -56,7 +56,6 @@ pub(super) fn decode(
             .occurred_at
             .or_else(|| envelope_time(text, envelope));
         notification.occurred_at = envelope.new_since.or(declared);
-        decoded.missed_skip = rendered.missed_skip.map(str::to_owned);
         decoded.recipients.dropped.clone_from(&rendered.dropped);
         Ok(decoded)
     });

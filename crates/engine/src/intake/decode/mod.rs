@@ -122,8 +122,6 @@ pub struct DecodedMessage {
     pub recipients: Recipients,
     /// Apply its times to the existing notification, if no request has been made for it.
     pub reschedule: bool,
-    /// The condition of a skip rule that read a missing field, on a channel without `strict_rules`.
-    pub missed_skip: Option<String>,
 }
 
 /// Like [`decode_message`], returning only the notification.
@@ -196,7 +194,6 @@ pub fn decode_finished(
         notification,
         recipients,
         reschedule,
-        missed_skip: None,
     })
 }
 

@@ -86,12 +86,10 @@ pub(super) fn read(
     wire: &Wire,
     envelope: &[String],
 ) -> Result<Recipients, Rejection> {
+    let without_mime = channel.providers.iter().find(|it| !it.facts.sends_mime);
     let mut recipients = Recipients {
         is_envelope: !envelope.is_empty(),
-        is_private: channel
-            .providers
-            .iter()
-            .any(|it| it.private_copies && !it.facts.sends_mime),
+        private_copies: without_mime.map(|it| it.private_copies).unwrap_or_default(),
         ..Recipients::default()
     };
     let fields = [

@@ -95,3 +95,69 @@ fn any_name_survives_in_the_shown_mailbox() {
         );
     }
 }
+
+/// The stored `extended` of each copy, as JSON, or `None` if no provider can carry the email. A message and an SMTP
+/// envelope must agree.
+fn extended_of_copies(providers: &str, keys: &str, fields: &Value) -> Option<Vec<Value>> {
+    let channels = parse_channels(&format!(
+        "[channels.c]\nkind = 'email'\npolicy = 'at-most-once'\nfrom = 'a@example.org'\nproviders = [{providers}]\n{keys}\n\
+         [providers]\napi = {{ kind = 'postmark', server_token = 't' }}\nrelay = {{ kind = 'smtp', url = 'smtps://relay.example' }}"
+    ));
+    let [listed, submitted] = [&[][..], &["ann@example.org", "bo@example.org"]].map(|smtp| {
+        let envelope = Envelope {
+            smtp_recipients: smtp.iter().map(ToString::to_string).collect(),
+            ..Envelope::default()
+        };
+        let decoded = decode_message(&channels[0], &mail(fields.clone()), &envelope).unwrap();
+        let copies = decoded.recipients.all.iter().map(|recipient| {
+            let mut copy = decoded.notification.clone();
+            decoded.recipients.address(recipient, &mut copy);
+            let is_carried = channels[0].providers.iter().any(|it| it.serves(&copy));
+            is_carried.then(|| json!(copy.content.extended))
+        });
+        copies.collect::<Option<Vec<_>>>()
+    });
+    assert_eq!(listed, submitted, "{providers} {keys}");
+    listed
+}
+
+#[test]
+fn copies_are_private_if_configured_and_simplified_only_if_no_provider_can_show_them() {
+    let fields = json!({ "to": "ann@example.org", "cc": "bo@example.org" });
+    let shown = json!({ "shown": { "to": ["ann@example.org"], "cc": ["bo@example.org"] } });
+    let (private, simplified) = (json!({}), json!({ "simplified": ["private_copy"] }));
+    let transactional = "purpose = 'transactional'";
+    let forbidding = "purpose = 'transactional'\nprivate_copies = false";
+    for (providers, keys, expected) in [
+        ("'api'", "", Some(&simplified)),
+        ("'api'", "private_copies = false", None),
+        ("'api'", forbidding, None),
+        ("'api'", "private_copies = true", Some(&private)),
+        ("'api'", transactional, Some(&private)),
+        ("'api', 'relay'", "", Some(&shown)),
+        ("'api', 'relay'", "private_copies = false", Some(&shown)),
+        ("'api', 'relay'", "private_copies = true", Some(&private)),
+        ("'relay', 'api'", "private_copies = true", Some(&private)),
+        ("'relay', 'api'", transactional, Some(&private)),
+        ("'relay'", "private_copies = true", Some(&shown)),
+    ] {
+        assert_eq!(
+            extended_of_copies(providers, keys, &fields),
+            expected.map(|it| vec![it.clone(); 2]),
+            "{providers} {keys}"
+        );
+    }
+}
+
+#[test]
+fn only_a_copy_that_would_name_another_recipient_is_simplified() {
+    let blind = json!({ "to": "ann@example.org", "bcc": "bo@example.org" });
+    assert_eq!(
+        extended_of_copies("'api'", "", &blind).unwrap(),
+        [Value::Null, json!({ "simplified": ["private_copy"] })]
+    );
+    let all_blind = json!({ "to": [], "bcc": ["ann@example.org", "bo@example.org"] });
+    let as_released = extended_of_copies("'api'", "private_copies = false", &all_blind);
+    assert!(as_released.is_some());
+    assert_eq!(extended_of_copies("'api'", "", &all_blind), as_released);
+}
