@@ -1,5 +1,5 @@
-//! Erasure that cannot wait for `nuncio prune`: `keep_content`, `retention.quarantine`, expired counters of send limits,
-//! and the backlog of rows to scrub. With `retention.prune_every`, also the pruning itself.
+//! Erasure that cannot wait for `nuncio prune`: `keep_content`, `retention.quarantine`, replies, expired counters of
+//! send limits, and the backlog of rows to scrub. With `retention.prune_every`, also the pruning itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use nuncio_config::ChannelSettings;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_ops::prune;
 use nuncio_runtime::periodic::schedule::{
-    ERASURE_BACKLOG, EXPIRED_CONTENT, EXPIRED_COUNTERS, EXPIRED_PARKED, OVERTAKEN_PARKED, PRUNING,
-    QUARANTINE,
+    ERASURE_BACKLOG, EXPIRED_CONTENT, EXPIRED_COUNTERS, EXPIRED_PARKED, EXPIRED_REPLIES,
+    OVERTAKEN_PARKED, PRUNING, QUARANTINE,
 };
 
 /// Content is erased at most this part of its `keep_content` late.
@@ -30,11 +30,23 @@ struct ExpiringContent {
     has_work: Notify,
 }
 
+/// How long the quarantine keeps a message after its last arrival.
+#[derive(Debug)]
+struct QuarantineAges {
+    /// `retention.quarantine`.
+    rows: Option<Duration>,
+    /// The bodies of codes, by queue.
+    bodies: Vec<(String, Duration)>,
+}
+
 impl RunningProcess {
-    /// Starts a task for the backlog, and tasks for the settings that are in use.
+    /// Starts the tasks for the backlog and for replies, and tasks for the settings that are in use.
     pub(super) fn start_retention(&self) {
         self.spawn_housekeeping(&ERASURE_BACKLOG, "", (), |(ledger, ())| {
             scrub(ledger).boxed()
+        });
+        self.spawn_housekeeping(&EXPIRED_REPLIES, "", (), |(ledger, ())| {
+            erase_replies(ledger).boxed()
         });
         self.start_content_expiry();
         let latest_only = self.config.channels.iter().filter(|it| it.latest_only);
@@ -70,9 +82,17 @@ impl RunningProcess {
                 |(ledger, (keep, every))| prune_if_due(ledger, *keep, *every).boxed(),
             );
         }
-        if let Some(age) = self.config.retention.quarantine {
-            self.spawn_housekeeping(&QUARANTINE, &format!("{age:?}"), age, |(ledger, age)| {
-                prune_quarantine(ledger, *age).boxed()
+        let bodies =
+            self.config.channels.iter().filter_map(|channel| {
+                Some((channel.queue.clone(), channel.keep_quarantined_body()?))
+            });
+        let ages = QuarantineAges {
+            rows: self.config.retention.quarantine,
+            bodies: bodies.collect(),
+        };
+        if ages.rows.is_some() || !ages.bodies.is_empty() {
+            self.spawn_housekeeping(&QUARANTINE, &format!("{ages:?}"), ages, |(ledger, ages)| {
+                expire_quarantine(ledger, ages).boxed()
             });
         }
     }
@@ -153,6 +173,11 @@ async fn close_overtaken_parked(ledger: &Ledger, channels: &[ChannelSettings]) -
     )
 }
 
+async fn erase_replies(ledger: &Ledger) -> Duration {
+    let result = ledger.erase_expired_replies().await;
+    pause_after("erase expired replies", result, EXPIRED_REPLIES.period)
+}
+
 async fn scrub(ledger: &Ledger) -> Duration {
     let result = ledger.scrub_backlog().await;
     pause_after("scrub erased notifications", result, ERASURE_BACKLOG.period)
@@ -175,16 +200,26 @@ async fn prune_quotas(ledger: &Ledger) -> Duration {
     pause_after("prune expired counters", result, EXPIRED_COUNTERS.period)
 }
 
-async fn prune_quarantine(ledger: &Ledger, age: Duration) -> Duration {
-    let deleted = ledger.prune_quarantined(age, QUARANTINE_BATCH).await;
-    if let Ok(deleted @ 1..) = deleted {
-        tracing::warn!(
-            deleted,
-            "deleted quarantined messages after retention.quarantine"
-        );
-    }
-    let result = deleted.map(|deleted| deleted == u64::from(QUARANTINE_BATCH));
-    pause_after("prune the quarantine", result, QUARANTINE.period)
+async fn expire_quarantine(ledger: &Ledger, ages: &QuarantineAges) -> Duration {
+    let step = async {
+        let mut largest_batch = 0;
+        if let Some(age) = ages.rows {
+            let deleted = ledger.prune_quarantined(age, QUARANTINE_BATCH).await?;
+            if deleted > 0 {
+                tracing::warn!(
+                    deleted,
+                    "deleted quarantined messages after retention.quarantine"
+                );
+            }
+            largest_batch = deleted;
+        }
+        for (queue, age) in &ages.bodies {
+            let erased = ledger.erase_quarantined_bodies(queue, *age, QUARANTINE_BATCH);
+            largest_batch = largest_batch.max(erased.await?);
+        }
+        Ok(largest_batch == u64::from(QUARANTINE_BATCH))
+    };
+    pause_after("prune the quarantine", step.await, QUARANTINE.period)
 }
 
 /// The pause after a step that returned whether more work is waiting.

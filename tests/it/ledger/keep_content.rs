@@ -7,6 +7,7 @@ use nuncio::ledger::transition::Move;
 use nuncio::simulation::sandbox::Settings;
 use serde_json::{Value, json};
 
+use crate::harness::releases::PREVIOUS;
 use crate::harness::{Channel, Config, Supports, World, body, execute, wait_until};
 
 fn config(world: &World, keep: &str) -> Config {
@@ -194,6 +195,48 @@ async fn workers_delete_quarantined_messages_after_their_retention() {
         [b"new"]
     );
     worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quarantined_code_is_erased_once_it_has_expired_unless_it_predates_the_upgrade() {
+    let world = World::new().await;
+    let mut config = config(&world, "0s");
+    config.channels[0].purpose = Some("codes");
+    config.channels[0].more += "ignores_suppression = true\n";
+    PREVIOUS.restore(&world).await;
+    let earlier = format!(
+        "insert into quarantine (queue, reason, detail, body, body_size, body_sha256, digest)
+         values ('{}', 'not_json', '', 'earlier', 7, sha256(''), sha256(''))",
+        config.queue("login")
+    );
+    execute(&world, &earlier).await;
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    for (channel, body) in [("login", "expired"), ("login", "valid"), ("other", "order")] {
+        publisher.raw(channel, body.as_bytes(), None).await;
+    }
+    wait_until("all are quarantined", async || {
+        (world.quarantine().await.len() == 4).then_some(())
+    })
+    .await;
+    let age = "update quarantine set last_at = now() - interval '11 minutes' where body <> 'valid'";
+    execute(&world, age).await;
+    worker.trigger_tasks();
+    let erased: i64 = wait_until("a body is erased", async || {
+        let id = sqlx::query_scalar("select id from quarantine where body = '' and state = 'held'");
+        id.fetch_optional(&world.database.pool).await.unwrap()
+    })
+    .await;
+    worker.stop().await;
+    let mut bodies = Vec::from_iter(world.quarantine().await.into_iter().map(|row| row.body));
+    bodies.sort();
+    assert_eq!(bodies, ["", "earlier", "order", "valid"].map(str::as_bytes));
+    let release = ["quarantine", "release", &erased.to_string(), "--yes"];
+    let ended = world.nuncio(&config, &release).await;
+    assert!(
+        ended.code == Some(3) && ended.stdout.contains("expired code"),
+        "{ended:?}"
+    );
 }
 
 #[tokio::test]

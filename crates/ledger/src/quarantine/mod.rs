@@ -307,6 +307,7 @@ impl Ledger {
                 on conflict (queue, digest, reason) do update set
                     seen = quarantine.seen + excluded.seen, last_at = now(), detail = excluded.detail,
                     body = excluded.body, state = 'held', occurred_at = excluded.occurred_at, person = excluded.person,
+                    is_erasable = true,
                     -- These differ only in the row that counts messages over the quota.
                     body_size = excluded.body_size, body_sha256 = excluded.body_sha256,
                     message_id = excluded.message_id, content_type = excluded.content_type,

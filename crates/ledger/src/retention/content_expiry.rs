@@ -55,6 +55,34 @@ impl Ledger {
         Ok(!self.apply(&moves).await?.is_empty())
     }
 
+    /// Erases up to `limit` bodies that last arrived in a queue's quarantine at least `age` ago, and returns their number.
+    /// The messages stay held, so their finding lasts until an operator has seen it.
+    pub async fn erase_quarantined_bodies(
+        &self,
+        queue: &str,
+        age: Duration,
+        limit: u32,
+    ) -> Result<u64, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"with erased as (
+                update quarantine set body = '' where id = any(array(
+                    select id from quarantine
+                    where queue = $1 and is_erasable and octet_length(body) > 0
+                        and last_at < now() - make_interval(secs => $2)
+                    limit $3 for update skip locked))
+                returning queue, digest, reason
+             ), events as (
+                delete from quarantined_event v using erased q
+                where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
+             )
+             select count(*) as "erased!" from erased"#,
+            queue,
+            seconds(age),
+            i64::from(limit),
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
+    }
+
     /// Whether [`Ledger::erase_expired_content`] has anything to do for each channel, in the given order.
     pub async fn has_expired_content(
         &self,

@@ -86,7 +86,7 @@ enum ReleaseFailure {
 /// Why a message cannot be released, if that is known before publishing.
 pub fn obstacle(row: &QuarantinedRow, as_new: bool) -> Option<Declined> {
     if !row.kept {
-        let cause = "its body was not stored, because it exceeded the size limit or the quota. Its producer must publish it again";
+        let cause = "its body is not stored, because it exceeded the size limit or the quota, or was an expired code. Its producer must publish it again";
         return Some(Declined::new(cause, &[]));
     }
     let cause = "it is so old that nuncio cannot know whether it was already sent.";

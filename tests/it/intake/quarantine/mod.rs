@@ -290,7 +290,7 @@ async fn a_message_without_a_stored_body_cannot_be_released() {
     let one = release(&world, &config, &["1"]).await;
     assert_eq!(one.code, Some(3), "{} {}", one.stdout, one.stderr);
     insta::assert_snapshot!(normalize(&one.stdout), @r"
-    1 was not released: its body was not stored, because it exceeded the size limit or the quota. Its producer must publish it again.
+    1 was not released: its body is not stored, because it exceeded the size limit or the quota, or was an expired code. Its producer must publish it again.
     Released 0 messages.
     ");
     let all = release(&world, &config, &["--all", "--yes"]).await;

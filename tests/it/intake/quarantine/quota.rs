@@ -27,7 +27,7 @@ async fn messages_over_the_quota_are_only_counted_in_one_row() {
     let named = release(&world, &config, &["2"]).await;
     insta::assert_snapshot!(transcript(&named), @r"
     exit 3
-    2 was not released: its body was not stored, because it exceeded the size limit or the quota. Its producer must publish it again.
+    2 was not released: its body is not stored, because it exceeded the size limit or the quota, or was an expired code. Its producer must publish it again.
     Released 0 messages.
     ");
     let all = release(&world, &config, &["--all", "--yes"]).await;
