@@ -156,7 +156,9 @@ impl Campaign {
             ("orders", "transactional", AtLeastOnce, "+12025550102"),
             ("codes", "codes", AtLeastOnce, "+12025550103"),
         ] {
-            let mut settings = format!("purpose = \"{purpose}\"\nfrom = \"{from}\"\n");
+            let mut settings = format!(
+                "purpose = \"{purpose}\"\nignores_suppression = false\nfrom = \"{from}\"\n"
+            );
             if self.has_rate && from == CAMPAIGN_NUMBER {
                 settings += &format!("rate = \"{}/s\"", self.limit);
             }

@@ -29,7 +29,7 @@ const CODES: [(&str, &str, &str, f64); 6] = [
     ("high-right-rate", "rate = \"25/s\"", HIGH, 300.0),
 ];
 
-const CODES_PURPOSE: &str = "purpose = \"codes\"\nfrom = \"Codes\"";
+const CODES_PURPOSE: &str = "purpose = \"codes\"\nignores_suppression = false\nfrom = \"Codes\"";
 
 /// The rows of [`CODES`] with high priority also run with purposes. A name, and the campaign's settings.
 const PURPOSES: [(&str, &str); 2] = [

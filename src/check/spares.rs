@@ -76,13 +76,12 @@ pub(super) fn check_opt_outs(config: &Config, report: &mut CheckReport) {
         .filter(|it| it.providers.len() > 1 && !it.ignores_suppression)
     {
         for provider in &channel.providers {
-            let inbound = provider.facts.inbound_texts;
-            if inbound == InboundTexts::WebhookOrLog && provider.reconcile.is_some() {
+            if provider.has_opt_outs_reconciled() {
                 continue;
             }
             let name = &provider.name;
             let has_webhook = match channel.kind {
-                Kind::Sms => inbound != InboundTexts::Unsupported,
+                Kind::Sms => provider.facts.inbound_texts != InboundTexts::Unsupported,
                 Kind::Email => provider.adapter.transport().is_none(),
             };
             if has_webhook && has_receipts(provider) {

@@ -1,13 +1,13 @@
-//! What an offline check says about senders, spares, receipts and missing protections.
+//! What an offline check says about senders, spares, receipts and open decisions.
 
 use super::CheckReport;
 use nuncio_config as config;
 
 const PROVIDERS: &str = r#"
 [providers]
-twilio = { kind = "twilio", account_sid = "AC1", secret = "s" }
+twilio = { kind = "twilio", account_sid = "AC1", secret = "s", reconcile_every = false }
 hooked = { kind = "twilio", account_sid = "AC1", secret = "s", receipts = { secret = "s" } }
-listed = { kind = "twilio", account_sid = "AC1", secret = "s", reconcile_every = "10m" }
+listed = { kind = "twilio", account_sid = "AC1", secret = "s" }
 vonage = { kind = "vonage-sms", api_key = "k", api_secret = "s", receipts = { secret = "s" } }
 bird = { kind = "bird", api_key = "bk_eu1_k", receipts = { secret = "whsec_c2VjcmV0" } }
 postmark = { kind = "postmark", server_token = "a" }
@@ -138,7 +138,8 @@ async fn one_number_at_two_vendors_is_a_warning() {
 }
 
 /// Answers the advice about global keys.
-const PROTECTED: &str = "retention.prune_every = false\nretention.quarantine = false\nsuppression.key_optional = true\nsuppression.strict_import = false";
+const PROTECTED: &str =
+    "retention.prune_every = false\nretention.quarantine = false\nsuppression.key_optional = true";
 
 /// A file with the channel `c`. `channel` is its kind, its purpose as TOML or `-`, and its providers.
 fn file(head: &str, channel: &str, lines: &str) -> config::Config {
@@ -146,42 +147,10 @@ fn file(head: &str, channel: &str, lines: &str) -> config::Config {
     let (kind, purpose, providers) = (words[0], words[1], &words[2..]);
     let text = format!(
         "{head}\nbroker.enabled = false\nreceipts.url = 'https://localhost'\ndatabase.url = 'postgres://localhost/nuncio'\n\
-         [channels.c]\nkind = '{kind}'\npurpose = {purpose}\nproviders = {providers:?}\n{lines}\n{PROVIDERS}\
-         timed = {{ kind = 'brevo', api_key = 'a', request_timeout = '10s' }}"
+         [channels.c]\nkind = '{kind}'\npurpose = {purpose}\nproviders = {providers:?}\n{lines}\n{PROVIDERS}"
     );
     config::parse("nuncio.toml", &text.replace("purpose = -", ""), &|_| None)
         .unwrap_or_else(|errors| panic!("{errors}"))
-}
-
-/// The advice except that about listings, which most of [`PROVIDERS`] get.
-fn other_advice(config: &config::Config) -> Vec<String> {
-    let mut warnings = super::advice::warnings(config);
-    warnings.retain(|it| !it.contains("`resend_absent = true`"));
-    warnings
-}
-
-#[test]
-fn a_free_listing_is_advised_until_the_file_decides_about_it() {
-    let twilio = "kind = 'twilio'\naccount_sid = 'AC1'\nsecret = 's'";
-    let vonage = "kind = 'vonage-sms'\napi_key = 'k'\napi_secret = 's'";
-    for (provider, line, expected) in [
-        (twilio, "", [true, true]),
-        (twilio, "resend_absent = false", [false, true]),
-        (twilio, "trust_absence = 'never'", [false, true]),
-        (twilio, "reconcile_every = false", [true, false]),
-        (vonage, "", [false, false]),
-    ] {
-        let text = format!(
-            "broker.enabled = false\ndatabase.url = 'postgres://localhost/nuncio'\n\
-             channels.c = {{ kind = 'sms', purpose = 'marketing', providers = ['p'] }}\n\
-             [providers.p]\n{provider}\n{line}"
-        );
-        let config = config::parse("nuncio.toml", &text, &|_| None)
-            .unwrap_or_else(|errors| panic!("{errors}"));
-        let advice = super::advice::warnings(&config).concat();
-        let advised = ["resend_absent", "reconcile_every"].map(|key| advice.contains(key));
-        assert_eq!(advised, expected, "{text}");
-    }
 }
 
 #[test]
@@ -189,21 +158,15 @@ fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_valu
     let old = "policy = 'at-most-once'\nper_recipient = '5/h'\nignores_suppression = true";
     #[rustfmt::skip]
     let table: [(_, _, &[&str]); _] = [
-        ("sms - twilio", old, &["no `purpose` on c", "`request_timeout = \"24s\"` on twilio."]),
+        ("sms - twilio", old, &[]),
         ("sms false twilio vonage", old, &[]),
-        ("email false timed", old, &[]),
-        ("sms 'transactional' twilio", "lease = '20s'", &["`lease` must exceed 29s"]),
-        ("sms 'codes' twilio", old, &["`hide_content = true`"]),
+        ("sms 'transactional' listed", "lease = '20s'", &[]),
+        ("sms 'codes' twilio", old, &[]),
         ("sms 'transactional' twilio", old, &[]),
-        ("sms 'transactional' twilio", "per_recipient = '20/h'", &[]),
         ("sms 'codes' twilio", "ignores_suppression = false\nper_recipient = '6/h'\nhide_content = false", &[]),
-        ("sms 'codes' twilio", "resend.undelivered_after = '1h'", &["ignores_suppression", "hide_content", "stale codes"]),
-        ("email 'codes' postmark ses", "", &["ignores_suppression", "hide_content", "allow ses:ApplyTracking"]),
-        ("email 'codes' ses", "ignores_suppression = true\ntracking = true\nhide_content = true", &[]),
-        ("sms 'codes' twilio", "ignores_suppression = true\nhide_content = true", &[]),
-        ("sms 'marketing' twilio", "ignores_suppression = true", &["people who have opted out"]),
-        ("email 'transactional' ses", "private_copies = true", &["hides nobody"]),
-        ("email 'transactional' ses postmark", "private_copies = true", &[]),
+        ("sms 'codes' twilio", "ignores_suppression = true\nresend.undelivered_after = '1h'", &["stale codes"]),
+        ("email 'codes' postmark ses", "ignores_suppression = true", &["allow ses:ApplyTracking"]),
+        ("email 'codes' ses", "ignores_suppression = true\ntracking = true", &[]),
         ("sms 'transactional' twilio", "resend.within = '2m'", &[]),
         ("sms 'transactional' twilio", "resend.within = '3m'", &["list the times in `resend.again_at`"]),
         ("sms 'transactional' twilio", "resend.within = '2m'\nresend.again_at = ['5m']", &[]),
@@ -219,49 +182,24 @@ fn each_piece_of_advice_about_a_channel_ends_with_its_remedy_or_an_explicit_valu
         ("email 'transactional' postmark", "", &[]),
     ];
     for (channel, lines, expected) in table {
-        assert_lines(&other_advice(&file(PROTECTED, channel, lines)), expected);
-    }
-}
-
-#[test]
-fn a_send_window_at_twilio_needs_a_rate() {
-    for (provider, rate, expected) in [
-        ("twilio", "", &["no `rate`"][..]),
-        ("twilio", "rate = '1/s'", &[]),
-        ("vonage", "", &[]),
-    ] {
-        let lines = format!("send_window = {{ hours = '09:00-20:00', time_zone = 'UTC' }}\n{rate}");
         assert_lines(
-            &other_advice(&file(
-                PROTECTED,
-                &format!("sms 'marketing' {provider}"),
-                &lines,
-            )),
+            &super::advice::warnings(&file(PROTECTED, channel, lines)),
             expected,
         );
     }
 }
 
 #[test]
-fn one_warning_names_the_unset_global_protections_and_none_that_changes_keys() {
-    let keys = [
-        "prune_every",
-        "retention.quarantine",
-        "local_only",
-        "suppression.key",
-        "amqp_message_id_last",
-        "decode_ce_headers",
-    ];
-    let token = format!("intake.tokens.a.sha256 = '{}'", "0".repeat(64));
+fn one_warning_names_the_decisions_that_the_file_leaves_open() {
+    let keys = ["prune_every", "retention.quarantine", "suppression.key"];
     #[rustfmt::skip]
-    let table: [(_, &[&str]); 4] = [
-        ("intake = {}", &keys[..4]),
-        (&token, &["prune_every", "retention.quarantine", "suppression.key"]),
-        ("intake.local_only = false\nretention.prune_every = '24h'\nretention.quarantine = '90d'", &["suppression.key"]),
+    let table: [(_, &[&str]); 3] = [
+        ("intake = {}", &keys),
+        ("retention.prune_every = '24h'\nretention.quarantine = '90d'", &["suppression.key"]),
         ("suppression.key = '0123456789abcdef0123456789abcdef'\nretention.quarantine = false", &["prune_every"]),
     ];
     for (head, expected) in table {
-        let warnings = other_advice(&file(head, "sms 'transactional' twilio", ""));
+        let warnings = super::advice::warnings(&file(head, "sms 'transactional' twilio", ""));
         let named = keys.into_iter().filter(|key| warnings[0].contains(key));
         assert_eq!((warnings.len(), &Vec::from_iter(named)[..]), (1, expected));
     }
@@ -270,9 +208,12 @@ fn one_warning_names_the_unset_global_protections_and_none_that_changes_keys() {
 #[tokio::test]
 async fn a_code_channel_without_a_key_gets_one_warning_that_offers_no_way_to_decline() {
     for head in ["", PROTECTED] {
-        let mut warnings = super::run(&file(head, "sms 'codes' twilio", ""), true)
-            .await
-            .warnings;
+        let mut warnings = super::run(
+            &file(head, "sms 'codes' twilio", "ignores_suppression = true"),
+            true,
+        )
+        .await
+        .warnings;
         warnings.retain(|it| it.contains("suppression.key"));
         assert_lines(&warnings, &["erased code"]);
     }
@@ -283,7 +224,7 @@ async fn effective_settings_are_shown_with_their_sources_and_without_recipients(
     let config = file(
         "",
         "sms 'codes' vonage",
-        "resend.within = '30s'\nonly_to = ['+442079460018']",
+        "ignores_suppression = true\nresend.within = '30s'\nonly_to = ['+442079460018']",
     );
     let report = super::run(&config, true).await;
     assert!(report.ok && report.warnings.concat().contains("prune_every"));
@@ -305,8 +246,8 @@ async fn effective_settings_are_shown_with_their_sources_and_without_recipients(
         );
     }
     assert_eq!(
-        channel["providers"][0]["request_timeout"]["source"],
-        "purpose"
+        channel["providers"][0]["request_timeout"],
+        serde_json::json!({ "value": "24s", "source": "default" })
     );
     assert!(
         channel["left_out"]["validity"]

@@ -74,7 +74,7 @@ impl Sandboxes {
                 has_receipts: true,
                 is_listable: false,
                 reconcile: None,
-                resend_absent: Some(false),
+                resend_absent: false,
                 ..real.settings.clone()
             },
             adapter: Arc::new(SandboxAdapter {

@@ -110,7 +110,8 @@ impl Shop {
         }
         setup.add_provider("twilio", &provider);
         for (purpose, from) in [(CODES, "+15005550010"), (ORDERS, "+15005550006")] {
-            let settings = format!("purpose = \"{purpose}\"\nfrom = \"{from}\"");
+            let settings =
+                format!("purpose = \"{purpose}\"\nignores_suppression = false\nfrom = \"{from}\"");
             setup.add_channel(purpose, "sms", "twilio", &settings);
         }
         let publisher = setup.publisher().await;

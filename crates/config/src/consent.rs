@@ -1,7 +1,9 @@
-//! A channel's `category`, `complaint_scope`, `stop_scope` and `one_click_unsubscribe`, and `suppression.stop_keywords`.
+//! A channel's `category`, `complaint_scope`, `stop_scope`, `one_click_unsubscribe` and `ignores_suppression`, and
+//! `suppression.stop_keywords`.
 
 use std::sync::Arc;
 
+use super::purpose::Purpose;
 use super::types::{Channel, Config, ReceiptsConfig};
 use nuncio_domain::gate::consent::{ChannelConsent, Consent, ConsentRules, Keyword};
 use nuncio_domain::message::notification::Kind;
@@ -46,10 +48,6 @@ pub(super) fn read(
             "needs a [receipts] section with an https:// `url`, which serves the links",
         );
     }
-    let ignores = section.peek("ignores_suppression");
-    if one_click && ignores.and_then(toml_span::Value::as_bool) == Some(true) {
-        section.error(ONE_CLICK, "would have no effect with `ignores_suppression`");
-    }
     Consent {
         category,
         limits_complaints,
@@ -62,10 +60,37 @@ pub(super) fn read(
     }
 }
 
+/// Reads `ignores_suppression`. No purpose can supply it, because `true` also overrides complaints and operators' entries.
+pub(super) fn ignores_suppression(
+    section: &mut Section<'_, '_>,
+    purpose: Option<Purpose>,
+    consent: &Consent,
+) -> bool {
+    const KEY: &str = "ignores_suppression";
+    if purpose == Some(Purpose::Codes) && !section.has(KEY) {
+        section.error(
+            KEY,
+            "is required with purpose = \"codes\": `true` sends codes to everyone on the suppression list, even after \
+             a complaint or a bounce. With `false`, someone who has opted out, even of an offer, cannot log in",
+        );
+    }
+    let ignores = section.optional(KEY, boolean) == Some(true);
+    if ignores && purpose == Some(Purpose::Marketing) {
+        section.error(
+            KEY,
+            "would send campaigns to people who have opted out: remove it. If this channel sends no marketing, change \
+             its `purpose`",
+        );
+    } else if ignores && consent.unsubscribe_url.is_some() {
+        section.error(ONE_CLICK, "would have no effect with `ignores_suppression`");
+    }
+    ignores
+}
+
 pub(super) fn stop_keywords(section: &mut Section<'_, '_>) -> Vec<String> {
     let keywords = section.optional("stop_keywords", |value| {
         one_or_more(value, |value| {
-            let word = Keyword::normalize(&string(value)?);
+            let word = Keyword::words(&string(value)?);
             match Keyword::parse(&word) {
                 Some(Keyword::Start) => Err(format!("{word} opts in, so it cannot opt out")),
                 _ if word.is_empty() => Err("each keyword needs a letter or a digit".to_owned()),
@@ -98,6 +123,8 @@ impl Config {
                 })
                 .collect(),
             ignores_suppression: channel.ignores_suppression,
+            is_marketing: channel.purpose == Some(Purpose::Marketing),
+            has_secrets: channel.hide_content || channel.keep_content.is_some(),
             consent: channel.consent.clone(),
         });
         ConsentRules {

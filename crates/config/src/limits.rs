@@ -5,11 +5,13 @@ use std::time::Duration;
 use chrono::{NaiveDate, Weekday};
 use toml_span::value::ValueInner;
 
+use super::ChannelSettings;
+use super::purpose::Purpose;
 use nuncio_domain::duration;
 use nuncio_domain::gate::quota::Quota;
 use nuncio_domain::gate::send_window::{SendWindow, parse_hours};
 use nuncio_domain::message::notification::Kind;
-use nuncio_domain::recipient::regions::Regions;
+use nuncio_domain::recipient::regions::{RegionFault, Regions};
 use nuncio_domain::time_zone::{self, TimeZone};
 use nuncio_provider::Provider;
 use nuncio_toml::Section;
@@ -32,6 +34,17 @@ pub struct SendLimits {
     pub budget: Option<Quota>,
     /// When requests may be made.
     pub send_window: Option<SendWindow>,
+}
+
+impl ChannelSettings {
+    /// Why it does not send to a recipient's region or kind of number. `is_served`: one of its providers sends there.
+    #[must_use]
+    pub fn region_fault(&self, to: &str, is_served: bool) -> Option<RegionFault> {
+        // Strangers choose these recipients, in a login or sign-up form, and can earn from each text to a costly number.
+        let excludes_costly = self.kind == Kind::Sms
+            && matches!(self.purpose, Some(Purpose::Codes | Purpose::Marketing));
+        RegionFault::of(to, self.limits.regions.as_ref(), excludes_costly, is_served)
+    }
 }
 
 pub(super) fn read(

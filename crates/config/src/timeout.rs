@@ -15,19 +15,15 @@ use nuncio_toml::Section;
 /// default `shutdown_grace`.
 pub const TIMEOUT_WITHOUT_SPARE: Duration = Duration::from_secs(24);
 
-/// Raises the default of each provider whose channels all have a purpose and no spare, if the file's other times allow
-/// it. Call it before the channels are read, because their leases follow.
+/// Raises the default of each provider whose channels have no spare, if the file's other times allow it.
+/// Call it before the channels are read, because their leases follow.
 pub(super) fn raise_defaults(file: &Section<'_, '_>, providers: &mut ProviderEntries) {
     let is_longer = |time: Option<&Value<'_>>, min| {
         time.and_then(|it| duration::parse(it.as_str()?).ok())
             .is_none_or(|it| it > min)
     };
     let allows = |channel: &&Value<'_>| {
-        channel
-            .pointer("/purpose")
-            .and_then(Value::as_str)
-            .is_some()
-            && provider_names(channel).count() == 1
+        provider_names(channel).count() == 1
             && is_longer(
                 channel.pointer("/lease"),
                 TIMEOUT_WITHOUT_SPARE + LEASE_MARGIN,
@@ -59,10 +55,10 @@ pub(super) fn raise_defaults(file: &Section<'_, '_>, providers: &mut ProviderEnt
 
 /// A provider's timeout, and where it comes from.
 pub fn effective(provider: &ProviderSettings) -> EffectiveSetting {
-    let source = match provider.request_timeout {
-        _ if provider.has_explicit_timeout => SettingSource::File,
-        TIMEOUT_WITHOUT_SPARE => SettingSource::Purpose,
-        _ => SettingSource::Default,
+    let source = if provider.has_explicit_timeout {
+        SettingSource::File
+    } else {
+        SettingSource::Default
     };
     let value = format_duration(provider.request_timeout).into();
     EffectiveSetting { value, source }

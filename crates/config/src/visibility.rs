@@ -67,7 +67,7 @@ mod tests {
     fn visibility(setting: &str) -> ContentVisibility {
         let channel = |name: &str, exchange: &str, lines: &str| {
             format!(
-                "[channels.{name}]\nkind = 'sms'\npurpose = 'codes'\nproviders = ['p']\n{lines}\n\
+                "[channels.{name}]\nkind = 'sms'\npurpose = 'transactional'\nproviders = ['p']\n{lines}\n\
                  bind = [{{ exchange = '{exchange}', routing_key = '{name}' }}]\n\
                  rules = [{{ key = '{{{{ event.id }}}}', to = '{{{{ event.to }}}}', text = 'Hi' }}]\n"
             )

@@ -18,7 +18,6 @@ use nuncio_domain::gate::{Blocked, Facts, Path, evaluate, final_phase};
 use nuncio_domain::message::notification::{Content, Notification};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::destination::in_range;
-use nuncio_domain::recipient::regions::RegionFault;
 use nuncio_domain::send::outcome::NotSent;
 use nuncio_ledger::claim::content::hash;
 use nuncio_ledger::operator::blocks::BlockedRange;
@@ -172,7 +171,7 @@ impl ResendCheck {
                 .only_to
                 .as_ref()
                 .is_some_and(|only| !only.allows(to)),
-            region_fault: RegionFault::of(to, channel.limits.regions.as_ref(), is_served),
+            region_fault: channel.region_fault(to, is_served),
             range_blocked: self.blocks.iter().any(|block| in_range(to, &block.prefix)),
             ..Facts::default()
         };

@@ -30,8 +30,7 @@ const CHANNELS: [ChannelTemplate; 3] = [
         comment: "Login codes or reset links. A second copy is harmless, but a late or lost one locks the user out.\n\
             # A code overtakes a waiting reset link to the same person, so give each its own channel.\n\
             # Messages in a queue need timestamps, which show the newest: docs/guides/login-codes.md",
-        settings: "ignores_suppression = true      # an opt-out must not lock anyone out\n\
-            hide_content = true             # nobody can read a code in the console\n",
+        settings: "ignores_suppression = true      # an opt-out must not lock anyone out\n",
         sms: "",
         email: "",
         number: "10",
@@ -64,8 +63,6 @@ const SMS_BUDGET: &str =
     "budget = \"5000/d\"               # SMS segments a day; further messages wait or expire\n";
 
 const CAMPAIGN_RATE: &str = "# The segments that your number can send. Typical rates: docs/guides/campaign.md#typical-rates\nrate = \"1/s\"";
-
-const PRIVATE_COPIES: &str = "private_copies = true           # several recipients need it here; each then sees only their own address\n";
 
 /// A channel of the file.
 pub(super) struct InitChannel {
@@ -145,13 +142,7 @@ impl InitChannel {
                 let sms = sms.replace("TIME_ZONE", &args.time_zone);
                 format!("{SMS_BUDGET}{sms}{}", regions(args))
             }
-            Kind::Email
-                if *purpose == TRANSACTIONAL
-                    || self.providers.iter().all(|it| it.facts().sends_mime) =>
-            {
-                (*email).to_owned()
-            }
-            Kind::Email => format!("{email}# {PRIVATE_COPIES}"),
+            Kind::Email => (*email).to_owned(),
         };
         format!(
             "# {comment}\n[channels.{name}]\nkind = \"{kind}\"\npurpose = \"{purpose}\"\nproviders = {providers:?}\n\

@@ -28,9 +28,6 @@ const HEADER: &str = "\
 # A secret is \"env:NAME\" or \"file:/run/secrets/name\". docs/reference/configuration.md describes every key.
 # A channel's `purpose` sets its policy, resends and limits. `nuncio check --verbose` shows them.
 # A setting that appears several times is explained the first time.
-
-decode_ce_headers = true        # the HTTP API percent-decodes ce-id, as the CloudEvents binding requires
-amqp_message_id_last = true     # some clients set a random message-id on each publish, so any other key outranks it
 ";
 
 const SUPPRESSION: &str = "\
@@ -38,7 +35,6 @@ const SUPPRESSION: &str = "\
 [suppression]
 key = \"env:NUNCIO_SUPPRESSION_KEY\"
 key_optional = true             # until then, workers may start without it
-strict_import = true            # refuse a file in which it is unclear who opted out
 ";
 
 const RETENTION_AND_ALERTS: &str = "\
@@ -62,7 +58,6 @@ const INTAKE: &str = "\
 # POST /v1/notifications. To listen on another address, add a token: `nuncio token NAME`.
 [intake]
 listen = \"127.0.0.1:8082\"
-local_only = true               # until it has tokens, refuse requests that came through a proxy
 ";
 
 const SMTP: &str = "\

@@ -1,4 +1,4 @@
-//! The provider tables that `nuncio init` writes: the required keys, and the checks of the log that cost nothing.
+//! The provider tables that `nuncio init` writes: the required keys, and `resend_absent` where it costs nothing.
 
 use std::sync::LazyLock;
 
@@ -10,8 +10,7 @@ pub(super) const SANDBOX: &str = "sandbox";
 
 const AUTO_SUBMITTED: &str = "# auto_submitted = false    # with [intake.smtp]: help desks hold back contact forms that are marked as automated\n";
 
-const FREE_LISTING: &str = r#"reconcile_every = "1h"    # compares its log with the ledger; add `shared_senders` if another application uses your sender
-# Resends a message in doubt once, even under at-most-once, if the log shows later messages but not this one.
+const FREE_LISTING: &str = r#"# Resends a message in doubt once, even under at-most-once, if the log shows later messages but not this one.
 # If the log delays only that record, the message arrives twice.
 resend_absent = true
 "#;
@@ -89,6 +88,7 @@ pub(super) fn find(name: &str) -> Result<&'static ProviderTemplate, &'static str
 }
 
 const SANDBOX_SETTINGS: &str = r#"
+reconcile_every = false    # the sandbox forgets its log when it stops
 dedupe = { kind = "replay", window = "24h" }
 
 [providers.sandbox.send]

@@ -2,7 +2,6 @@
 
 use super::*;
 use nuncio_config as config;
-use nuncio_domain::message::email::ShownRecipients;
 use nuncio_engine::intake::decode::decode;
 use nuncio_engine::intake::envelope::Envelope;
 use nuncio_engine::intake::prepare;
@@ -177,7 +176,6 @@ fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel(
         });
         let enabled = config::parse("nuncio.toml", &enabled, &env).expect("valid");
         assert!(enabled.receipts.is_some() && enabled.console.is_some());
-        assert!(text.contains("\ndecode_ce_headers = true"));
         assert_eq!(config.broker.is_enabled(), !no_broker, "{text}");
         assert!(matches!(config.channels.len(), 3 | 6 | 7), "{text}");
         assert!(config.suppression_key.len() == 1, "{text}");
@@ -187,23 +185,6 @@ fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel(
         let email = config.channels.iter().filter(|it| it.kind == Kind::Email);
         let senders: BTreeSet<_> = email.map(|channel| &channel.from).collect();
         assert_eq!(senders.len() == 3, text.contains("\"brevo\""), "{text}");
-        let with_cc = br#"{"key":"k","to":"ann@example.org","cc":"bob@example.org","text":"a"}"#;
-        let carries_copies = |config: &config::Config| {
-            let mut email = config.channels.iter().filter(|it| it.kind == Kind::Email);
-            email.all(|channel| {
-                let mut copy = decode(channel, with_cc, &Envelope::default()).expect("valid");
-                copy.content.extended.get_or_insert_default().shown = Some(ShownRecipients {
-                    to: vec!["ann@example.org".into()],
-                    cc: vec!["bob@example.org".into()],
-                });
-                (channel.providers.iter()).all(|it| it.check_content(&copy.content).is_ok())
-            })
-        };
-        let allowing = text.replace("# private_copies", "private_copies");
-        assert_eq!(carries_copies(&config), allowing == text, "{text}");
-        assert!(carries_copies(
-            &config::parse("nuncio.toml", &allowing, &env).expect("valid")
-        ));
         let mut numbers = BTreeSet::new();
         for channel in &config.channels {
             assert_eq!(channel.tracking, &*channel.name != "email-codes");
@@ -218,7 +199,10 @@ fn the_configuration_for_every_kind_loads_and_renders_a_request_on_each_channel(
                 .find_map(|(name, seconds)| channel.name.ends_with(name).then_some(seconds));
             assert_eq!(channel.resends.within.map(|it| it.as_secs()), deadline);
             let is_for_codes = channel.name.ends_with("codes");
-            assert_eq!(channel.latest_only, is_for_codes);
+            assert_eq!(
+                [channel.latest_only, channel.hide_content],
+                [is_for_codes; 2]
+            );
             assert_eq!(channel.resends.undelivered, deadline.is_some());
             let timer = channel.resends.undelivered_after.map(|it| it.as_secs());
             assert_eq!(timer, is_for_codes.then_some(45));
@@ -281,8 +265,6 @@ fn the_log_is_used_wherever_listing_it_is_free() {
             .expect(name)
             .table_for_campaigns()
             .text;
-        for line in ["\nresend_absent = true", "\nreconcile_every = \"1h\""] {
-            assert_eq!(table.contains(line), is_free, "{table}");
-        }
+        assert_eq!(table.contains("\nresend_absent = true"), is_free, "{table}");
     }
 }

@@ -80,6 +80,7 @@ fn provider_section(channel: &DemoChannel, address: SocketAddr) -> String {
 [providers.{name}]
 kind = "http"
 request_timeout = "{timeout}s"
+reconcile_every = false    # the demo reconciles once, at its end
 "#
     );
     if channel.remembers {

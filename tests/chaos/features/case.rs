@@ -763,7 +763,7 @@ impl Case {
                 "one_click_unsubscribe = false",
             )
         } else if self.has("login-codes") {
-            ("codes", "latest_only = true", "")
+            ("codes", "latest_only = true", "ignores_suppression = false")
         } else {
             ("transactional", "resend.undelivered = true", "")
         };

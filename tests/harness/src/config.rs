@@ -2,8 +2,10 @@
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 
 use nuncio::domain::policy::Policy;
+use regex::{Captures, Regex};
 use url::Url;
 
 /// The capabilities of a channel's provider, which the sandbox implements.
@@ -213,6 +215,8 @@ pub struct Config {
     pub end: String,
     /// Replaces the generated file. `channels` still determines which queues it has.
     pub whole: Option<String>,
+    /// Leaves `reconcile_every` at its default. See [`Config::file_text`].
+    pub reconciles_by_default: bool,
     receipts: bool,
     database: Url,
     broker: Url,
@@ -232,6 +236,7 @@ impl Config {
             top: String::new(),
             end: String::new(),
             whole: None,
+            reconciles_by_default: false,
             receipts: false,
             database: database.clone(),
             broker: super::broker::with_small_frames(&broker.url),
@@ -335,6 +340,29 @@ impl Config {
             toml += "[receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n";
         }
         toml + &self.end
+    }
+
+    /// [`Config::toml`] with `reconcile_every = false` for each provider that lacks the key, because tests count and
+    /// script the requests to their mocks.
+    pub(super) fn file_text(&self) -> String {
+        static PROVIDER: LazyLock<Regex> = LazyLock::new(|| {
+            let table = r"(\[providers\.[\w-]+\].*\n)((?:[ \t]*(?:[^\[\s].*)?(?:\n|\z))*)";
+            let inline = r"(providers\.[\w-]+ = \{)(.*)";
+            Regex::new(&format!(r"(?m)^[ \t]*(?:{table}|{inline})")).expect("a valid regex")
+        });
+        let toml = self.toml();
+        let turn_off = |found: &Captures<'_>| {
+            let (whole, [start, keys]) = found.extract();
+            let is_set = keys.lines().any(|line| {
+                line.contains("reconcile_every") && !line.trim_start().starts_with('#')
+            });
+            if is_set || self.reconciles_by_default {
+                return whole.to_owned();
+            }
+            let end = if start.ends_with('{') { ',' } else { '\n' };
+            format!("{start}reconcile_every = false{end}{keys}")
+        };
+        PROVIDER.replace_all(&toml, turn_off).into_owned()
     }
 
     /// The listing and the receipts of a sandbox provider.

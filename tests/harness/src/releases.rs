@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::path::PathBuf;
 
+use lapin::Connection;
+use nuncio::broker::topology::{BrokerObject, DeclareMode, TopologyClient};
 use nuncio::domain::policy::Policy::{self, AtLeastOnce, AtMostOnce};
 
 use crate::{Channel, Config, Supports, World, execute_in, paths};
@@ -48,6 +50,24 @@ const NOT_RESTORED: &str = "
         end if;
     end $$;";
 
+/// Declares the channels' missing queues with the arguments that the previous release requires. This release accepts them too.
+pub async fn declare_previous_queues(connection: &Connection, config: &nuncio::config::Config) {
+    let mut objects = Vec::from(BrokerObject::exchanges(&config.broker));
+    for channel in &config.channels {
+        objects.extend(BrokerObject::of_channel(&config.broker, channel));
+    }
+    let mut client = TopologyClient::new(connection);
+    for object in objects {
+        let object = match object.without_safe_dead_lettering() {
+            Some(older) if !client.exists(&older).await.expect("the broker responds") => older,
+            _ => object,
+        };
+        let declared = client.declare(&object, DeclareMode::Active).await;
+        declared.expect("the queues can be declared");
+    }
+    client.close().await;
+}
+
 pub struct Release {
     pub commit: &'static str,
     /// When the release's last worker stopped.
@@ -70,7 +90,11 @@ impl Release {
     /// The release's configuration file, which finds its templates from any directory.
     pub fn toml(&self) -> String {
         let templates = format!("\"{}/", self.path("templates").display());
-        self.read("nuncio.toml").replace("\"templates/", &templates)
+        // The step that docs/operations/upgrading.md lists for a channel for codes.
+        let codes = "purpose = \"codes\"\n";
+        self.read("nuncio.toml")
+            .replace(codes, &format!("{codes}ignores_suppression = false\n"))
+            .replace("\"templates/", &templates)
     }
 
     /// Loads one of the release's configuration files, which must be valid.

@@ -93,7 +93,7 @@ impl World {
         self.broker.declares(config);
         let number = self.configs.fetch_add(1, Ordering::Relaxed);
         let path = self.folder.join(format!("{number}.toml"));
-        std::fs::write(&path, config.toml()).expect("a file can be made in the test's folder");
+        std::fs::write(&path, config.file_text()).expect("a file can be made in the test's folder");
         path
     }
 

@@ -63,7 +63,7 @@ pub(super) fn read_all(
 ) -> (BTreeMap<String, ChannelSettings>, Vec<Arc<Channel>>) {
     let id_last = file
         .optional("amqp_message_id_last", boolean)
-        .unwrap_or_default();
+        .unwrap_or(true);
     let Some(all) = file.section("channels") else {
         file.error(
             "channels",
@@ -134,6 +134,7 @@ fn read(
     let default_region = section.optional("default_region", region);
     let max_segments = section.optional("max_segments", integer(1..=255));
     let max_segments = max_segments.unwrap_or(MAX_SEGMENTS);
+    let consent = consent::read(section, kind, receipts);
     let mut settings = ChannelSettings {
         name: name.into(),
         kind: kind.unwrap_or(Kind::Email),
@@ -166,8 +167,8 @@ fn read(
         default_region,
         max_segments,
         limits: limits::read(section, kind, max_segments),
-        // Before `ignores_suppression` is consumed, because this inspects that key.
-        consent: consent::read(section, kind, receipts),
+        ignores_suppression: consent::ignores_suppression(section, purpose, &consent),
+        consent,
         max_attachments: section.optional("max_attachments", attachment_limit),
         tracking: section.optional("tracking", boolean).unwrap_or(true),
         from: providers::sender(section, kind, &listed),
@@ -180,7 +181,6 @@ fn read(
         same_text_within: section.optional("same_text_within", duration),
         keep_content: section.optional("keep_content", duration_or_zero),
         hide_content: is_on(section, "hide_content"),
-        ignores_suppression: is_on(section, "ignores_suppression"),
     };
     let max_attachments = settings.max_attachments.unwrap_or(0);
     let rules = rules::read(
@@ -192,6 +192,12 @@ fn read(
     let samples = samples::read(section, rules.as_ref());
     if let Some((regions, providers)) = settings.limits.regions.as_ref().zip(providers.as_ref()) {
         limits::check_served(section, regions, providers);
+    }
+    if purpose == Some(Purpose::Marketing) {
+        providers::check_spares(section, &listed);
+    }
+    if settings.limits.send_window.is_some() {
+        providers::require_rate(section, &listed);
     }
     reject_keys_of_other_kind(section, kind);
     own_section.finish();

@@ -63,7 +63,7 @@ fn reference_rows() -> BTreeMap<String, &'static str> {
     let mut rows = BTreeMap::new();
     for section in nuncio_test_files::read(REFERENCE).split("\n## ") {
         let prefix = match section.lines().next() {
-            Some("Global settings") => "",
+            Some("Global settings" | "Advanced settings") => "",
             Some("`[channels.NAME]`") => "channels.NAME.",
             Some("`[providers.NAME]`") => "providers.NAME.",
             _ => continue,

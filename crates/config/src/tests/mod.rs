@@ -111,9 +111,9 @@ fn a_minimal_configuration_gets_every_default() {
     assert_eq!((channel.concurrency, channel.max_sends), (64, 20));
     assert_eq!(
         channel.providers[0].request_timeout,
-        Duration::from_secs(10)
+        Duration::from_secs(24)
     );
-    assert_eq!(channel.lease, Duration::from_secs(30));
+    assert_eq!(channel.lease, Duration::from_secs(44));
     let schedule = Schedule {
         longest_refused: Duration::from_mins(1),
         ..Schedule::DEFAULT
@@ -266,7 +266,7 @@ fn an_empty_file_reports_what_is_required() {
     assert_eq!(
         nothing.as_deref(),
         Some(
-            "nuncio.toml:1:1: broker: is missing, and the environment variable NUNCIO_AMQP_URL is not set\n\
+            "nuncio.toml:1:1: broker: is missing, and the environment variable NUNCIO_AMQP_URL is not set. To run without RabbitMQ, set `broker.enabled = false`\n\
              nuncio.toml:1:1: channels: at least one channel is required, such as [channels.sms]\n\
              nuncio.toml:1:1: database: is missing, and the environment variable NUNCIO_DATABASE_URL is not set\n\
              3 errors in the configuration"
@@ -512,7 +512,7 @@ fn other_senders_cannot_have_a_sender_of_that_provider() {
 fn stop_keywords_are_normalized_and_cannot_be_empty_or_opt_in() {
     let with = |list: &str| format!("[suppression]\nstop_keywords = {list}\n{MINIMAL}");
     let config = parse_valid(&with(r#"["Stopp", "no más"]"#));
-    assert_eq!(config.consent_rules().stop_keywords, ["STOPP", "NOMÁS"]);
+    assert_eq!(config.consent_rules().stop_keywords, ["STOPP", "NO MÁS"]);
     assert!(errors_of(&with(r#"["start"]"#)).contains("START opts in"));
     assert!(errors_of(&with(r#"["!"]"#)).contains("needs a letter"));
 }

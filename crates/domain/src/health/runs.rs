@@ -22,6 +22,8 @@ pub const STATS_STALE_AFTER: TimeDelta = TimeDelta::minutes(5);
 pub struct ReconciliationHistory<'a> {
     /// It has `reconcile_every`.
     pub is_continuous: bool,
+    /// When the oldest running process started. The first continuous run is expected from then on.
+    pub running_since: Option<DateTime<Utc>>,
     /// Its last result.
     pub last: Option<&'a Reconciliation>,
     /// Its last continuous result. A manual run may cover any period, and says nothing about those.
@@ -42,8 +44,11 @@ impl<'a> ReconciliationHistory<'a> {
             run.counts.discrepancies() > run.counts.contradicted
                 && now - run.finished_at < DISCREPANCY_WINDOW
         });
-        let is_stale =
-            self.is_continuous && self.continuous.is_none_or(|last| is_overdue(last, now));
+        let is_late = match self.continuous {
+            Some(last) => is_overdue(last, now),
+            None => self.running_since.is_some_and(|at| now - at > MIN_STALE),
+        };
+        let is_stale = self.is_continuous && is_late;
         let is_incomplete = self.is_continuous && self.continuous.and_then(limitation).is_some();
         let warnings = [
             (FindingCode::ReconcileStale, is_stale),
@@ -96,6 +101,7 @@ mod tests {
     fn codes(is_continuous: bool, last: Option<&Reconciliation>) -> Vec<&'static str> {
         let history = ReconciliationHistory {
             is_continuous,
+            running_since: Some(NOW - TimeDelta::minutes(16)),
             last,
             continuous: last,
             ..ReconciliationHistory::default()
@@ -110,6 +116,18 @@ mod tests {
         assert_eq!(codes(true, None), ["reconcile_stale"]);
         assert!(codes(false, Some(&run(9000))).is_empty());
         assert!(codes(false, None).is_empty());
+    }
+
+    #[test]
+    fn the_first_run_is_not_overdue_before_a_process_has_had_time_for_it() {
+        for running_since in [None, Some(NOW - MIN_STALE)] {
+            let history = ReconciliationHistory {
+                is_continuous: true,
+                running_since,
+                ..ReconciliationHistory::default()
+            };
+            assert_eq!(history.evaluate(NOW).count(), 0);
+        }
     }
 
     #[test]

@@ -22,20 +22,31 @@ impl Regions {
 pub enum RegionFault {
     /// The channel's `regions` exclude the number's region.
     NotAllowed(Option<&'static str>),
-    /// The channel has `regions`, and this is a premium-rate number.
     PremiumRate,
+    /// The number is in no country, as a satellite phone's is.
+    NoCountry,
     /// The `regions` of every provider exclude the number's region.
     NoProvider(Option<&'static str>),
 }
 
 impl RegionFault {
     /// The fault of a number, given the channel's `regions` and whether any of its providers sends there.
+    /// `regions` always exclude premium-rate numbers and those without a country. `excludes_costly` does so without them.
     #[must_use]
-    pub fn of(to: &str, allowed: Option<&Regions>, is_served: bool) -> Option<Self> {
-        match allowed {
-            Some(regions) if !regions.contains(to) => Some(Self::NotAllowed(country::of(to))),
-            Some(_) if recipient::is_premium_rate(to) => Some(Self::PremiumRate),
-            Some(_) | None => (!is_served).then(|| Self::NoProvider(country::of(to))),
+    pub fn of(
+        to: &str,
+        allowed: Option<&Regions>,
+        excludes_costly: bool,
+        is_served: bool,
+    ) -> Option<Self> {
+        if allowed.is_some_and(|regions| !regions.contains(to)) {
+            Some(Self::NotAllowed(country::of(to)))
+        } else if excludes_costly && country::of(to).is_none() {
+            Some(Self::NoCountry)
+        } else if (excludes_costly || allowed.is_some()) && recipient::is_premium_rate(to) {
+            Some(Self::PremiumRate)
+        } else {
+            (!is_served).then(|| Self::NoProvider(country::of(to)))
         }
     }
 }
@@ -47,7 +58,10 @@ impl std::fmt::Display for RegionFault {
             Self::NotAllowed(region) => {
                 write!(f, "`regions` of this channel excludes {}", name(region))
             }
-            Self::PremiumRate => f.write_str("`regions` excludes premium-rate numbers"),
+            Self::PremiumRate => f.write_str("this channel excludes premium-rate numbers"),
+            Self::NoCountry => {
+                f.write_str("this channel's `purpose` excludes non-geographic numbers")
+            }
             Self::NoProvider(region) => {
                 write!(f, "`regions` of every provider excludes {}", name(region))
             }

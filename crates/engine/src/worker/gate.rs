@@ -330,13 +330,13 @@ fn unchecked(cause: &str) -> Blocked {
     }
 }
 
-/// Why the `regions` of the channel or its providers exclude the recipient, if they do.
+/// Why the channel's purpose, or its or its providers' `regions`, exclude the recipient, if they do.
 #[must_use]
 pub fn region_fault(channel: &Channel, notification: &Notification) -> Option<RegionFault> {
     let to = &notification.to;
     let mut providers = channel.providers.iter();
     let is_served = providers.any(|provider| provider.serves_region_of(to));
-    RegionFault::of(to, channel.limits.regions.as_ref(), is_served)
+    channel.region_fault(to, is_served)
 }
 
 /// Whether the channel has an `only_to` that excludes the recipient.

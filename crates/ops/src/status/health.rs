@@ -271,11 +271,13 @@ impl HealthData {
         &self,
         names: &ConfiguredNames,
         provider: &str,
+        running_since: Option<DateTime<Utc>>,
     ) -> ReconciliationHistory<'_> {
         let is_for_provider = |run: &&Reconciliation| run.provider == provider;
         let settings = names.providers.get(provider);
         ReconciliationHistory {
             is_continuous: settings.is_some_and(|it| it.reconcile.is_some()),
+            running_since,
             last: self.reconciliations.iter().find(is_for_provider),
             continuous: self.continuous.iter().find(is_for_provider),
             contradicted: self.contradictions.iter().find(is_for_provider),

@@ -48,7 +48,9 @@ fn dropped(
         )
     } else {
         let details = if cause == NotSent::OutsideRegions.as_str() {
-            format!("`regions` suppressed them {period}: too many to be stray foreign numbers.")
+            format!(
+                "`regions` or the channel's `purpose` excluded their numbers {period}: too many to be stray foreign numbers."
+            )
         } else if outcomes.locked_out > 1 {
             format!(
                 "`per_recipient` suppressed them {period}. {} people reached it within an hour, and may be locked out. Check whether codes arrive late.",

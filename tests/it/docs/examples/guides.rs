@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use nuncio::config::{Loader, Needs};
 use nuncio::domain::phase::Phase;
@@ -21,26 +21,45 @@ const VARIABLE: &str =
     r#"…|\n|[\d-]+T[\d:.]+Z|\d\d:\d\d:\d\d|\d+ s\b|sbx-[\w-]+|[0-9a-f-]{36}|"sending""#;
 
 #[test]
-fn every_complete_configuration_in_the_guides_loads() {
+fn every_complete_configuration_in_the_manual_and_the_examples_loads() {
     let env = |name: &str| {
         (name == "NUNCIO_DATABASE_URL").then(|| "postgres://localhost/nuncio".to_owned())
     };
+    let load = |origin: &str, file: &Path| {
+        Loader::new(file, &env)
+            .load(Needs::VALIDATION)
+            .unwrap_or_else(|errors| panic!("{origin}: {errors}"));
+    };
     let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("guide.toml");
     let mut loaded = 0;
+    let templates = format!("\"{}/orders/templates/", super::EXAMPLES);
     for path in pages().iter().filter_map(|path| path.to_str()) {
         for block in blocks(page(path), "toml") {
-            // Those that name other files are run by their own tests.
-            let needs_files = block.contains(".pem") || block.contains("\ntemplate = ");
-            if block.contains("[channels.") && block.contains("[providers.") && !needs_files {
-                std::fs::write(&file, block).expect("the file is written");
-                Loader::new(&file, &env)
-                    .load(Needs::VALIDATION)
-                    .unwrap_or_else(|errors| panic!("{path}: {errors}"));
+            // The guide with a certificate creates it, and has its own test below.
+            if block.contains("[channels.")
+                && block.contains("[providers.")
+                && !block.contains(".pem")
+            {
+                std::fs::write(&file, block.replace("\"templates/", &templates))
+                    .expect("the file is written");
+                load(path, &file);
                 loaded += 1;
             }
         }
     }
     assert!(loaded > 12, "only {loaded} configurations");
+
+    let (mut paths, mut loaded) = (vec![PathBuf::from(super::EXAMPLES)], 0);
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            let entries = std::fs::read_dir(&path).expect("a readable directory");
+            paths.extend(entries.map(|entry| entry.expect("an entry").path()));
+        } else if path.extension().is_some_and(|it| it == "toml") {
+            load("examples", &path);
+            loaded += 1;
+        }
+    }
+    assert!(loaded > 5, "only {loaded} examples");
 }
 
 /// TOML cannot extend an inline table, such as `intake = { … }`, with the table that `nuncio token` prints.
@@ -196,12 +215,17 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Confirms the number of messages that a command's preview shows, which can change until a pause takes effect.
+    /// Confirms the number of messages that a command's preview shows, which can change until a pause takes effect. Repeats
+    /// the command until it succeeds, as the page says.
     async fn confirm(&self, command: &str) {
+        let rows = self.world.rows().await;
+        assert!(
+            rows.iter().any(|row| row.phase == Phase::Queued),
+            "nothing is left for {command}"
+        );
         wait_until(command, async || {
             let rows = self.world.rows().await;
             let count = rows.iter().filter(|row| row.phase == Phase::Queued).count();
-            assert!(count > 0, "nothing is left for {command}");
             let command = format!("{command} --yes --expect {count}");
             shell(&self.directory, &command, &self.variables)
                 .await

@@ -7,7 +7,7 @@ use super::first_steps::shell;
 use crate::harness::manual::page;
 
 #[tokio::test]
-async fn no_file_for_production_lacks_a_protection() {
+async fn no_file_for_production_gets_a_warning() {
     let directory = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"));
     let checklist = page("docs/get-started/production.md");
     let init = blocks(checklist, "sh")[0].lines().next().unwrap();

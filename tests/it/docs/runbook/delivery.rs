@@ -182,7 +182,7 @@ pub async fn the_budget_is_nearly_used(system: &mut System) {
 pub async fn no_resolver_reconciles(system: &mut System) {
     edit_config(
         system,
-        "reconcile_every = false",
+        "# reconcile_every = \"1h\"",
         "reconcile_every = \"10m\"",
     );
     record_reconciliation(&system.ledger, "gateway", 90, json!({})).await;

@@ -38,8 +38,9 @@ impl Campaign {
     fn open_window_in(&mut self, hours: i64) {
         let [opens, closes] =
             [hours, hours + 4].map(|it| (Utc::now() + TimeDelta::hours(it)).format("%H:%M"));
-        self.channel_settings =
-            format!("send_window = {{ hours = '{opens}-{closes}', time_zone = 'UTC' }}");
+        self.channel_settings = format!(
+            "send_window = {{ hours = '{opens}-{closes}', time_zone = 'UTC' }}\nrate = '100/s'"
+        );
     }
 }
 

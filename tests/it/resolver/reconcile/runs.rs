@@ -203,6 +203,21 @@ async fn continuous_runs_record_delivery_states_without_receipts() {
 }
 
 #[tokio::test]
+async fn a_new_ledger_is_reconciled_by_default_and_reports_no_earlier_traffic() {
+    let world = World::new().await;
+    let mut config = world.config().channel(sms()).pool(1);
+    config.reconciles_by_default = true;
+    let earlier = json!({"count": 3, "to": "+4915112345678"});
+    world.sandbox.add_foreign_records(earlier).await;
+    let mut worker = world.start(&config).await;
+    worker.wait_for_log("reconciled the provider's log").await;
+    let status = world.nuncio(&config, &["status", "--json"]).await;
+    let status: Value = serde_json::from_str(&status.stdout).unwrap();
+    assert_eq!(status["health"], json!([]));
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn runs_are_exclusive_and_a_preempted_run_is_fenced() {
     use std::time::Duration;
 
