@@ -10,6 +10,7 @@ use super::problem::Problem;
 use nuncio_domain::message::trace::{self, TRACEPARENT};
 use nuncio_engine::intake::decode::times::instant;
 use nuncio_engine::intake::envelope::Envelope;
+use nuncio_engine::intake::former_key::FormerKey;
 use nuncio_rules::{EventOrigin, Rules};
 use nuncio_telemetry::traces::Transport;
 
@@ -45,11 +46,18 @@ pub(super) fn envelope(headers: &HeaderMap, decode_ce_headers: bool) -> Result<E
         attributes: attributes.collect(),
         ..EventOrigin::default()
     };
+    let cloud_event = attribute("ce-source")?.zip(attribute("ce-id")?);
+    let as_sent = |name| header(headers, name).map(str::to_owned);
+    let former_key = as_sent("ce-source")
+        .zip(as_sent("ce-id"))
+        .filter(|undecoded| cloud_event.as_ref() != Some(undecoded))
+        .map(|(source, id)| FormerKey::CloudEvent(source, id));
     Ok(Envelope {
         event: Some(origin.into()),
         message_id: header(headers, IDEMPOTENCY_KEY).map(unquote),
         content_type: Some(media_type),
-        cloud_event: attribute("ce-source")?.zip(attribute("ce-id")?),
+        cloud_event,
+        former_key,
         traceparent: traceparent.map(str::to_owned),
         transport: Transport::Http,
         time: attribute("ce-time")?.and_then(|time| instant(&time)),

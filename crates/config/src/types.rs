@@ -42,7 +42,7 @@ pub struct Config {
     /// The listener for provider webhooks.
     pub receipts: Option<ReceiptsConfig>,
     pub intake: Option<IntakeConfig>,
-    /// Percent-decode the headers of a CloudEvent in binary mode. This changes the keys of some events.
+    /// Percent-decode the headers of a CloudEvent in binary mode.
     pub decode_ce_headers: bool,
     pub console: Option<ConsoleConfig>,
     /// Outbox tables in application databases.

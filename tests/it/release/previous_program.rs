@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use nuncio::domain::phase::Phase::{Parked, Sent};
+use nuncio::domain::phase::Phase::{Cancelled, Parked, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
+use serde_json::{Value, json};
 
 use crate::harness::Supports::{FuzzyLookup, Lookup, Nothing, Replay, Tombstone};
 use crate::harness::{Channel, Config, Worker, World, body, execute, recipient, tools, wait_until};
@@ -20,7 +21,7 @@ async fn previous_program() -> PathBuf {
     String::from_utf8(output.stdout).unwrap().trim().into()
 }
 
-/// Starts the previous release on a ledger that it creates.
+/// Starts the previous release on a ledger and queues that it creates. It would refuse the queues of this release.
 async fn start_previous(world: &World, config: &Config) -> Worker {
     execute(world, "drop schema public cascade; create schema public").await;
     world
@@ -39,6 +40,7 @@ async fn crash_and_finish(upgrades: bool) -> Vec<String> {
             config = config.channel(Channel::new(&name, policy, supports).with_punctual_log());
         }
     }
+    let mut old = start_previous(&world, &config).await;
     let publisher = world.publisher(&config).await;
     let publish = async |channel: &str, key: &str| {
         // Distinct recipients, so that a lookup by recipient finds only one message.
@@ -46,7 +48,6 @@ async fn crash_and_finish(upgrades: bool) -> Vec<String> {
         message["to"] = recipient(&format!("{channel}/{key}")).into();
         publisher.json(channel, &message).await;
     };
-    let mut old = start_previous(&world, &config).await;
     for channel in &config.channels {
         for (key, fault) in [("accepted", Fault::Hang), ("lost", Fault::HangBefore)] {
             let id = World::reference(&channel.name, key);
@@ -109,8 +110,8 @@ async fn the_previous_release_sends_nothing_if_it_was_frozen_during_the_migratio
     let config = world
         .config()
         .channel(Channel::new("sms", AtMostOnce, Nothing));
-    let publisher = world.publisher(&config).await;
     let mut old = start_previous(&world, &config).await;
+    let publisher = world.publisher(&config).await;
     let mut scheduled = body("sms", "scheduled");
     scheduled["send_at"] = "2999-01-01T00:00:00Z".into();
     publisher.json("sms", &scheduled).await;
@@ -151,4 +152,75 @@ async fn the_previous_release_sends_nothing_if_it_was_frozen_during_the_migratio
     }
     worker.stop().await;
     world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_id_that_the_previous_release_stored_as_a_key_still_names_its_message() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Nothing));
+    let old = start_previous(&world, &config).await;
+    let publisher = world.publisher(&config).await;
+    let publish = async |id: &str, changes: Value| {
+        let stream = format!("of-{id}");
+        let mut message = json!({"to": recipient(id), "text": "a", "stream": stream, "seq": 1});
+        for (name, value) in changes.as_object().unwrap() {
+            message[name] = value.clone();
+        }
+        let body = message.to_string();
+        publisher.raw("sms", body.as_bytes(), Some(id)).await;
+    };
+    let wait_for_quarantine = async |expected: &[&str]| {
+        wait_until("the quarantine has them", async || {
+            let held = world.quarantine().await;
+            let reasons = held.iter().map(|it| &*it.reason);
+            reasons.eq(expected.iter().copied()).then_some(())
+        })
+        .await;
+    };
+    publish("sent", json!({})).await;
+    world.wait_until_terminal(1).await;
+    publish("moved", json!({"send_at": "2999-01-01T00:00:00Z"})).await;
+    world.wait_for_row("exists", "sms", "moved", |_| true).await;
+    publish("invalid", json!({"to": "nobody"})).await;
+    wait_for_quarantine(&["bad_recipient"]).await;
+    let mut cancel = tokio::process::Command::new(previous_program().await);
+    let line = "cancel cancelled --channel sms --in-advance --by ann --reason test --yes --config";
+    cancel.args(line.split(' ')).arg(world.file(&config));
+    let cancelled = cancel.output().await.unwrap();
+    assert!(cancelled.status.success(), "{cancelled:?}");
+    old.stop().await;
+
+    let run = async |line: &str| {
+        let ended = world
+            .nuncio(&config, &Vec::from_iter(line.split(' ')))
+            .await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    };
+    run("migrate").await;
+    publish("sent", json!({})).await;
+    run("quarantine take --channel sms --key-prefix of-sent --by ann --reason test --yes").await;
+    let taken = world.quarantine().await.pop().unwrap().id;
+    run(&format!("quarantine release {taken} --by ann")).await;
+    for id in ["sent", "cancelled", "invalid", "new"] {
+        publish(id, json!({})).await;
+    }
+    let now = chrono::Utc::now().to_rfc3339();
+    publish("moved", json!({"reschedule": true, "send_at": now})).await;
+    publish("sent", json!({"text": "b"})).await;
+    let worker = world.start(&config).await;
+    wait_for_quarantine(&["bad_recipient", "taken_out", "key_conflict"]).await;
+    let rows = world.wait_until_terminal(5).await;
+    worker.stop().await;
+    let mut rows = Vec::from_iter(rows.iter().map(|row| (&*row.key, row.phase, row.sends)));
+    rows.sort_by_key(|(key, ..)| *key);
+    let expected = [
+        ("cancelled", Cancelled, 0),
+        ("invalid", Sent, 1),
+        ("moved", Sent, 1),
+        ("of-new#1", Sent, 1),
+        ("sent", Sent, 1),
+    ];
+    assert_eq!(rows, expected);
 }

@@ -9,6 +9,7 @@ use lapin::types::{AMQPValue, FieldTable, ShortString};
 
 use crate::intake::decode::{body, times};
 use crate::intake::envelope::{Envelope, NEW_SINCE};
+use crate::intake::former_key::FormerKey;
 use crate::intake::peek::PeekedFields;
 use nuncio_config::Channel;
 use nuncio_domain::message::trace;
@@ -42,14 +43,18 @@ pub(super) fn of_delivery(channel: &Channel, delivery: &Delivery) -> Envelope {
     envelope.event = origin(channel, delivery).map(Arc::new);
     let may_be_outranked =
         !is_released && (channel.amqp_message_id_last || channel.rules.is_some());
-    // An outranked id is dropped here, so that the quarantine also sees the publishes of one event as one message.
+    // An outranked id is set aside here, so that the quarantine also sees the publishes of one event as one message.
     if let Some(id) = envelope.message_id.take_if(|_| may_be_outranked)
         && channel.rules.is_none()
     {
         let text = body::text(limit, &delivery.data, envelope.content_encoding.as_deref())
             .unwrap_or_default();
         let (fields, key) = PeekedFields::with_key(&text, &envelope);
-        envelope.message_id = (key.is_none() || fields.own_key().is_some()).then_some(id);
+        if key.is_none() || fields.own_key().is_some() {
+            envelope.message_id = Some(id);
+        } else {
+            envelope.former_key = Some(FormerKey::MessageId(id));
+        }
     }
     envelope
 }
@@ -228,6 +233,33 @@ mod tests {
         );
         assert_eq!(event(&amqp, "{}").as_deref(), Some("old"));
         assert_eq!(event(&[], r#"{"stream":"a","seq":1}"#), None);
+    }
+
+    #[test]
+    fn a_message_id_is_the_key_of_last_resort_and_otherwise_the_former_key() {
+        let channel = crate::intake::rules_tests::channel("sms", "");
+        let (in_stream, event) = (r#"{"stream":"s","seq":1}"#, ["ce-source", "ce-id"]);
+        for (body, names, key, has_former_key) in [
+            ("{}", &[][..], "id", false),
+            (r#"{"key":"own","stream":"s","seq":1}"#, &[], "own", false),
+            (in_stream, &[], "s#1", true),
+            ("{}", &event, "1 1", true),
+            (in_stream, &[RELEASED], "id", false),
+        ] {
+            let mut headers = FieldTable::default();
+            for name in names {
+                headers.insert((*name).into(), AMQPValue::LongString("1".into()));
+            }
+            let mut delivery = Delivery::mock(1, "".into(), "".into(), false, body.into());
+            delivery.properties = BasicProperties::default()
+                .with_message_id("id".into())
+                .with_headers(headers);
+            let envelope = of_delivery(&channel, &delivery);
+            let (_, found) = PeekedFields::with_key(body.as_bytes(), &envelope);
+            let former = has_former_key.then(|| FormerKey::MessageId("id".into()));
+            let expected = (Some(key), former);
+            assert_eq!((found.as_deref(), envelope.former_key), expected, "{body}");
+        }
     }
 
     #[test]

@@ -458,10 +458,10 @@ impl DeliveryBatch {
         })
     }
 
-    async fn claim(self, consumer: &QueueConsumer, stop: &CancellationToken) -> ClaimedBatch {
+    async fn claim(mut self, consumer: &QueueConsumer, stop: &CancellationToken) -> ClaimedBatch {
         let (last, deliveries) = (self.last, self.messages.len());
         let (intake, lane) = (&consumer.intake, &consumer.lane);
-        let kept = intake.ingest_deliveries(lane, &self.messages, self.slots, stop);
+        let kept = intake.ingest_deliveries(lane, &mut self.messages, self.slots, stop);
         ClaimedBatch {
             committed: kept.await,
             last,

@@ -152,7 +152,7 @@ impl Ingester {
     pub async fn ingest_deliveries(
         &self,
         lane: &Lane,
-        batch: &[RawMessage],
+        batch: &mut [RawMessage],
         slots: Option<Slots>,
         stop: &CancellationToken,
     ) -> bool {
@@ -180,7 +180,7 @@ impl Ingester {
     pub async fn ingest(
         &self,
         lane: &Lane,
-        batch: &[RawMessage],
+        batch: &mut [RawMessage],
         mut slots: Option<Slots>,
         caller: Option<WaitingCaller<'_>>,
         stop: &CancellationToken,
@@ -204,6 +204,7 @@ impl Ingester {
             .is_some();
 
         let (now, key) = writer.render_inputs(batch.len()).await?;
+        writer.restore_former_keys(batch).await?;
         let channel = ChannelState {
             slots_provider: (!lane.channel.routes_by_region()).then_some(provider),
             is_catching_up: lane.watermark.is_catching_up(),

@@ -81,8 +81,8 @@ impl DirectIntake {
         channel: &str,
         message: RawMessage,
     ) -> Result<IngestResult, DirectIntakeError> {
-        let (batch, stop) = ([message], CancellationToken::new());
-        let results = (self.ingester).ingest(self.lane(channel)?, &batch, None, None, &stop);
+        let (mut batch, stop) = ([message], CancellationToken::new());
+        let results = (self.ingester).ingest(self.lane(channel)?, &mut batch, None, None, &stop);
         let results = timeout(WRITE_TIMEOUT, results).await.ok().flatten();
         (results.and_then(|mut results| results.pop())).ok_or(DirectIntakeError::Timeout)
     }
@@ -94,8 +94,9 @@ impl DirectIntake {
         channel: &str,
         message: RawMessage,
     ) -> Result<(), DirectIntakeError> {
-        let (batch, stop) = ([message], CancellationToken::new());
-        let stored = (self.ingester).ingest_deliveries(self.lane(channel)?, &batch, None, &stop);
+        let (mut batch, stop) = ([message], CancellationToken::new());
+        let stored =
+            (self.ingester).ingest_deliveries(self.lane(channel)?, &mut batch, None, &stop);
         match timeout(WRITE_TIMEOUT, stored).await {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => Err(DirectIntakeError::Timeout),

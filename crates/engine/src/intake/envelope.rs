@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use super::former_key::FormerKey;
 use nuncio_rules::EventOrigin;
 use nuncio_telemetry::traces::Transport;
 
@@ -23,6 +24,8 @@ pub struct Envelope {
     pub content_encoding: Option<String>,
     /// Source and id of a CloudEvent in binary mode.
     pub cloud_event: Option<(String, String)>,
+    /// Another key under which the ledger may have the message.
+    pub former_key: Option<FormerKey>,
     /// The fallback for `occurred_at`: the time of a binary-mode CloudEvent, or else the AMQP timestamp.
     pub time: Option<DateTime<Utc>>,
     /// What rules see besides the body.

@@ -6,13 +6,14 @@
 //! several recipients becomes `copies` instead of being placed.
 
 pub mod batch;
-mod cancel;
+pub mod cancel;
 mod conflict;
 pub mod copies;
 pub mod decode;
 pub mod direct;
 mod dropped;
 pub mod envelope;
+pub mod former_key;
 pub mod manual;
 #[cfg(test)]
 mod overrides_tests;

@@ -11,7 +11,9 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::batch::Ingester;
+use super::former_key;
 use super::progress::WaitingCaller;
+use super::raw::RawMessage;
 use crate::worker::lane::Lane;
 use nuncio_domain::ordering::stream::Ordering;
 use nuncio_ledger::claim::copies::{CopyClaim, NewMessage};
@@ -79,6 +81,22 @@ impl<'a> Writer<'a> {
             key = Some(self.list_key(rows).await?);
         }
         Some((now, key))
+    }
+
+    /// See [`former_key`]. Needs no statement unless a message has one.
+    pub(super) async fn restore_former_keys(&self, batch: &mut [RawMessage]) -> Option<()> {
+        let (channel, rows) = (&self.lane.channel.name, batch.len());
+        let ids = former_key::ids(channel, &*batch);
+        let failure = "could not look up former keys";
+        let report = |error: &LedgerError| !self.fails_fast && self.report(error, failure, rows);
+        if !ids.is_empty() {
+            let find = || self.ledger.find_known_messages(&ids).boxed();
+            let known = retry(self.stop, find, report).await?.ok()?;
+            for message in batch {
+                former_key::restore(channel, &known, message);
+            }
+        }
+        Some(())
     }
 
     /// The database's time after which the caller may have been refused. A claim that meets an outage is retried until its

@@ -190,8 +190,8 @@ impl Claimer {
         }
         let mut messages = Vec::from_iter(messages.into_iter().enumerate());
         messages.sort_by_cached_key(|(_, message)| !is_cancellation(&self.lane.channel, message));
-        let (positions, messages): (Vec<usize>, Vec<RawMessage>) = messages.into_iter().unzip();
-        let claimed = self.claim_in_parts(&messages, caller, stop).await;
+        let (positions, mut messages): (Vec<usize>, Vec<RawMessage>) = messages.into_iter().unzip();
+        let claimed = self.claim_in_parts(&mut messages, caller, stop).await;
         let mut results = vec![None; messages.len()];
         for ((result, message), position) in claimed.into_iter().zip(&messages).zip(positions) {
             // A withdrawn message has no result, so its submission fails.
@@ -214,7 +214,7 @@ impl Claimer {
     /// The results of the leading messages, up to the first part that fails.
     async fn claim_in_parts(
         &self,
-        messages: &[RawMessage],
+        messages: &mut [RawMessage],
         caller: WaitingCaller<'_>,
         stop: &CancellationToken,
     ) -> Vec<IngestResult> {
@@ -235,7 +235,7 @@ impl Claimer {
             let now = slots
                 .as_ref()
                 .map_or(limit, |slots| slots.count().min(limit));
-            let (part, rest) = left.split_at(now);
+            let (part, rest) = left.split_at_mut(now);
             let is_queued = slots.is_none();
             match self
                 .intake

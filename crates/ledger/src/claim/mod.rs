@@ -12,6 +12,7 @@ mod fast_path;
 pub mod gate;
 pub mod gate_batch;
 pub(crate) mod insert;
+mod known;
 pub mod latest_only;
 pub mod quota;
 pub mod reschedule;

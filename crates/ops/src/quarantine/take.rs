@@ -9,9 +9,10 @@ use tokio_util::sync::CancellationToken;
 use super::{messages, pages};
 use crate::{OpsError, filter};
 use nuncio_config::{Broker, Channel};
-use nuncio_engine::broker::inspect::{InspectionPurpose, QueueInspection, inspect_queue};
+use nuncio_engine::broker::inspect::{InspectionPurpose, QueueInspection};
 use nuncio_engine::intake::TAKEN_OUT;
 use nuncio_engine::intake::decode::Rejection;
+use nuncio_engine::intake::former_key;
 use nuncio_engine::intake::prepare::quarantined;
 use nuncio_engine::intake::quarantined_key;
 use nuncio_engine::intake::raw::RawMessage;
@@ -32,6 +33,12 @@ pub struct TakeOutcome {
     pub failed: Option<String>,
 }
 
+pub struct TakePlan<'a> {
+    pub inspection: QueueInspection<'a>,
+    /// With their delivery tags.
+    pub matching: Vec<(u64, RawMessage)>,
+}
+
 /// Inspects the queue. The caller returns the remaining messages with [`QueueInspection::requeue_rest`].
 pub async fn plan<'a>(
     ledger: &'a Ledger,
@@ -39,18 +46,30 @@ pub async fn plan<'a>(
     channel: &'a Channel,
     filter: &Filter,
     purpose: InspectionPurpose,
-    progress: impl Fn(u64, u64),
-) -> Result<QueueInspection<'a>, OpsError> {
-    let matches = |message: &RawMessage, summary: &MessageSummary| {
+    progress: &mut (dyn FnMut(u64, u64) + Send),
+) -> Result<TakePlan<'a>, OpsError> {
+    let mut matching = Vec::new();
+    let mut visit = |tag, message: RawMessage, summary: MessageSummary| {
         // A message that is too large for the quarantine could not be released.
-        message.large.is_none() && filter::matches(filter, summary)
+        if message.large.is_none() && filter::matches(filter, &summary) {
+            matching.push((tag, message));
+        }
     };
-    Ok(inspect_queue(broker, channel, ledger, purpose, matches, progress).await?)
+    let mut inspection = QueueInspection::open(broker, channel, ledger, purpose).await?;
+    if let Err(error) = inspection.read(&mut visit, progress).await {
+        // The first error is the one to report.
+        let _ = inspection.requeue_rest().await;
+        return Err(error.into());
+    }
+    Ok(TakePlan {
+        inspection,
+        matching,
+    })
 }
 
 pub async fn apply(
     ledger: &Ledger,
-    picked: &mut QueueInspection<'_>,
+    picked: &mut TakePlan<'_>,
     channel: &Channel,
     (by, reason): (&str, &str),
     progress: impl Fn(u64, u64),
@@ -58,7 +77,19 @@ pub async fn apply(
 ) -> TakeOutcome {
     let action = BulkAction::new(BulkKind::QuarantineTake, by, reason).on_channel(&channel.name);
     let mut done = TakeOutcome::default();
-    let matching = std::mem::take(&mut picked.matching);
+    let mut matching = std::mem::take(&mut picked.matching);
+    // A release keeps the key that the message is quarantined with.
+    let former_ids = former_key::ids(&channel.name, matching.iter().map(|(_, message)| message));
+    let known = match ledger.find_known_messages(&former_ids).await {
+        Ok(known) => known,
+        Err(error) => {
+            done.failed = Some(error.to_string());
+            return done;
+        }
+    };
+    for (_, message) in &mut matching {
+        former_key::restore(&channel.name, &known, message);
+    }
     for page in pages(&matching, BATCH, |(_, message)| message.body.len()) {
         if stop.is_cancelled() {
             done.stopped = true;
@@ -81,7 +112,7 @@ pub async fn apply(
             break;
         }
         let tags: Vec<u64> = page.iter().map(|(tag, _)| *tag).collect();
-        if let Err(error) = picked.ack(&tags).await {
+        if let Err(error) = picked.inspection.ack(&tags).await {
             done.failed = Some(format!(
                 "{error}; up to {} are both in quarantine and in the queue: run it again",
                 messages(page.len())

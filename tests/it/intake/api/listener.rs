@@ -94,14 +94,17 @@ async fn a_plus_in_a_key_matches_the_only_spelling_in_the_ledger() {
 }
 
 #[tokio::test]
-async fn with_decode_ce_headers_an_event_has_one_key_in_both_modes() {
+async fn an_event_has_one_key_in_both_modes_unless_it_is_stored_under_its_encoded_id() {
     let world = World::new().await;
     let data = json!({"to": "+442079460018", "text": "On its way"});
-    let event = json!({"specversion": "1.0", "source": "/shop", "id": "order 42€", "data": data});
-    for (setting, key, is_duplicate) in [
-        ("", "/shop order%2042%E2%82%AC", false),
-        ("decode_ce_headers = true\n", "/shop order 42€", true),
+    let off = "decode_ce_headers = false\n";
+    for (setting, order, key, is_duplicate) in [
+        (off, 41, "/shop order%2041%E2%82%AC", false),
+        ("", 41, "/shop order%2041%E2%82%AC", true),
+        ("", 42, "/shop order 42€", true),
     ] {
+        let id = format!("order {order}€");
+        let event = json!({"specversion": "1.0", "source": "/shop", "id": id, "data": data});
         let mut config = config(&world);
         config.top += setting;
         let mut worker = world.start_with_roles(&config, "intake").await;
@@ -111,7 +114,7 @@ async fn with_decode_ce_headers_an_event_has_one_key_in_both_modes() {
         assert_eq!(send(structured.body(event.to_string())).await.status, 202);
         let binary = post()
             .header("ce-source", "/shop")
-            .header("ce-id", "order%2042%E2%82%AC");
+            .header("ce-id", format!("order%20{order}%E2%82%AC"));
         let binary = send(with_json(binary, &data)).await.json;
         assert_eq!(
             (&binary["key"], &binary["duplicate"]),
