@@ -44,13 +44,6 @@ pub async fn run(
     args: &MigrateArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
-    if args.drop_unused_events && outline.lacks_broker_url && !outline.names.events.is_empty() {
-        return Err(OpsError::Usage(
-            "NUNCIO_AMQP_URL is not set here, but workers may still publish events to the exchange: set it, or add \
-             `enabled = false` to [broker]"
-                .into(),
-        ));
-    }
     let request = MigrateRequest {
         pooled: outline.database.pgbouncer && !args.direct,
         events: &outline.names.events,

@@ -17,17 +17,11 @@ const SCHEMES: &[&str] = &["amqp", "amqps"];
 /// Enough to fill claim batches while acks are in flight. A crash requeues at most this many messages.
 const PREFETCH: u16 = 1000;
 
-/// Whether the configuration uses a broker. If it does not say, a missing URL is an error unless everything works
-/// without one. Call this before any section is consumed.
+/// Whether the configuration uses a broker. It never depends on the environment: a worker that has lost the variable
+/// must not ignore its queues. Call this before `[broker]` is consumed.
 pub(super) fn is_enabled(file: &Section<'_, '_>) -> bool {
-    match file.peek("broker") {
-        Some(section) => section.pointer("/enabled").and_then(Value::as_bool) != Some(false),
-        None => {
-            (file.context.env)(VARIABLE).is_some()
-                || !has_other_intake(file)
-                || needs_exchange(file)
-        }
-    }
+    let enabled = file.peek("broker").and_then(|it| it.pointer("/enabled"));
+    enabled.and_then(Value::as_bool) != Some(false)
 }
 
 fn has_other_intake(file: &Section<'_, '_>) -> bool {
@@ -61,9 +55,7 @@ pub(super) fn broker(file: &mut Section<'_, '_>) -> Option<Broker> {
         has_temporary_queues: false,
     };
     let Some(mut section) = file.section("broker") else {
-        if is_enabled {
-            broker.urls = host_urls(file, "broker")?;
-        }
+        broker.urls = host_urls(file, "broker")?;
         return Some(broker);
     };
     section.optional("enabled", boolean);
@@ -90,13 +82,6 @@ pub(super) fn broker(file: &mut Section<'_, '_>) -> Option<Broker> {
 }
 
 fn check_without_broker(file: &Section<'_, '_>) {
-    if !file.has("broker") {
-        // A worker that has lost the variable must not ignore its queues silently.
-        let warning = format!(
-            "{VARIABLE} is not set, so RabbitMQ is not used. If that is intended, add `enabled = false` to [broker]"
-        );
-        file.warn("broker", warning);
-    }
     if !has_other_intake(file) {
         file.warn(
             "broker",
@@ -113,7 +98,8 @@ fn check_without_broker(file: &Section<'_, '_>) {
 
 /// Reads the URL, and returns one for each of its hosts.
 fn host_urls(section: &mut Section<'_, '_>, key: &str) -> Option<Vec<SecretString>> {
-    let (url, source) = unchecked_url(section, key, VARIABLE)?;
+    let alternative = ". To run without RabbitMQ, set `broker.enabled = false`";
+    let (url, source) = unchecked_url(section, key, VARIABLE, alternative)?;
     if is_stand_in(&url) {
         return Some(vec![url]);
     }

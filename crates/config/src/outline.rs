@@ -15,12 +15,9 @@ pub struct Outline {
     pub retention: Retention,
     pub log: LogConfig,
     pub names: ConfiguredNames,
-    /// The broker is disabled only because its URL is missing, which may differ in the workers' environment.
-    pub lacks_broker_url: bool,
 }
 
 pub(super) fn read(file: Section<'_, '_>) -> Option<Outline> {
-    let lacks_broker_url = !file.has("broker") && !super::broker::is_enabled(&file);
     let config = super::read(file, super::UsedSettings::Ledger)?;
     Some(Outline {
         database: config.database,
@@ -28,6 +25,5 @@ pub(super) fn read(file: Section<'_, '_>) -> Option<Outline> {
         retention: config.retention,
         log: config.log,
         names: config.names,
-        lacks_broker_url,
     })
 }

@@ -6,6 +6,7 @@ use super::{MINIMAL, env, errors_of, parse, parse_valid};
 use crate::{Config, Loader};
 use nuncio_domain::event::Destination::{Exchange, Webhook};
 
+const DISABLED: &str = "[broker]\nenabled = false\n";
 const WEBHOOK: &str = "[events.webhook]\nurl = 'https://a.example'\nsecret = 'whsec_MTIzNDU2Nzg5MDEyMzQ1Njc4OTAxMjM0'";
 
 fn without_variable(sections: &str) -> Result<Config, String> {
@@ -46,50 +47,36 @@ fn a_malformed_host_list_is_rejected_without_showing_the_password() {
 }
 
 #[test]
-fn the_broker_is_optional_if_another_intake_is_configured() {
+fn a_missing_url_is_an_error_unless_the_broker_is_disabled() {
     let outbox = "[outbox.shop]\nurl = 'postgres://localhost/shop'";
     let webhook = format!("[intake]\n{WEBHOOK}");
     let named = webhook.replace("events.webhook", "events.webhooks.shop");
-    for sections in ["[intake]", outbox, &webhook, &named] {
-        let config = without_variable(sections).expect("valid");
+    for sections in ["", "[intake]", outbox, &webhook, &named] {
+        for broker in ["", "[broker]\n"] {
+            let errors = without_variable(&format!("{broker}{sections}"));
+            let errors = errors.err().expect("an error");
+            let remedy =
+                "NUNCIO_AMQP_URL is not set. To run without RabbitMQ, set `broker.enabled = false`";
+            assert!(errors.contains(remedy), "{errors}");
+        }
+        let config = without_variable(&format!("{DISABLED}{sections}")).expect("valid");
         assert!(!config.broker.is_enabled(), "{sections}");
-        assert_eq!(config.warnings.len(), 1, "{:?}", config.warnings);
-        assert!(
-            parse_valid(&format!("{MINIMAL}{sections}"))
-                .broker
-                .is_enabled()
-        );
     }
 }
 
 #[test]
-fn without_a_broker_a_webhook_is_the_only_destination_of_events() {
-    let sections = format!("[intake]\n{WEBHOOK}");
-    let events = without_variable(&sections).expect("valid").events;
-    assert_eq!(events.expect("enabled").destinations, [Webhook]);
-    let text = format!("{MINIMAL}{sections}");
-    for (has_url, expected) in [(false, &[Webhook][..]), (true, &[Exchange, Webhook][..])] {
-        let env = |name: &str| env(name).filter(|_| has_url || name != "NUNCIO_AMQP_URL");
-        let outline = Loader::from_text("nuncio.toml", &text, &env)
-            .outline()
-            .expect("valid");
-        assert_eq!(outline.names.events, expected);
-        assert_eq!(outline.lacks_broker_url, !has_url);
-    }
-}
-
-#[test]
-fn a_missing_url_is_an_error_if_anything_needs_the_broker() {
-    let exchange = format!("[intake]\n[events]\nexchange = 'e'\n{WEBHOOK}");
-    for sections in ["", "[intake]\n[broker]", "[intake]\n[events]", &exchange] {
-        let errors = without_variable(sections).err().expect("an error");
-        assert!(errors.contains("NUNCIO_AMQP_URL is not set"), "{errors}");
+fn ledger_commands_need_no_url_and_take_the_destinations_of_events_from_the_file() {
+    let env = |name: &str| env(name).filter(|_| name != "NUNCIO_AMQP_URL");
+    for (broker, expected) in [(DISABLED, &[Webhook][..]), ("", &[Exchange, Webhook][..])] {
+        let text = format!("{MINIMAL}{broker}[intake]\n{WEBHOOK}");
+        let outline = Loader::from_text("nuncio.toml", &text, &env).outline();
+        assert_eq!(outline.expect("valid").names.events, expected);
     }
 }
 
 #[test]
 fn a_disabled_broker_ignores_the_variable_and_rules_out_the_exchange() {
-    let disabled = format!("{MINIMAL}[broker]\nenabled = false\n");
+    let disabled = format!("{MINIMAL}{DISABLED}");
     let config = parse_valid(&format!("{disabled}[intake]"));
     assert!(!config.broker.is_enabled());
     assert_eq!(config.warnings, [""; 0]);
