@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use nuncio::domain::policy::Policy;
 use nuncio::simulation::sandbox::FaultPlan;
 
+use crate::harness::releases::declare_previous_queues;
 use crate::harness::{Channel, Config, Publisher, Sandbox, Supports, Worker, World};
 
 /// The share of a provider's limit that nuncio has to reach.
@@ -75,6 +76,9 @@ impl Setup {
     }
 
     pub async fn publisher(&self) -> Publisher {
+        let (connection, _) = self.world.broker.channel().await;
+        let config = nuncio::config::load(&self.world.file(&self.queues), &|_| None);
+        declare_previous_queues(&connection, &config.expect("the configuration is valid")).await;
         self.world.publisher(&self.queues).await
     }
 

@@ -11,8 +11,8 @@ use lapin::types::FieldTable;
 use lapin::{
     BasicProperties, Channel, Connection, ConnectionProperties, Consumer, PublisherConfirm,
 };
-use nuncio::broker::topology;
 use nuncio::config::Config;
+use nuncio_harness::releases::declare_previous_queues;
 
 use crate::message::{CHANNEL, NEIGHBOUR, body};
 
@@ -86,9 +86,7 @@ impl Producer {
     /// An empty durable quorum queue, new for every run.
     pub(crate) async fn empty_queue(&self) -> anyhow::Result<()> {
         self.delete_queue().await?;
-        for lane in &self.config.channels {
-            topology::declare(&self.connection, &self.config.broker, lane).await?;
-        }
+        declare_previous_queues(&self.connection, &self.config).await;
         Ok(())
     }
 

@@ -46,6 +46,23 @@ async fn a_queue_from_the_first_release_is_consumed_and_passes_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_quorum_queue_dead_letters_at_least_once() {
+    let world = World::new().await;
+    let config = sms(&world);
+    drop(world.publisher(&config).await); // declares the queue
+    let (queue, dead) = (config.queue("sms"), format!("{}.dead", config.exchange()));
+    let arguments = [
+        ("x-queue-type", "quorum"),
+        ("x-dead-letter-exchange", &dead),
+        ("x-dead-letter-routing-key", &queue),
+        ("x-dead-letter-strategy", "at-least-once"),
+        ("x-overflow", "reject-publish"),
+    ];
+    // The broker refuses this unless the queue has exactly these arguments.
+    declare(&world, &config, &arguments).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn check_explains_a_conflicting_queue_and_declares_nothing() {
     let world = World::new().await;
     let config = sms(&world);

@@ -11,7 +11,7 @@ use lapin::types::FieldTable;
 use lapin::{Channel as AmqpChannel, Connection, ExchangeKind};
 use uuid::Uuid;
 
-use super::BrokerObject;
+use super::object::{BrokerObject, lacks_safe_dead_lettering};
 use crate::broker::connection::{BrokerError, with_timeout};
 
 const PASSIVE_DECLARE_HELP: &str = "\
@@ -42,14 +42,22 @@ impl<'c> TopologyClient<'c> {
         }
     }
 
-    /// A refusal names the object and the remedy.
+    /// A refusal names the object and the remedy. An existing queue may lack safe dead-lettering, because arguments
+    /// cannot be added later.
     #[nuncio_runtime::boxed]
     pub async fn declare(
         &mut self,
         object: &BrokerObject,
         mode: DeclareMode,
     ) -> Result<(), BrokerError> {
-        match self.call(|amqp| declare(amqp, object, mode)).await {
+        let mut declared = self.call(|amqp| declare(amqp, object, mode)).await;
+        if let Err(refusal) = &declared
+            && lacks_safe_dead_lettering(&refusal.to_string())
+            && let Some(older) = object.without_safe_dead_lettering()
+        {
+            declared = self.call(|amqp| declare(amqp, &older, mode)).await;
+        }
+        match declared {
             Err(error) if matches!(object, BrokerObject::ForeignExchange(_)) => {
                 Err(error.explain(&format!("find {object}"), object.remedy("")))
             }

@@ -12,6 +12,13 @@ const DEAD_SUFFIX: &str = ".dead";
 /// How long a temporary queue outlives a killed process: a day, so that it survives a laptop's sleep.
 const TEMPORARY_QUEUE_EXPIRY_MS: i64 = 86_400_000;
 
+/// With these, a quorum queue keeps a dead letter until the dead-letter queue has confirmed it. The strategy has no effect
+/// without that overflow.
+const SAFE_DEAD_LETTERING: [(&str, &str); 2] = [
+    ("x-dead-letter-strategy", "at-least-once"),
+    ("x-overflow", "reject-publish"),
+];
+
 /// A durable exchange, queue or binding.
 pub enum BrokerObject {
     Exchange {
@@ -69,6 +76,11 @@ impl BrokerObject {
         if let Some(limit) = channel.delivery_limit {
             arguments.insert("x-delivery-limit".into(), i64::from(limit).into());
         }
+        if channel.quorum {
+            for (name, value) in SAFE_DEAD_LETTERING {
+                arguments.insert(name.into(), text(value));
+            }
+        }
         let mut objects = vec![
             Self::Queue {
                 name: dead_queue(channel),
@@ -101,6 +113,20 @@ impl BrokerObject {
             });
         }
         objects
+    }
+
+    /// A channel's quorum queue as releases up to 0.10.0 declared it. `None` for any other object.
+    #[must_use]
+    pub fn without_safe_dead_lettering(&self) -> Option<Self> {
+        let Self::Queue { name, arguments } = self else {
+            return None;
+        };
+        let mut others = arguments.inner().clone();
+        others.retain(|name, _| SAFE_DEAD_LETTERING.iter().all(|it| it.0 != name.as_str()));
+        (others.len() < arguments.inner().len()).then(|| Self::Queue {
+            name: name.clone(),
+            arguments: others.into(),
+        })
     }
 
     /// Whether it is an entry of `bind`. Nobody else would create that, so it is never assumed to exist.
@@ -177,6 +203,13 @@ impl fmt::Display for BrokerObject {
             Self::Binding { queue, .. } => write!(f, "the binding of {queue}"),
         }
     }
+}
+
+/// Whether the broker refused a declaration because of an argument of [`SAFE_DEAD_LETTERING`].
+pub(super) fn lacks_safe_dead_lettering(refusal: &str) -> bool {
+    SAFE_DEAD_LETTERING
+        .iter()
+        .any(|(name, _)| refusal.contains(&format!("inequivalent arg '{name}'")))
 }
 
 /// The name of a channel's dead-letter queue.
