@@ -187,7 +187,7 @@ pub(super) fn events(file: &mut Section<'_, '_>, has_broker: bool) -> Option<Eve
         ("suppressions", "suppression", false),
         ("replies", "reply", false),
         ("quarantine", "quarantine", true),
-        ("key_conflicts", "key_conflict", false),
+        ("key_conflicts", "key_conflict", true),
     ];
     let topics = topics.into_iter().filter_map(|(key, topic, default)| {
         let is_enabled = section.optional(key, boolean).unwrap_or(default);
@@ -308,6 +308,8 @@ mod tests {
         assert_eq!(events.exchange, "nuncio.events");
         assert!(!events.recipient);
         assert_eq!(events.destinations, [Destination::Exchange]);
+        let topics = events.topics(Destination::Exchange);
+        assert!(topics.contains(&"key_conflict"), "{topics:?}");
     }
 
     #[test]

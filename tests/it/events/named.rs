@@ -160,7 +160,6 @@ async fn a_key_conflict_is_reported_once_to_those_who_ask_and_can_be_erased() {
     let [asking, silent] = [(); 2].map(|()| Application::default());
     asking.is_down.store(true, Ordering::SeqCst);
     let tables = [
-        "key_conflicts = true\n".to_owned(),
         asking
             .listen("webhooks.asking", "types = ['key_conflict']")
             .await,
