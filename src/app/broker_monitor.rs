@@ -1,12 +1,13 @@
 //! Renews the broker's topology, probes for alarms, and records the incidents in the ledger.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
 use super::RunningProcess;
-use nuncio_domain::health::FindingCode::BrokerBlocked;
+use nuncio_domain::health::FindingCode::{BrokerBlocked, QueueBlocked};
 use nuncio_engine::broker::alarm::AlarmProbe;
 use nuncio_engine::broker::topology::OnMismatch;
 use nuncio_ledger::incident::broker_incidents::BrokerIncident;
@@ -94,6 +95,13 @@ impl RunningProcess {
     async fn report_incidents(&self, state: &mut ReportState) -> Duration {
         let (mut lasting, alarm) = (self.topology.problems(), self.alarm.borrow().clone());
         lasting.extend(alarm.map(|alarm| BrokerIncident::new(BrokerBlocked, None, alarm)));
+        for (channel, (_, consumer)) in self.config.channels.iter().zip(&self.health.consumers) {
+            // A paused consumer would not notice that the message is gone.
+            if consumer.is_blocked.load(Relaxed) && !consumer.paused.load(Relaxed) {
+                let name = Some(&*channel.name);
+                lasting.push(BrokerIncident::new(QueueBlocked, name, &channel.queue));
+            }
+        }
         state.recreated.extend(self.topology.take_recreated());
         let is_fresh = state
             .recorded_at

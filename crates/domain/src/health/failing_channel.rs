@@ -181,6 +181,7 @@ impl Stage {
             Self::RefusedAtIntake | Self::Quarantined => &[Quarantined, IntakeRefused],
             Self::Suppressed => &[Dropped, Unsent],
             Self::Waiting | Self::Expired => &[
+                FindingCode::QueueBlocked,
                 NoWorker,
                 Overdue,
                 BacklogExpiring,

@@ -96,6 +96,9 @@ impl QueueConsumer {
                     if acked > 0 || is_planned {
                         reconnect.reset();
                     }
+                    // Only in one-by-one mode is the connection not shared with other queues.
+                    let is_blocked = end == SessionEnd::Unreadable && one_by_one > 0 && acked == 0;
+                    self.state.is_blocked.store(is_blocked, Ordering::Relaxed);
                     one_by_one = self.left_one_by_one(one_by_one, end, acked);
                     if is_planned {
                         continue;

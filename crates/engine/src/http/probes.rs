@@ -32,6 +32,8 @@ pub struct ConsumerState {
     pub(crate) is_outage_logged: AtomicBool,
     /// An operator has paused the channel.
     pub paused_by_operator: AtomicBool,
+    /// The next message in its queue cannot be parsed.
+    pub is_blocked: AtomicBool,
     /// How many messages it last found in the queue after a start or an outage, and when.
     pub backlog: Mutex<Option<(u32, Instant)>>,
 }

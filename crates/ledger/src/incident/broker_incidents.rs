@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use crate::{Ledger, LedgerError};
 use nuncio_domain::health::FindingCode;
 
-/// An alarm, a refused declaration, or an object that was recreated.
+/// An alarm, a refused declaration, a blocked queue, or an object that was recreated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerIncident {
     pub code: FindingCode,

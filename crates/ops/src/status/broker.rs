@@ -10,6 +10,7 @@ use nuncio_ledger::incident::broker_incidents::BrokerIncident;
 use nuncio_ledger::process::consumers::ForeignConsumers;
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
+use nuncio_output::terminal::shell_quote;
 
 impl StatusSnapshot {
     pub(super) fn broker_findings(&self) -> Vec<HealthFinding> {
@@ -21,7 +22,13 @@ impl StatusSnapshot {
             &self.health.broker_incidents,
             self.health.now.unwrap_or_default(),
         );
-        all.extend(incidents.iter().map(|(one, at)| incident(one, *at, now)));
+        all.extend(incidents.iter().map(|(one, at)| match &one.channel {
+            Some(channel) if one.code == FindingCode::QueueBlocked => {
+                let waiting = self.queues.waiting(channel).unwrap_or_default();
+                blocked_queue(channel, &one.detail).on_channel(channel, waiting.into())
+            }
+            _ => incident(one, *at, now),
+        }));
         for foreign in &self.health.foreign_consumers {
             let (code, channel) = (FindingCode::ForeignConsumers, foreign.channel.as_str());
             if self.health.acknowledged_at(code, Some(channel), None) < Some(foreign.since) {
@@ -30,6 +37,36 @@ impl StatusSnapshot {
         }
         all
     }
+
+    /// Whether an unreadable message explains why the channel's messages wait.
+    pub(super) fn is_queue_blocked(&self, channel: &str) -> bool {
+        self.health.broker_incidents.iter().any(|(one, _)| {
+            one.code == FindingCode::QueueBlocked && one.channel.as_deref() == Some(channel)
+        })
+    }
+}
+
+/// The command sets an operator policy, which adds to the queue's own policy instead of replacing it.
+fn blocked_queue(channel: &str, queue: &str) -> HealthFinding {
+    let escape = |c: char| {
+        let is_special = r"\^$.|?*+()[]{}".contains(c);
+        is_special.then_some('\\').into_iter().chain([c])
+    };
+    let pattern = String::from_iter(queue.chars().flat_map(escape));
+    let text = [
+        format!("An unreadable message blocks the queue of {channel}"),
+        "One of its properties, such as `correlation_id`, or a header's name is not UTF-8. It closes the connection of each \
+         worker that receives it, so more workers do not help. A policy with a `delivery-limit` makes RabbitMQ dead-letter it. \
+         Add `-p VHOST` to the command for another virtual host than `/`. A classic queue has no such limit: remove its first \
+         message in RabbitMQ's management UI."
+            .to_owned(),
+        format!(
+            r#"rabbitmqctl set_operator_policy --apply-to queues {} {} '{{"delivery-limit": 20}}'"#,
+            shell_quote(queue),
+            shell_quote(&format!("^{pattern}$")),
+        ),
+    ];
+    HealthFinding::new(FindingCode::QueueBlocked, text)
 }
 
 fn incident(incident: &BrokerIncident, at: DateTime<Utc>, now: DateTime<Utc>) -> HealthFinding {

@@ -39,6 +39,7 @@ impl StatusSnapshot {
         for counts in &self.channels {
             if !self.is_held(names, &counts.channel) {
                 match self.no_worker(counts) {
+                    _ if self.is_queue_blocked(&counts.channel) => {}
                     Some(finding) => all.push(finding),
                     None => all.extend(self.overdue(names, counts)),
                 }
@@ -102,7 +103,8 @@ impl StatusSnapshot {
             format!("nuncio resume --{} {}", pause.part.as_str(), pause.name),
         ];
         let finding = HealthFinding::new(FindingCode::LongPause, text);
-        (count > 0 && held >= LONG_PAUSE).then(|| finding.on_channel(channel, count))
+        (count > 0 && held >= LONG_PAUSE && pause.category_change.is_none())
+            .then(|| finding.on_channel(channel, count))
     }
 
     fn in_doubt(&self, counts: &ChannelCounts) -> Option<HealthFinding> {

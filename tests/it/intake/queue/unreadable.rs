@@ -6,7 +6,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use url::Url;
 
+use crate::harness::rabbitmqctl::ctl;
 use crate::harness::{Channel, Supports, World, wait_until};
+use crate::intake::broker::wait_for_findings;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unparsable_message_is_dead_lettered_and_the_others_are_sent() {
@@ -56,7 +58,37 @@ async fn an_unparsable_message_is_dead_lettered_and_the_others_are_sent() {
     worker.stop().await;
 }
 
-/// Publishes with a message id that is not UTF-8, which the AMQP library cannot do.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_queue_is_a_finding_whose_policy_releases_the_other_messages() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
+    let config = world.config().channel(channel);
+    let publisher = world.publisher(&config).await;
+    let binary = b"\x9f\x1c\x44\xe2";
+    publish(&world.broker.url, &config.exchange(), "sms", binary, b"{}").await;
+    publisher.send("sms", "behind").await;
+    let worker = world.spawn(&config, &[]);
+    let found = wait_for_findings(&world, &config, "queue_blocked", 1).await;
+    wait_for_findings(&world, &config, "no_worker", 0).await;
+
+    let queue = config.queue("sms");
+    let pattern = format!("^{}$", queue.replace('.', r"\."));
+    let (set, limit) = (
+        "set_operator_policy --apply-to queues",
+        r#"{"delivery-limit": 20}"#,
+    );
+    let command = format!("rabbitmqctl {set} {queue} '{pattern}' '{limit}'");
+    assert_eq!(found[0]["command"], command);
+    // A lower limit saves the time of the remaining deliveries.
+    let policy = [&*queue, &pattern, r#"{"delivery-limit": 3}"#];
+    ctl(&world, &Vec::from_iter(set.split(' ').chain(policy))).await;
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
+    wait_for_findings(&world, &config, "dead_letters", 1).await;
+    wait_for_findings(&world, &config, "queue_blocked", 0).await;
+    worker.stop().await;
+}
+
+/// Publishes with a correlation id that is not UTF-8, which the AMQP library cannot do.
 pub async fn publish(url: &Url, exchange: &str, key: &str, id: &[u8], body: &[u8]) {
     let host = url.socket_addrs(|| Some(5672)).expect("an address");
     let mut broker = RawConnection(TcpStream::connect(host[0]).await.expect("connected"));
@@ -106,11 +138,11 @@ pub async fn publish(url: &Url, exchange: &str, key: &str, id: &[u8], body: &[u8
     ];
     broker.write_frame(1, 1, &publish.concat()).await;
     let size = (body.len() as u64).to_be_bytes();
-    let has_only_a_message_id = (1_u16 << 7).to_be_bytes();
+    let has_only_a_correlation_id = (1_u16 << 10).to_be_bytes();
     let header = [
         &[0, 60, 0, 0][..],
         &size,
-        &has_only_a_message_id,
+        &has_only_a_correlation_id,
         &short_string(id),
     ];
     broker.write_frame(2, 1, &header.concat()).await;
