@@ -57,7 +57,8 @@
 //! 8. The database's clock decides; a worker's clock only measures durations.
 //! 9. No connection, transaction or lock is held across a provider call, so a pool of one is enough.
 //! 10. Nothing vanishes: published = rows + duplicates + quarantined + events that a rule skips or stores as a
-//!     cancellation. An accepted message counts once per recipient, and a row that only marks a cancelled key does not.
+//!     cancellation + messages that a cancel takes out of RabbitMQ. An accepted message counts once per recipient, and a
+//!     row that only marks a cancelled key does not.
 //! 11. Another provider is used only if all earlier attempts certainly had no effect, or the copy is counted.
 //! 12. Content, recipients and secrets never reach a log, a metric, a span or an error message (see [`telemetry`]).
 //!

@@ -7,6 +7,7 @@ use crate::cli::terminal::Terminal;
 use nuncio_config::ConfiguredNames;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::decisions::{BulkDecision, ItemResult, SkippedItem};
+use nuncio_ops::cancel::CancelScope;
 use nuncio_ops::{OpsError, bulk};
 use nuncio_output::format;
 use nuncio_output::progress::Progress;
@@ -32,7 +33,8 @@ pub struct DecisionsArgs {
     json: bool,
 }
 
-/// Exits with [`DONE`], [`NOT_FOUND`], or [`NOT_CHANGED`] if a resumed decision skipped notifications.
+/// Exits with [`DONE`], [`NOT_FOUND`], or [`NOT_CHANGED`] if a resumed decision skipped notifications, or is a cancel
+/// that may have left matches.
 pub async fn run(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -51,8 +53,13 @@ pub async fn run(
     }
     let mut code = DONE;
     if let Some(number) = args.resume {
-        found = apply(ledger, names, number).await?.into_iter().collect();
-        let is_complete = found.iter().all(|decision| decision.done == decision.total);
+        found = apply(ledger, names, number, None)
+            .await?
+            .into_iter()
+            .collect();
+        let is_complete = found
+            .iter()
+            .all(|it| it.done == it.total && it.not_stopped.is_none());
         code = if is_complete { DONE } else { NOT_CHANGED };
     }
     if args.json {
@@ -68,26 +75,64 @@ pub async fn run(
     }
     if let (Some(_), [decision]) = (number, &found[..]) {
         terminal.print(&render_outcome(ledger, decision).await?)?;
+        terminal.print(decision.not_stopped.as_deref().unwrap_or_default())?;
     }
     Ok(code)
 }
 
-/// Applies a stored decision, with a progress bar.
-pub(super) async fn apply(
+/// Applies a decision that was just stored. A cancel has a `scope`.
+pub(super) async fn start(
     ledger: &Ledger,
     names: &ConfiguredNames,
     id: i64,
+    scope: Option<&mut CancelScope<'_>>,
 ) -> Result<Option<BulkDecision>, OpsError> {
-    let mut progress = Progress::counter("changed");
-    let bar = &mut progress;
-    let decision = bulk::apply(ledger, names, id, &mut move |done, all| {
-        bar.set_position(done, all)
-    })
-    .await;
-    progress.finish();
+    let remedy = remedy(id, scope.is_some());
+    print_stderr(&format_args!(
+        "This is decision {id}. If it is interrupted, {remedy}"
+    ));
+    Box::pin(apply(ledger, names, id, scope)).await
+}
+
+/// Only the cancel itself reads RabbitMQ: by the time that a decision is resumed, it may hold the corrected campaign.
+fn remedy(id: i64, is_cancel: bool) -> String {
+    if is_cancel {
+        "repeat this command.".to_owned()
+    } else {
+        format!("resume it with: nuncio decisions --continue {id}")
+    }
+}
+
+/// Applies a stored decision, with a progress bar for each step.
+async fn apply(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    id: i64,
+    scope: Option<&mut CancelScope<'_>>,
+) -> Result<Option<BulkDecision>, OpsError> {
+    let remedy = remedy(id, scope.is_some());
+    let mut current = ("changed", Progress::counter("changed"));
+    let step = &mut current;
+    let mut show = move |label: &'static str, done, all| {
+        if label != step.0 {
+            step.1.finish();
+            *step = (label, Progress::counter(label));
+        }
+        step.1.set_position(done, all);
+    };
+    let decision = match scope {
+        Some(scope) => scope.apply(id, &mut show).await,
+        None => {
+            bulk::apply(ledger, names, id, &mut |done, all| {
+                show("changed", done, all)
+            })
+            .await
+        }
+    };
+    current.1.finish();
     if decision.is_err() {
         print_stderr(&format_args!(
-            "Completed changes are kept. Resume with: nuncio decisions --continue {id}"
+            "Completed changes are kept. For the rest, {remedy}"
         ));
     }
     decision
@@ -128,6 +173,12 @@ pub(super) async fn render_outcome(
     if let planned @ 1.. = decision.quarantine_ids.len() {
         let dropped = decision.dropped_from_quarantine;
         text += &format!("{dropped} of {planned} dropped from quarantine.\n");
+    }
+    if let taken @ 1.. = decision.taken_from_queue {
+        text += &format!("{taken} taken out of RabbitMQ and cancelled.\n");
+    }
+    if let ended @ 1.. = decision.found_ended {
+        text += &format!("{ended} had already ended, and cannot be resent.\n");
     }
     if moved > 0 {
         let keys: Vec<String> = skipped(ItemResult::Moved).await?.iter().map(key).collect();

@@ -108,16 +108,6 @@ impl<const SCOPE: u8> FilterArgs<SCOPE> {
         }
         Ok(filter)
     }
-
-    /// The flags with which `nuncio quarantine take` selects the same messages, each after a space.
-    pub(super) fn take_flags(&self) -> String {
-        filter::take_flags(
-            self,
-            self.keys_file
-                .as_ref()
-                .map(|path| path.display().to_string()),
-        )
-    }
 }
 
 impl<const SCOPE: u8> Deref for FilterArgs<SCOPE> {

@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, TimeDelta, Utc};
 use minijinja::context;
+use minijinja::value::Serde;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -29,9 +30,8 @@ use nuncio_ledger::operator::decisions::{Action, BulkDecision, ItemResult};
 use nuncio_ops::bulk::{
     self, BulkAction, BulkRequest, PlanGroup, ProofReport, ProofRequest, ProofSource, RestAction,
 };
-use nuncio_ops::cancel::{QuarantinedMatches, SKIPS_ENDED};
-use nuncio_ops::unsearched::Unsearched;
-use nuncio_ops::{resend, time};
+use nuncio_ops::cancel::{CancelScope, CancelSelection, QuarantinedMatches, SKIPS_ENDED};
+use nuncio_ops::{OpsError, resend, time};
 use nuncio_output::format;
 use nuncio_output::rich_text::RichText;
 use nuncio_runtime::lock::Mutex;
@@ -54,9 +54,12 @@ struct PlanPage<'a> {
     now: DateTime<Utc>,
     cancels: bool,
     #[serde(skip_serializing_if = "is_json")]
-    skips_ended: &'static str,
+    skips_ended: Option<&'static str>,
     /// The messages that a cancel drops from the quarantine. `count` does not include them.
     quarantined: &'a [i64],
+    /// The messages in RabbitMQ that a cancel reads. `count` does not include them.
+    in_broker: u64,
+    /// What a cancel would not stop.
     unsearched: Vec<String>,
     outboxes: &'a [String],
     file: Option<FileSection<'a>>,
@@ -134,6 +137,11 @@ async fn plan_page(
             "Choose a channel: a bulk decision applies to one channel.",
         ));
     }
+    let (ledger, names, mut scope) = (&console.ledger, &console.names, None);
+    if cancels {
+        let measured = CancelScope::measure(ledger, names, Ok(&console.sources), filter.clone());
+        scope = Some(Box::pin(measured).await?);
+    }
     let request = BulkRequest {
         filter,
         action: match form.get("decision") {
@@ -148,18 +156,25 @@ async fn plan_page(
         again: form.get("again").is_some(),
         other_providers: form.get("other_providers").is_some(),
         suppressed_by: optional(form, "suppressed_by", resend::parse_cause)?,
+        in_broker: scope.as_ref().map_or(0, CancelScope::readable),
         by: form.user.name.clone(),
         reason: text(form, "reason", "The reason")?,
     };
     let mut plan = bulk::plan(&console.ledger, &console.names, &request).await?;
     let mut unsearched = Vec::new();
-    if cancels {
-        let (filter, queues) = (&request.filter, &console.queues);
-        plan.quarantined =
-            QuarantinedMatches::find(&console.ledger, &console.names, &queues.channels, filter)
-                .await?;
-        unsearched =
-            Unsearched::on(&queues.latest(), filter.channel.as_deref().as_slice()).lines(filter);
+    if let Some(mut scope) = scope {
+        let (filter, channels) = (&request.filter, &console.sources.channels);
+        plan.quarantined = QuarantinedMatches::find(ledger, names, channels, filter).await?;
+        plan.cancel_filter = scope.stored_filter();
+        scope.assume_read();
+        let selection = CancelSelection {
+            channels: plan.items().map(|change| &*change.row.channel).collect(),
+            planned: plan.changes.iter().map(|change| change.row.id).collect(),
+        };
+        let remaining = Box::pin(scope.finish(None, &selection)).await?;
+        if !remaining.is_empty() {
+            unsearched.extend(remaining.render().lines().map(str::to_owned));
+        }
     }
     plan.require_complete_file()?;
     let count = plan.items().count();
@@ -186,7 +201,8 @@ async fn plan_page(
         id,
         now,
         cancels,
-        skips_ended: SKIPS_ENDED,
+        skips_ended: (!bulk::covers_ended(&request.filter)).then_some(SKIPS_ENDED),
+        in_broker: plan.in_broker,
         quarantined: &plan.quarantined.ids,
         unsearched,
         outboxes: &console.names.outboxes,
@@ -203,7 +219,8 @@ async fn plan_page(
         question: plan.question(),
         action_label: plan.action_label(),
         consequence: plan.consequence(),
-        risky: plan.count(Action::Sent) < plan.changes.len() + plan.quarantined.ids.len(),
+        risky: plan.count(Action::Sent) < plan.changes.len() + plan.quarantined.ids.len()
+            || plan.in_broker > 0,
         refused: plan.refusals(label),
         evidence: &plan.evidence,
         groups: &groups[..groups.len().min(MAX_GROUPS)],
@@ -294,12 +311,31 @@ impl Console {
         if !under_way().insert(id) {
             return;
         }
-        let done = bulk::apply(&self.ledger, &self.names, id, &mut |_, _| {}).await;
+        let done = Box::pin(self.apply_stored(id)).await;
         under_way().remove(&id);
         self.health.invalidate();
         if let Err(error) = done {
             tracing::warn!(%error, decision = id, "a bulk decision was interrupted and can be resumed");
         }
+    }
+
+    async fn apply_stored(&self, id: i64) -> Result<(), OpsError> {
+        let (ledger, names) = (&self.ledger, &self.names);
+        let Some(decision) = ledger.decisions(Some(id), 1).await?.pop() else {
+            return Ok(());
+        };
+        // At once, so that the progress page shows it while the queues are measured.
+        if decision.cancel_filter.is_some() {
+            ledger.confirm_decision(id).await?;
+        }
+        match CancelScope::of_decision(ledger, names, &self.sources, &decision).await? {
+            Some(mut scope) => {
+                scope.apply(id, &mut |_, _, _| {}).await?;
+                scope.finish(Some(id), &CancelSelection::default()).await?;
+            }
+            None => _ = bulk::apply(ledger, names, id, &mut |_, _| {}).await?,
+        }
+        Ok(())
     }
 
     async fn decision(&self, id: i64) -> Result<BulkDecision, ConsoleError> {
@@ -333,7 +369,11 @@ impl Console {
             untouched,
             under_way: self.under_way.lock().contains(&id),
         };
-        let page = ConsolePage::new("decision", format!("Decision {id}"), page);
+        let not_stopped_lines = Serde(Vec::from_iter(
+            decision.not_stopped.iter().flat_map(|it| it.lines()),
+        ));
+        let page = ConsolePage::new("decision", format!("Decision {id}"), page)
+            .with_context(context! { not_stopped_lines });
         let is_recent = |at| decision.now - at < MAX_REFRESH_AGE;
         let is_running =
             decision.ended_at.is_none() && decision.confirmed_at.is_some_and(is_recent);

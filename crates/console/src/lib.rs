@@ -63,6 +63,7 @@ use nuncio_engine::http::server::ListeningSocket;
 use nuncio_engine::intake::direct::DirectIntake;
 use nuncio_ledger::{Ledger, LedgerError, LedgerSettings};
 use nuncio_ops::bulk::ProviderLogs;
+use nuncio_ops::cancel::MessageSources;
 use nuncio_provider::client::Client;
 use nuncio_runtime::lock::Mutex;
 
@@ -91,6 +92,7 @@ pub struct Console {
     ledger: Ledger,
     names: ConfiguredNames,
     queues: QueuePoller,
+    sources: MessageSources,
     health: SharedHealth,
     logs: ProviderLogs,
     /// Takes released messages if there is no broker.
@@ -124,6 +126,7 @@ impl Console {
         Ok(Some(Self {
             names: config.names.clone(),
             queues: QueuePoller::new(config.broker.clone(), config.channels.clone()),
+            sources: config.into(),
             health: SharedHealth::default(),
             logs: ProviderLogs::new(config, &ledger, client.clone()),
             direct: (!config.broker.is_enabled())

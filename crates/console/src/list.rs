@@ -163,10 +163,14 @@ pub(super) async fn list(
         Some(row) => row.now,
         None => console.ledger.now().await?,
     };
-    let decisions = match rows.is_empty() || filter.stuck && in_doubt == 0 {
-        true => Vec::new(),
-        false => query.decisions(),
-    };
+    let mut decisions = query.decisions();
+    if rows.is_empty() || filter.stuck && in_doubt == 0 {
+        // A paused campaign may wait in RabbitMQ as a whole.
+        let may_be_in_queue = console.queues.broker.is_enabled()
+            && filter.channel.is_some()
+            && filter.phases.contains(&Phase::Queued);
+        decisions.retain(|decision| may_be_in_queue && *decision == "cancel");
+    }
     let (title, section) = match filter.stuck {
         true => ("What is stuck", "stuck"),
         false => ("Notifications", "list"),

@@ -3,6 +3,7 @@
 //!
 //! `CONTRIBUTING.md` lists the steps to add a condition.
 
+use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::{OpsError, time};
@@ -291,6 +292,32 @@ pub(crate) fn matches(filter: &Filter, message: &MessageSummary) -> bool {
         && (filter.send_before).is_none_or(|end| message.send_at.is_some_and(|at| at < time(end)))
 }
 
+/// Whether each recipient of a matching message matches, so that stopping the message affects nobody else.
+pub(crate) fn matches_all_recipients(filter: &Filter, message: &MessageSummary) -> bool {
+    message.to.len() < 2
+        || message.to.iter().all(|to| {
+            let copy = MessageSummary {
+                to: vec![to.clone()],
+                ..message.clone()
+            };
+            matches(filter, &copy)
+        })
+}
+
+/// Replaces relative times by absolute ones, so that the filter selects the same messages later.
+pub(crate) fn with_fixed_times(mut filter: Filter, now: DateTime<Utc>) -> Filter {
+    for moment in [
+        &mut filter.since,
+        &mut filter.until,
+        &mut filter.ended_since,
+        &mut filter.send_from,
+        &mut filter.send_before,
+    ] {
+        *moment = moment.map(|it| Moment::At(it.at(now)));
+    }
+    filter
+}
+
 /// Whether the filter has a condition that `matches` evaluates.
 pub fn inspects_messages(filter: &Filter) -> bool {
     filter.keys.is_some() || fields(QUEUE).any(|field| !(field.get)(filter).is_empty())
@@ -306,14 +333,12 @@ pub(crate) fn applies_to_quarantine(filter: &Filter) -> bool {
 }
 
 /// The flags with which `nuncio quarantine take` selects the same messages, each after a space.
-pub fn take_flags(filter: &Filter, keys_file: Option<String>) -> String {
+pub(crate) fn take_flags(filter: &Filter) -> String {
     let values = fields(QUEUE).flat_map(|field| {
         let values = (field.get)(filter).into_iter();
         values.map(|value| (field.flag, value))
     });
-    let flags = values
-        .chain(keys_file.map(|path| ("keys", path)))
-        .map(|(flag, value)| format!(" --{flag}={}", shell_quote(&value)));
+    let flags = values.map(|(flag, value)| format!(" --{flag}={}", shell_quote(&value)));
     match flags.collect::<String>() {
         flags if flags.is_empty() => " --all".to_owned(),
         flags => flags,

@@ -53,7 +53,7 @@ impl Unsearched {
 
     /// One line for each place, with the command that brings the messages that match `filter` into reach.
     pub fn lines(&self, filter: &Filter) -> Vec<String> {
-        let flags = take_flags(filter, None);
+        let flags = take_flags(filter);
         let mut lines = Vec::new();
         for (counts, place, flag, advice) in [
             (

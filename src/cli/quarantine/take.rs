@@ -10,12 +10,12 @@ use crate::cli::exit::{COULD_NOT_RUN, DONE, NOT_CHANGED};
 use crate::cli::filter::FilterArgs;
 use crate::cli::terminal::{Confirmation, Terminal};
 use nuncio_config::Channel;
-use nuncio_engine::broker::inspect::{InspectionPurpose, QueueInspection};
+use nuncio_engine::broker::inspect::InspectionPurpose;
 use nuncio_engine::intake::TAKEN_OUT;
 use nuncio_engine::intake::summary::MessageSummary;
 use nuncio_ops::filter::QUEUE;
 use nuncio_ops::quarantine::messages;
-use nuncio_ops::quarantine::take::{self, TakeOutcome};
+use nuncio_ops::quarantine::take::{self, TakeOutcome, TakePlan};
 use nuncio_ops::{OpsError, names, operator, require_broker};
 use nuncio_output::format;
 use nuncio_output::progress::Progress;
@@ -93,13 +93,14 @@ pub(super) async fn run(
         (false, true) => InspectionPurpose::Confirmed,
         (false, false) => InspectionPurpose::Preview,
     };
-    let progress = Progress::counter("inspected");
-    let show = |done, all| progress.set_position(done, all);
+    let mut progress = Progress::counter("inspected");
+    let bar = &mut progress;
+    let show = &mut move |done, all| bar.set_position(done, all);
     let picked = take::plan(ledger, &config.broker, channel, &filter, purpose, show).await;
     progress.finish();
     let mut picked = picked?;
-    let (fit, looked_at) = (picked.matching.len(), picked.inspected);
-    let queue = picked.queue.clone();
+    let (fit, looked_at) = (picked.matching.len(), picked.inspection.inspected);
+    let queue = picked.inspection.queue.clone();
     let confirmed = confirm(&picked, channel, args, terminal);
     let mut outcome = TakeOutcome::default();
     if let Ok(true) = confirmed {
@@ -116,8 +117,9 @@ pub(super) async fn run(
         .await;
         progress.finish();
     }
-    let inspection_error = picked.failed.as_ref().map(ToString::to_string);
+    let inspection_error = picked.inspection.failed.as_ref().map(ToString::to_string);
     let leave_error = picked
+        .inspection
         .requeue_rest()
         .await
         .err()
@@ -161,7 +163,7 @@ pub(super) async fn run(
 
 /// Prints the plan, and returns whether to apply it.
 fn confirm(
-    picked: &QueueInspection<'_>,
+    picked: &TakePlan<'_>,
     channel: &Channel,
     args: &TakeArgs,
     terminal: &mut Terminal<'_>,
@@ -188,9 +190,9 @@ fn confirm(
     })
 }
 
-fn render_plan(picked: &QueueInspection<'_>, channel: &Channel) -> String {
-    let (count, queue) = (picked.matching.len(), &picked.queue);
-    let looked_at = picked.inspected;
+fn render_plan(picked: &TakePlan<'_>, channel: &Channel) -> String {
+    let (count, queue) = (picked.matching.len(), &picked.inspection.queue);
+    let looked_at = picked.inspection.inspected;
     if count == 0 {
         return format!("None of the {looked_at} messages in {queue} matches.\n");
     }

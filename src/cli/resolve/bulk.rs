@@ -1,24 +1,24 @@
 //! `nuncio resolve` without a key: shows the plan, has its size confirmed, and applies exactly that plan.
 
 use super::bulk_outcome::BulkOutcome;
-use super::{ResolveArgs, SharedArgs, copies, in_advance, quarantined};
+use super::{ResolveArgs, SharedArgs, copies, in_advance};
 use crate::cli::decisions;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use nuncio_config::ConfiguredNames;
-use nuncio_engine::outbox::count_waiting;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ops::bulk::{self, BulkAction, BulkPlan, BulkRequest, ProviderLogs};
-use nuncio_ops::cancel::{CancelSelection, Remaining, SKIPS_ENDED};
+use nuncio_ops::cancel::{
+    CancelScope, CancelSelection, MessageSources, QuarantinedMatches, SKIPS_ENDED,
+};
 use nuncio_ops::keys::{self, KeyMatches};
 use nuncio_ops::status::queues::BrokerConfigLoader;
 use nuncio_ops::{OpsError, cancel_in_advance, names};
-use nuncio_output::terminal::print_stderr;
 use nuncio_output::{agree, plural};
 use nuncio_provider::client::Client;
 
-/// Exits with [`DONE`], or [`NOT_CHANGED`] unless everything in the plan was changed.
+/// Exits with [`DONE`], or [`NOT_CHANGED`] unless everything in the plan was changed, or if a match of a cancel may remain.
 pub(super) async fn run(
     ledger: &Ledger,
     names: &ConfiguredNames,
@@ -27,15 +27,30 @@ pub(super) async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     let SharedArgs { json, dry_run, .. } = args.shared;
-    let (request, mut keys) = request(ledger, names, broker, args, terminal).await?;
-    let (mut plan, filter) = (bulk::plan(ledger, names, &request).await?, &request.filter);
-    if args.action.cancel {
-        let filter = Filter {
-            keys: filter.ids.is_some().then(|| std::mem::take(&mut keys.keys)),
-            ..filter.clone()
-        };
-        plan.quarantined = quarantined::find(ledger, names, broker, &filter).await?;
+    let (mut request, mut keys) = request(ledger, names, broker, args, terminal).await?;
+    let load = || {
+        broker()
+            .map(|it| MessageSources::from(&it))
+            .map_err(|it| it.to_string())
+    };
+    let sources = args.action.cancel.then(load);
+    let (mut scope, mut quarantined) = (None, QuarantinedMatches::default());
+    if let Some(sources) = &sources {
+        let sources = sources.as_ref().map_err(String::as_str);
+        let mut filter = request.filter.clone();
+        filter.keys = filter.ids.is_some().then(|| std::mem::take(&mut keys.keys));
+        let channels = sources.map_or(&[][..], |it| &it.channels);
+        quarantined = QuarantinedMatches::find(ledger, names, channels, &filter).await?;
+        // If the ledger has or gets every key, whatever else arrives under them is a duplicate.
+        if args.in_advance || keys.warning.is_none() && filter.channel.is_some() {
+            filter.keys = None;
+        }
+        let measured = Box::pin(CancelScope::measure(ledger, names, sources, filter)).await?;
+        request.in_broker = measured.readable();
+        scope = Some(measured);
     }
+    let (mut plan, filter) = (bulk::plan(ledger, names, &request).await?, &request.filter);
+    plan.quarantined = quarantined;
     if args.in_advance {
         plan.unknown_keys = cancel_in_advance::keys_of(&keys.unmatched, keys.first_line)?;
     }
@@ -77,17 +92,23 @@ pub(super) async fn run(
     }
     if is_applied && plan.needs_decision() {
         let id = bulk::store(ledger, &plan).await?;
-        print_stderr(&format_args!(
-            "This is decision {id}. If it is interrupted, resume it with: nuncio decisions --continue {id}"
-        ));
-        decision = decisions::apply(ledger, names, id).await?;
+        decision = decisions::start(ledger, names, id, scope.as_mut()).await?;
     }
 
     let (mut closed_keys, mut remaining) = (None, None);
-    if args.action.cancel {
+    if let Some(mut scope) = scope {
         let closed = copies::cancel_later(ledger, args, &keys, is_applied, terminal);
         closed_keys = Some(closed.await?);
-        remaining = Some(find_remaining(ledger, names, broker, args, filter, &plan).await?);
+        if dry_run {
+            scope.assume_read();
+        }
+        let planned = plan.changes.iter().filter(|_| dry_run);
+        let selection = CancelSelection {
+            channels: plan.items().map(|it| &*it.row.channel).collect(),
+            planned: planned.map(|change| change.row.id).collect(),
+        };
+        let id = decision.as_ref().map(|it| it.id);
+        remaining = Some(Box::pin(scope.finish(id, &selection)).await?);
     }
 
     let mut outcome = BulkOutcome::read(ledger, args, &plan, decision.as_ref()).await?;
@@ -137,7 +158,7 @@ async fn render_cancel(
     } else {
         text += "The ledger has no matching notification that can be cancelled.\n";
     }
-    if filter.ids.is_none() {
+    if filter.ids.is_none() && !bulk::covers_ended(filter) {
         text += &format!("{SKIPS_ENDED}\n");
     }
     Ok(text)
@@ -154,40 +175,6 @@ fn should_apply(args: &SharedArgs, plan: &BulkPlan, terminal: &Terminal<'_>) -> 
     let may_confirm =
         args.expect.unwrap_or(0) == 0 && (args.yes || terminal.is_interactive(args.json));
     !args.dry_run && (!plan.changes.is_empty() || plan.has_effect() && may_confirm)
-}
-
-/// Finds the matching messages that a cancel has not stopped, in the ledger, in RabbitMQ and in outboxes.
-async fn find_remaining(
-    ledger: &Ledger,
-    names: &ConfiguredNames,
-    broker: BrokerConfigLoader<'_>,
-    args: &ResolveArgs,
-    filter: &Filter,
-    plan: &BulkPlan,
-) -> Result<Remaining, OpsError> {
-    let planned = plan.changes.iter().filter(|_| args.shared.dry_run);
-    let matched = plan.items().map(|it| &*it.row.channel);
-    let selection = CancelSelection {
-        channels: matched.chain(filter.channel.as_deref()).collect(),
-        planned: planned.map(|change| change.row.id).collect(),
-        is_in_advance: args.in_advance,
-    };
-    let flags = args.shared.filter.take_flags();
-    let count_outbox = async |name: &str, channels: &[&str]| {
-        let config = broker().map_err(|errors| errors.to_string())?;
-        let outbox = config.outboxes.iter().find(|outbox| *outbox.name == *name);
-        count_waiting(outbox.ok_or("its URL is not available here")?, channels).await
-    };
-    let found = Remaining::find(
-        ledger,
-        names,
-        broker,
-        count_outbox,
-        filter,
-        &flags,
-        &selection,
-    );
-    found.await
 }
 
 async fn request(
@@ -222,6 +209,7 @@ async fn request(
         again: args.again,
         other_providers: args.other_providers,
         suppressed_by: args.suppressed_by.clone(),
+        in_broker: 0,
         by: args.operator.by.clone(),
         reason: args.reason.clone(),
     };
@@ -250,6 +238,10 @@ fn confirm(
             "no waiting notification matches: to cancel {} in advance, confirm with --expect 0",
             plural(plan.unknown_keys.len(), "unknown key")
         ))),
+        None if args.yes && plan.in_broker > 0 => Err(OpsError::Usage(
+            "no waiting notification in the ledger matches: to cancel the matches in RabbitMQ, confirm with --expect 0"
+                .to_owned(),
+        )),
         Some(_) | None => terminal.confirm(&Confirmation {
             yes: args.yes,
             json: args.json,

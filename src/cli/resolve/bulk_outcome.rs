@@ -29,6 +29,8 @@ pub(super) struct BulkOutcome<'a> {
     stopped_resends: u32,
     already_ended: u32,
     dropped: u32,
+    /// This cancel has matched something, or an earlier run of it has.
+    has_matched: bool,
     /// About the file of keys.
     pub key_warning: Option<String>,
     /// Only a cancel has these three.
@@ -55,6 +57,11 @@ pub(super) struct BulkReport<'a> {
     /// No other field counts them.
     #[serde(skip_serializing_if = "Option::is_none")]
     already_ended: Option<u32>,
+    /// For a cancel: the messages in RabbitMQ that it reads, matching or not, and those that it has taken out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    in_broker: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    taken_from_queue: Option<u32>,
     /// For a cancel: the matching messages in quarantine, those of them that were dropped, and further ones that are kept
     /// because they have other recipients too.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -133,11 +140,15 @@ impl<'a> BulkOutcome<'a> {
         let (stopped_resends, already_ended) = match decision {
             Some(decision) => {
                 let others = changed + count(ended.len() + failures.len());
-                (decision.done.saturating_sub(others), count(failures.len()))
+                (
+                    decision.done.saturating_sub(others),
+                    count(failures.len()) + decision.found_ended,
+                )
             }
-            None if args.shared.dry_run => {
-                (count(plan.future_resends.len()), count(failures.len()))
-            }
+            None if args.shared.dry_run => (
+                count(plan.future_resends.len()),
+                count(failures.len() + plan.found_ended),
+            ),
             None => (0, 0),
         };
         Ok(Self {
@@ -149,6 +160,7 @@ impl<'a> BulkOutcome<'a> {
             stopped_resends,
             already_ended,
             dropped: decision.map_or(0, |decision| decision.dropped_from_quarantine),
+            has_matched: plan.is_cancel && ledger.has_recent_match(&plan.about).await?,
             key_warning: None,
             cancelled_keys: None,
             closed_keys: None,
@@ -157,11 +169,13 @@ impl<'a> BulkOutcome<'a> {
         })
     }
 
-    /// Whether the plan had an effect, and all of it was applied. As in a cancel of one key, a notification that had
-    /// already failed does not count as an effect.
+    /// Whether the plan had an effect, all of it was applied, and no match of a cancel may remain. The repeat of a cancel
+    /// needs no effect, because an operator repeats it until it succeeds.
     pub(super) fn is_complete(&self) -> bool {
         let keys = self.cancelled_keys.as_ref();
-        (self.changed + self.stopped_resends + self.dropped > 0 || keys.is_some())
+        let is_applied = self.decision.is_some() || !self.plan.has_effect();
+        (self.changed > 0 || self.has_matched && is_applied || keys.is_some())
+            && self.remaining.as_ref().is_none_or(Remaining::is_empty)
             && keys.is_none_or(|keys| keys.too_late.is_empty())
             && self.changed as usize == self.plan.changes.len()
             && self.dropped as usize == self.plan.quarantined.ids.len()
@@ -181,6 +195,8 @@ impl<'a> BulkOutcome<'a> {
             remaining: self.remaining.as_ref(),
             stopped_resends: is_cancel.then_some(self.stopped_resends),
             already_ended: is_cancel.then_some(self.already_ended),
+            in_broker: is_cancel.then_some(plan.in_broker),
+            taken_from_queue: is_cancel.then(|| self.decision.map_or(0, |it| it.taken_from_queue)),
             quarantined: is_cancel.then_some(&plan.quarantined.ids[..]),
             dropped_from_quarantine: is_cancel.then_some(self.dropped),
             quarantined_for_others: is_cancel.then_some(plan.quarantined.shared.len()),
@@ -210,7 +226,7 @@ impl<'a> BulkOutcome<'a> {
                 let are = agree(stopped, "is", "are");
                 text += &format!("{stopped} of them {are} already sent, and will not be resent.\n");
             }
-            if let ended @ 1.. = self.already_ended {
+            if let ended @ 1.. = self.already_ended - decision.found_ended {
                 text += &format!("{ended} of them had already ended, and cannot be resent.\n");
             }
             if let count @ 1.. = plan.opt_outs() {
@@ -219,7 +235,10 @@ impl<'a> BulkOutcome<'a> {
         } else if plan.has_effect() && !self.args.shared.dry_run && self.cancelled_keys.is_none() {
             let what = if plan.opt_outs() > 0 {
                 "record the opt-outs"
-            } else if plan.quarantined.ids.is_empty() && plan.unknown_keys.is_empty() {
+            } else if plan.quarantined.ids.is_empty()
+                && plan.unknown_keys.is_empty()
+                && plan.in_broker == 0
+            {
                 "stop those resends"
             } else {
                 "stop them"
@@ -239,9 +258,14 @@ impl<'a> BulkOutcome<'a> {
             text += "Further ended notifications may still be resent: repeat this command.\n";
         }
         if let Some(remaining) = &self.remaining {
+            if self.is_complete() {
+                text += "Nothing that matches is left to send.\n";
+            } else if self.decision.is_some() && !self.has_matched {
+                text += "Nothing has matched: check the filter.\n";
+            }
             text += &remaining.render();
             if self.key_warning.is_some() && !self.args.in_advance {
-                text += "Keys that matched nothing are not stopped. If their messages have yet to arrive, run `nuncio cancel` with --in-advance.\n";
+                text += "Keys that matched nothing in the ledger or in RabbitMQ are not stopped. If their messages have yet to arrive, run `nuncio cancel` with --in-advance.\n";
             }
         }
         Ok(text)

@@ -125,7 +125,10 @@ pub struct ResolveArgs {
 }
 
 /// Cancel notifications that are waiting to be sent: one, or all that match the filters, such as a campaign. Matching
-/// messages in quarantine are dropped.
+/// messages in quarantine are dropped. If the channel is paused, a filter also takes its matches out of RabbitMQ.
+///
+/// With filters, it exits with 0 only if no match can still be sent. It exits with 3 if a match may remain in the ledger,
+/// in RabbitMQ or in an outbox, or if nothing matches. The output says what to do.
 #[derive(Clone, Debug, Args)]
 pub struct CancelArgs {
     /// The notification's key, or one of its send keys. Without it, all that match the filters are cancelled, after you

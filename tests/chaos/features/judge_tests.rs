@@ -175,7 +175,7 @@ fn a_cancel_needs_a_record_which_also_forbids_an_operators_resend() {
         (Fact::CancelRecorded(Sent), 4000, forbidden),
         (Fact::CancelRecorded(Phase::Sending), 30, ""),
         (Fact::CancelUnrecorded, 30, "cancel not recorded"),
-        // A filter skips what has failed.
+        // Only the record forbids an operator's resend.
         (Fact::CampaignStopped, 4000, ""),
     ] {
         let facts = [

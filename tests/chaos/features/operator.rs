@@ -212,6 +212,8 @@ impl Operator<'_> {
             &result["moved_meanwhile"],
             &remaining["in_ledger"],
             &remaining["in_queue"],
+            &remaining["queue_errors"],
+            &remaining["broker_error"],
             &remaining["in_outbox"],
             &remaining["outbox_errors"],
         ];

@@ -84,6 +84,11 @@ async fn stop_on_the_queued_list_also_stops_what_is_in_doubt_or_in_quarantine() 
         (decision["left"] == 0 && decision["dropped_from_quarantine"] == 1).then_some(())
     })
     .await;
+    wait_until("the page says what may remain", async || {
+        let page = console.get("/decisions/2", &ann).await.text;
+        page.contains("nuncio pause --channel sms").then_some(())
+    })
+    .await;
     assert_eq!(world.row("sms", "news/doubt").await.phase, Unconfirmed);
     assert_eq!(world.row("sms", "news/later").await.phase, Cancelled);
     for (key, is_held) in [("news/bad", false), ("order/bad", true)] {
@@ -124,7 +129,7 @@ async fn stop_holds_for_a_failed_message_and_for_a_message_that_fails_after_the_
 
     let all = [&stop[..], &[("channel", "sms"), ("phase", "any")]].concat();
     let plan = console.post("/decisions", &ann, &all).await;
-    assert!(plan.text.contains("A filter skips"), "{}", plan.text);
+    assert!(plan.text.contains("This filter skips"), "{}", plan.text);
     h.set(late, failed).await;
     console
         .post("/decisions/1", &ann, &[form, ("expect", "1")])
@@ -144,4 +149,59 @@ async fn stop_holds_for_a_failed_message_and_for_a_message_that_fails_after_the_
         .await;
     let skipped = "Skipping 2: The send gate would stop it: its key was cancelled.";
     assert!(preview.contains(skipped), "{preview}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stop_takes_a_paused_campaign_out_of_rabbitmq_although_the_list_is_empty() {
+    let world = World::new().await;
+    let config = config(&world, &token_config("ann", "act"));
+    let publisher = world.publisher(&config).await;
+    for key in ["news/1", "order/1", "news/2"] {
+        publisher.send("sms", key).await;
+    }
+    let pause = "pause --channel sms --reason wrong --by ann --yes";
+    let paused = world
+        .nuncio(&config, &Vec::from_iter(pause.split(' ')))
+        .await;
+    assert_eq!(paused.code, Some(0), "{paused:?}");
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let cookie = console.log_in("annann").await;
+    let ann = [("cookie", &*cookie)];
+
+    let list = console
+        .get("/list?channel=sms&phase=queued&key_prefix=news/", &ann)
+        .await;
+    assert!(list.text.contains("Stop them"), "{}", list.text);
+    let form = ("form", list.csrf_token());
+    let stop = [
+        form,
+        ("decision", "cancel"),
+        ("channel", "sms"),
+        ("phase", "any"),
+        ("key_prefix", "news/"),
+        ("reason", "wrong"),
+    ];
+    let plan = console.post("/decisions", &ann, &stop).await.text;
+    assert!(
+        plan.contains("Cancel the matches among 3 in RabbitMQ"),
+        "{plan}"
+    );
+    console
+        .post("/decisions/1", &ann, &[form, ("expect", "0")])
+        .await;
+    let decision = wait_until("the decision has ended", async || {
+        let decision = console.get("/decisions/1.json", &ann).await.json();
+        decision["ended_at"].is_string().then_some(decision)
+    })
+    .await;
+    assert_eq!(
+        json!([decision["taken_from_queue"], decision["not_stopped"]]),
+        json!([2, null])
+    );
+    assert_eq!(world.row("sms", "news/2").await.phase, Cancelled);
+    wait_until("the order is back in the queue", async || {
+        (world.broker.ready(&config.queue("sms")).await.0 == 1).then_some(())
+    })
+    .await;
 }

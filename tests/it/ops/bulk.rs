@@ -173,7 +173,11 @@ fn a_bulk_cancel_is_recorded_for_a_row_in_flight_and_keeps_its_phase() {
         }
         let sending = h.sending("now").await;
         let (code, output) = h.resolve(&["--cancel", "--yes", "--expect", "3"]).await;
-        assert_eq!(code, 0, "{output}");
+        assert_eq!(code, 3, "{output}");
+        assert!(
+            output.contains("Not stopped: 1 on sms that matches"),
+            "{output}"
+        );
         assert_eq!(phases(&h, &waiting).await, [Phase::Cancelled; 3]);
         let history = h.ledger.history(sending).await.unwrap();
         assert!(history.iter().any(|line| line.event == "cancel"));

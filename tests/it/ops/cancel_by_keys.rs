@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::harness::ledger::audit_entries;
 use crate::harness::ledger::fresh::{
-    Harness, args, names, no_broker, notification, on_a_fresh_ledger,
+    Harness, args, disabled_broker, names, notification, on_a_fresh_ledger,
 };
 use crate::harness::{Channel, Supports, World, body};
 
@@ -28,7 +28,7 @@ async fn cancel(h: &Harness, line: &str, piped: &str) -> Result<(u8, String), Op
         input: None,
         piped: Some(&mut piped),
     };
-    let code = resolve::cancel(&h.ledger, &names(), &no_broker, &args, &mut terminal).await?;
+    let code = resolve::cancel(&h.ledger, &names(), &disabled_broker, &args, &mut terminal).await?;
     Ok((code, String::from_utf8(out).unwrap()))
 }
 
@@ -67,15 +67,16 @@ fn a_keys_file_also_cancels_failed_suppressed_and_undelivered_messages() {
             preview.contains("4 that are failed, suppressed or undelivered"),
             "{preview}"
         );
-        assert!(!preview.contains("A filter skips"), "{preview}");
+        assert!(!preview.contains("filter skips"), "{preview}");
 
         let fields = ["fit", "changed", "stopped_resends", "already_ended"];
         for (flags, file, expected) in [
             ("--dry-run", file, json!([0, 1, 0, 0, 4])),
             ("--phase suppressed --dry-run", file, json!([0, 0, 0, 0, 1])),
-            ("--yes --expect 0", "r/3\n", json!([3, 0, 0, 0, 1])),
+            ("--yes --expect 0", "r/3\n", json!([0, 0, 0, 0, 1])),
             ("--yes --expect 1", file, json!([0, 1, 1, 0, 3])),
-            ("--yes --expect 0", file, json!([3, 0, 0, 0, 0])),
+            ("--yes --expect 0", file, json!([0, 0, 0, 0, 0])),
+            ("--yes --expect 0", "r/4\nr/5\n", json!([3, 0, 0, 0, 0])),
         ] {
             let line = format!("--keys - {flags}");
             assert_eq!(report(&h, &line, file, &fields).await, expected, "{flags}");
@@ -90,6 +91,50 @@ fn a_keys_file_also_cancels_failed_suppressed_and_undelivered_messages() {
         for key in ["r/1", "r/2", "r/3", "r/4"] {
             let (_, output) = h.resolve(&[key, "--resend", "--yes"]).await;
             assert!(output.contains("its key was cancelled"), "{key}: {output}");
+        }
+    });
+}
+
+#[test]
+fn a_key_prefix_also_cancels_ended_messages_unless_the_phase_excludes_them() {
+    on_a_fresh_ledger(async |h| {
+        for (key, phase) in [
+            ("r/1", "failed"),
+            ("r/2", "suppressed"),
+            ("other", "failed"),
+        ] {
+            let id = h.sending(key).await;
+            h.set(id, &format!("phase = '{phase}', settled_at = now()"))
+                .await;
+        }
+        let id = h.sent("r/3").await;
+        h.set(id, "delivery = 'undelivered', delivery_at = now()")
+            .await;
+        let receipt = sqlx::query(
+            "insert into receipt_code select id, provider, delivery, false, 'none' from entry where id = $1",
+        );
+        receipt.bind(id).execute(&h.pool).await.unwrap();
+        scheduled(&h, "r/4").await;
+
+        let fields = ["fit", "changed", "already_ended"];
+        for (flags, expected) in [
+            ("r/ --dry-run", json!([0, 1, 0, 3])),
+            ("r/ --phase queued --dry-run", json!([0, 1, 0, 0])),
+            ("r/1 --yes --expect 0", json!([0, 0, 0, 1])),
+            ("r/ --yes --expect 1", json!([0, 1, 1, 2])),
+            ("r/ --yes --expect 0", json!([0, 0, 0, 0])),
+            ("typo/ --yes --expect 0", json!([3, 0, 0, 0])),
+        ] {
+            let line = format!("--key-prefix {flags}");
+            assert_eq!(report(&h, &line, "", &fields).await, expected, "{flags}");
+        }
+        for key in ["r/1", "r/2", "r/3", "other"] {
+            let (_, output) = h.resolve(&[key, "--resend", "--yes"]).await;
+            assert_eq!(
+                output.contains("its key was cancelled"),
+                key != "other",
+                "{key}: {output}"
+            );
         }
     });
 }

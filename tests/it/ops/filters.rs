@@ -12,7 +12,7 @@ use nuncio::ops::OpsError;
 use serde_json::Value;
 
 use crate::harness::ledger::fresh::{
-    Harness, args, names, no_broker, notification, on_a_fresh_ledger, try_args,
+    Harness, args, disabled_broker, names, notification, on_a_fresh_ledger, try_args,
 };
 
 /// Runs `list` with `piped` on stdin, and returns the sorted keys.
@@ -44,7 +44,7 @@ async fn cancel(h: &Harness, line: &[&str]) -> (Result<u8, OpsError>, String) {
     let args = args::<resolve::CancelArgs>(&[line, &["--by", "anna"]].concat());
     let mut out = Vec::new();
     let mut terminal = crate::harness::ledger::fresh::non_interactive(&mut out);
-    let result = resolve::cancel(&h.ledger, &names(), &no_broker, &args, &mut terminal).await;
+    let result = resolve::cancel(&h.ledger, &names(), &disabled_broker, &args, &mut terminal).await;
     (result, String::from_utf8(out).unwrap())
 }
 

@@ -12,10 +12,10 @@ use futures_util::StreamExt as _;
 use lapin::message::Delivery;
 use lapin::options::{BasicAckOptions, BasicCancelOptions, BasicConsumeOptions, BasicQosOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use lapin::{BasicProperties, Channel as AmqpChannel, Connection};
+use lapin::{BasicProperties, Channel as AmqpChannel, Connection, Consumer};
 use uuid::Uuid;
 
-use super::connection::{connect, is_unreadable, with_timeout};
+use super::connection::{OPEN_TIMEOUT, connect, is_unreadable, with_timeout};
 use super::dead_letters::{RedriveError, copy_properties};
 use super::envelope;
 use super::pool::close_connection;
@@ -27,7 +27,8 @@ use nuncio_config::{Broker, Channel};
 use nuncio_domain::message::identity::notification_id;
 use nuncio_ledger::Ledger;
 
-/// After this long without a delivery, the remaining messages must be held by workers.
+/// After this long without a delivery, the remaining messages must be held by the queue's other consumers. If it has
+/// none, the broker is merely slow, and gets [`OPEN_TIMEOUT`].
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Higher than the workers' priority, so that they do not receive the selected messages meanwhile.
@@ -57,14 +58,16 @@ pub struct QueueInspection<'a> {
     connection: Connection,
     amqp: AmqpChannel,
     is_dead: bool,
+    /// The delivery count up to which it may read, until that is reserved in the ledger.
+    unreserved: Option<u32>,
+    /// The consumers that it has started.
+    consumers: u32,
     /// The queue that was read.
     pub queue: String,
     /// By delivery tag, which is the order of the queue.
     unacked: BTreeMap<u64, Unacked>,
     /// How many were inspected.
     pub inspected: u64,
-    /// Those that match, with their delivery tags.
-    pub matching: Vec<(u64, RawMessage)>,
     /// What ended the inspection early.
     pub failed: Option<RedriveError>,
 }
@@ -77,98 +80,124 @@ struct Unacked {
     copy: Option<Box<(Vec<u8>, BasicProperties)>>,
 }
 
-/// Inspects the messages that are in a channel's queue now. `progress` receives how many of how many are done.
-///
-/// # Errors
-/// When the broker or the ledger is unreachable, the queue does not exist, or its messages are near the delivery limit.
-pub async fn inspect_queue<'a>(
-    broker: &'a Broker,
-    channel: &'a Channel,
-    ledger: &'a Ledger,
-    purpose: InspectionPurpose,
-    matches: impl Fn(&RawMessage, &MessageSummary) -> bool,
-    progress: impl Fn(u64, u64),
-) -> Result<QueueInspection<'a>, RedriveError> {
-    let is_dead = matches!(purpose, InspectionPurpose::DeadLetters);
-    let queue = if is_dead {
-        dead_queue(channel)
-    } else {
-        channel.queue.clone()
-    };
-    let queue = &*queue;
-    let connection = connect(broker, "nuncio, choosing messages").await?;
-    let opened = with_timeout(async {
-        let amqp = connection.create_channel().await?;
-        amqp.tx_select().await?;
-        // All stay unacked until the end. This is the maximum: "no limit" means 2,000 to a quorum queue.
-        amqp.basic_qos(u16::MAX, BasicQosOptions::default()).await?;
-        Ok((
-            u64::from(find_queue(&amqp, queue).await?.message_count()),
+impl<'a> QueueInspection<'a> {
+    /// Connects to the broker. The caller ends the inspection with [`Self::requeue_rest`].
+    pub async fn open(
+        broker: &'a Broker,
+        channel: &'a Channel,
+        ledger: &'a Ledger,
+        purpose: InspectionPurpose,
+    ) -> Result<Self, RedriveError> {
+        let connection = connect(broker, "nuncio, choosing messages").await?;
+        let amqp = with_timeout(async {
+            let amqp = connection.create_channel().await?;
+            amqp.tx_select().await?;
+            Ok(amqp)
+        });
+        let amqp = amqp.await?;
+        let limit = delivery_limit(channel);
+        let (queue, unreserved) = match purpose {
+            InspectionPurpose::Preview => (channel.queue.clone(), Some(limit.saturating_sub(2))),
+            InspectionPurpose::Confirmed => (channel.queue.clone(), Some(limit.saturating_sub(1))),
+            InspectionPurpose::Forced => (channel.queue.clone(), Some(u32::MAX)),
+            InspectionPurpose::DeadLetters => (dead_queue(channel), None),
+        };
+        Ok(Self {
+            broker,
+            channel,
+            ledger,
+            connection,
             amqp,
-        ))
-    });
-    let (depth, amqp) = opened.await?;
-    let mut picked = QueueInspection {
-        broker,
-        channel,
-        ledger,
-        connection,
-        amqp,
-        is_dead,
-        queue: queue.to_owned(),
-        unacked: BTreeMap::new(),
-        inspected: 0,
-        matching: Vec::new(),
-        failed: None,
-    };
-    if depth == 0 {
-        return Ok(picked);
+            is_dead: matches!(purpose, InspectionPurpose::DeadLetters),
+            unreserved,
+            consumers: 0,
+            queue,
+            unacked: BTreeMap::new(),
+            inspected: 0,
+            failed: None,
+        })
     }
-    let max = match purpose {
-        InspectionPurpose::Preview => picked.limit().saturating_sub(2),
-        InspectionPurpose::Confirmed => picked.limit().saturating_sub(1),
-        InspectionPurpose::Forced | InspectionPurpose::DeadLetters => u32::MAX,
-    };
-    if !is_dead && !ledger.reserve_inspection(queue, max.max(1)).await? {
-        close_connection(&picked.connection).await;
-        return Err(RedriveError::NearDeliveryLimit(queue.to_owned()));
-    }
-    let mut first = FieldTable::default();
-    first.insert("x-priority".into(), AMQPValue::LongInt(CONSUMER_PRIORITY));
-    let consumer = picked.amqp.basic_consume(
-        queue.into(),
-        "".into(),
-        BasicConsumeOptions::default(),
-        first,
-    );
-    let mut consumer = with_timeout(async { Ok(consumer.await?) }).await?;
-    while picked.inspected < depth {
-        match tokio::time::timeout(IDLE_TIMEOUT, consumer.next()).await {
-            Ok(Some(Ok(delivery))) => picked.inspect(delivery, &matches),
-            Ok(Some(Err(error))) => {
-                picked.failed = Some(match is_unreadable(&error) {
-                    true => RedriveError::Unreadable(queue.to_owned()),
-                    false => error.into(),
-                });
-                return Ok(picked);
-            }
-            Ok(None) | Err(_) => break,
-        }
-        progress(picked.inspected, depth);
-    }
-    let (tag, options) = (consumer.tag(), BasicCancelOptions::default());
-    with_timeout(async { Ok(picked.amqp.basic_cancel(tag, options).await?) }).await?;
-    // Recorded now, since the process may be killed at the prompt.
-    picked.record().await?;
-    Ok(picked)
-}
 
-impl QueueInspection<'_> {
+    /// Shows `visit` each message that waits in the queue now, with its delivery tag. A further call reads only those that
+    /// have arrived since. `progress` receives how many of how many are done. Returns how many were not delivered.
+    ///
+    /// # Errors
+    /// When the broker or the ledger is unreachable, the queue does not exist, or its messages are near the delivery limit.
+    pub async fn read(
+        &mut self,
+        visit: &mut (dyn FnMut(u64, RawMessage, MessageSummary) + Send),
+        progress: &mut (dyn FnMut(u64, u64) + Send),
+    ) -> Result<u64, RedriveError> {
+        let found = with_timeout(async { Ok(find_queue(&self.amqp, &self.queue).await?) }).await?;
+        if found.message_count() == 0 {
+            return Ok(0);
+        }
+        if let Some(max) = self.unreserved.take()
+            && !self
+                .ledger
+                .reserve_inspection(&self.queue, max.max(1))
+                .await?
+        {
+            return Err(RedriveError::NearDeliveryLimit(self.queue.clone()));
+        }
+        let idle_timeout = if found.consumer_count() > self.consumers {
+            IDLE_TIMEOUT
+        } else {
+            OPEN_TIMEOUT
+        };
+        let total = self.inspected + u64::from(found.message_count());
+        let mut is_idle = false;
+        while self.inspected < total && !is_idle {
+            // All stay unacked, and one consumer can hold only this many: "no limit" means 2,000 to a quorum queue.
+            let prefetch = u16::try_from(total - self.inspected).unwrap_or(u16::MAX);
+            let mut consumer = self.subscribe(prefetch).await?;
+            for _ in 0..prefetch {
+                match tokio::time::timeout(idle_timeout, consumer.next()).await {
+                    Ok(Some(Ok(delivery))) => self.inspect(delivery, visit),
+                    Ok(Some(Err(error))) => {
+                        self.failed = Some(if is_unreadable(&error) {
+                            RedriveError::Unreadable(self.queue.clone())
+                        } else {
+                            error.into()
+                        });
+                        return Ok(total - self.inspected);
+                    }
+                    Ok(None) | Err(_) => {
+                        is_idle = true;
+                        break;
+                    }
+                }
+                progress(self.inspected, total);
+            }
+            let (tag, options) = (consumer.tag(), BasicCancelOptions::default());
+            with_timeout(async { Ok(self.amqp.basic_cancel(tag, options).await?) }).await?;
+        }
+        // Recorded now, since the process may be killed at the prompt.
+        self.record().await?;
+        Ok(total - self.inspected)
+    }
+
+    async fn subscribe(&mut self, prefetch: u16) -> Result<Consumer, RedriveError> {
+        self.consumers += 1;
+        // A quorum queue takes the messages back in the order of their consumers' tags.
+        let tag = format!("inspection-{:04}", self.consumers);
+        let mut arguments = FieldTable::default();
+        arguments.insert("x-priority".into(), AMQPValue::LongInt(CONSUMER_PRIORITY));
+        let (amqp, queue) = (&self.amqp, self.queue.as_str());
+        let subscribed = with_timeout(async {
+            amqp.basic_qos(prefetch, BasicQosOptions::default()).await?;
+            let options = BasicConsumeOptions::default();
+            let consumer =
+                amqp.basic_consume(queue.into(), tag.as_str().into(), options, arguments);
+            Ok(consumer.await?)
+        });
+        Ok(subscribed.await?)
+    }
+
     /// Removes these from the queue, and returns when the broker has done so.
     ///
     /// # Errors
     /// When the broker was lost: some of them are then in the queue again.
-    #[nuncio_runtime::boxed]
     pub async fn ack(&mut self, tags: &[u64]) -> Result<(), RedriveError> {
         for tag in tags {
             let one = BasicAckOptions { multiple: false };
@@ -194,27 +223,17 @@ impl QueueInspection<'_> {
         republished.and(recorded)
     }
 
-    fn limit(&self) -> u32 {
-        match self.channel.quorum {
-            true => self
-                .channel
-                .delivery_limit
-                .unwrap_or(DEFAULT_DELIVERY_LIMIT),
-            false => u32::MAX,
-        }
-    }
-
     fn inspect(
         &mut self,
         mut delivery: Delivery,
-        matches: impl Fn(&RawMessage, &MessageSummary) -> bool,
+        visit: &mut (dyn FnMut(u64, RawMessage, MessageSummary) + Send),
     ) {
         let (tag, properties) = (delivery.delivery_tag, &delivery.properties);
         let headers = properties.headers().as_ref();
         let earlier =
             headers.and_then(|headers| headers.inner().get("x-delivery-count")?.as_long_long_int());
         let deliveries = earlier.unwrap_or(0).saturating_add(1);
-        let copy = (self.is_dead || deliveries >= self.limit().into()).then(|| {
+        let copy = (self.is_dead || deliveries >= delivery_limit(self.channel).into()).then(|| {
             Box::new((
                 delivery.data.clone(),
                 copy_properties(self.channel, &delivery, &[]),
@@ -245,9 +264,7 @@ impl QueueInspection<'_> {
             },
         );
         self.inspected += 1;
-        if matches(&message, &seen) {
-            self.matching.push((tag, message));
-        }
+        visit(tag, message, seen);
     }
 
     /// Covers forced runs, and deliveries to workers, which the ledger has not counted.
@@ -285,5 +302,13 @@ impl QueueInspection<'_> {
             self.ledger
                 .record_inspection(&self.channel.queue, deliveries.unwrap_or(0), last_id);
         Ok(recorded.await?)
+    }
+}
+
+fn delivery_limit(channel: &Channel) -> u32 {
+    if channel.quorum {
+        channel.delivery_limit.unwrap_or(DEFAULT_DELIVERY_LIMIT)
+    } else {
+        u32::MAX
     }
 }

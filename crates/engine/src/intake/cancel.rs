@@ -17,7 +17,7 @@ use nuncio_telemetry::metrics;
 
 /// Whether a cancel rule matches the event. Wherever a batch is split, these go first, because each part may be sent before
 /// the next is stored.
-pub(super) fn is_cancellation(channel: &Channel, message: &RawMessage) -> bool {
+pub fn is_cancellation(channel: &Channel, message: &RawMessage) -> bool {
     let Some(rules) = channel.rules.as_ref().filter(|rules| rules.can_cancel()) else {
         return false;
     };

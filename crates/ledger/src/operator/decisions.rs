@@ -76,6 +76,8 @@ pub struct NewDecision<'a> {
     pub items: &'a [DecisionItem],
     pub quarantine_ids: &'a [i64],
     pub resend_search: Option<String>,
+    pub cancel_filter: Option<String>,
+    pub not_stopped: Option<&'a str>,
 }
 
 /// A bulk decision and its progress.
@@ -102,6 +104,15 @@ pub struct BulkDecision {
     /// For a cancel that has yet to search for resends: that search, as JSON. Its result adds to `total`.
     #[serde(skip)]
     pub resend_search: Option<String>,
+    /// For a cancel from the console that has not finished: its filter, as JSON.
+    #[serde(skip)]
+    pub cancel_filter: Option<String>,
+    /// The messages that a cancel has taken out of RabbitMQ. No other count includes them.
+    pub taken_from_queue: u32,
+    /// The ended notifications that its search has found. No other count includes them.
+    pub found_ended: u32,
+    /// What may still be sent after a cancel, and the remedy.
+    pub not_stopped: Option<String>,
     /// When the operator confirmed it.
     pub confirmed_at: Option<DateTime<Utc>>,
     /// When the last item was processed.
@@ -161,6 +172,8 @@ impl Ledger {
                 "provider": "text" = decision.provider,
                 "quarantine_ids": "bigint[]" = decision.quarantine_ids,
                 "resend_search": "text" = decision.resend_search,
+                "cancel_filter": "text" = decision.cancel_filter,
+                "not_stopped": "text" = decision.not_stopped,
                 "ids": "uuid[]" = &ids,
                 "phases": "text[]" = &phases as &[&str],
                 "attempts": "int[]" = &attempts,
@@ -195,9 +208,10 @@ impl Ledger {
             outdated as (
                 delete from decision_provider where decision_id = (select id from written)
             ), attributed as (
-                insert into decision_provider (decision_id, provider, quarantine_ids, resend_search)
-                select id, coalesce(arg.provider, ''), arg.quarantine_ids, arg.resend_search from arg, written
-                where arg.provider is not null or cardinality(arg.quarantine_ids) > 0 or arg.resend_search is not null
+                insert into decision_provider (decision_id, provider, quarantine_ids, resend_search, cancel_filter, not_stopped)
+                select id, coalesce(arg.provider, ''), arg.quarantine_ids, arg.resend_search, arg.cancel_filter, arg.not_stopped
+                from arg, written
+                where num_nonnulls(arg.provider, arg.resend_search, arg.not_stopped) > 0 or cardinality(arg.quarantine_ids) > 0
             )
             select id from written"#
         );
@@ -311,6 +325,8 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select id, at, actor, reason, about, total, done, moved, refused, confirmed_at, ended_at, now() as "now!",
                     quarantine_ids as "quarantine_ids?", resend_search as "resend_search?",
+                    cancel_filter as "cancel_filter?", not_stopped as "not_stopped?",
+                    coalesce(taken_from_queue, 0) as "taken_from_queue!", coalesce(found_ended, 0) as "found_ended!",
                     (select count(*)::int from quarantine q where q.id = any(quarantine_ids) and q.state = 'dropped') as "dropped!"
                from decision left join decision_provider on decision_id = id
                where id = $1 or ($1 is null and confirmed_at is not null)
@@ -332,8 +348,14 @@ impl Ledger {
             quarantine_ids: row.quarantine_ids.unwrap_or_default(),
             dropped_from_quarantine: count(row.dropped),
             confirmed_at: row.confirmed_at,
-            ended_at: row.ended_at.filter(|_| row.resend_search.is_none()),
+            ended_at: row
+                .ended_at
+                .filter(|_| row.resend_search.is_none() && row.cancel_filter.is_none()),
             resend_search: row.resend_search,
+            cancel_filter: row.cancel_filter,
+            taken_from_queue: count(row.taken_from_queue),
+            found_ended: count(row.found_ended),
+            not_stopped: row.not_stopped,
             now: row.now,
         });
         Ok(decisions.collect())

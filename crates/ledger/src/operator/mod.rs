@@ -4,5 +4,6 @@ pub mod acknowledgements;
 pub mod audit;
 pub mod blocks;
 pub mod bulk_action;
+mod cancel_results;
 pub mod decisions;
 pub mod pauses;

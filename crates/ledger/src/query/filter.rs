@@ -40,6 +40,8 @@ impl Moment {
 
 codes! {
     /// A part of some phases that a finding or statistics count. Operators name it like a phase.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     Subset {
         /// See [`nuncio_domain::health::balance`].
         Lost = "lost",
@@ -91,14 +93,13 @@ impl Subset {
 /// Selects notifications, quarantined messages or messages in a queue. All given conditions must hold, and the default
 /// selects everything. `ops::filter` says which conditions operators can set, and what each applies to.
 ///
-/// Only a bulk cancel serializes it, for its search for resends. That needs none of the skipped fields.
+/// Only a bulk cancel serializes it, to finish later. The recipient is left out, because `forget` would miss it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub struct Filter {
     /// One of these notifications.
     pub ids: Option<Vec<Uuid>>,
     /// Affected by this incident, in this way.
-    #[serde(skip)]
     pub incident: Option<(Uuid, Option<Effect>)>,
     /// Also rows that only cancel further copies of a message.
     pub with_markers: bool,
@@ -107,10 +108,8 @@ pub struct Filter {
     /// Parked, past its lease, or in doubt for five minutes. Sorts the oldest doubt first.
     pub stuck: bool,
     /// In one of these phases.
-    #[serde(skip)]
     pub phases: Vec<Phase>,
     /// In this part of those phases.
-    #[serde(skip)]
     pub subset: Option<Subset>,
     /// For [`Subset::Lost`] and [`Subset::Stopped`]: the channels on which a send limit causes a loss.
     pub lossy_limits: Vec<String>,

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::evidence::earlier_providers;
 use super::{BulkPlan, failures, resends};
+use crate::cancel::UNFINISHED;
 use crate::decision::{
     Decision, Declined, Remedy, cancelled_in_flight, decide_checked, is_too_late_to_cancel,
     not_delivered,
@@ -64,6 +65,8 @@ pub async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsError> {
             .resend_search
             .as_ref()
             .map(|it| serde_json::json!(it).to_string()),
+        cancel_filter: plan.cancel_filter.clone(),
+        not_stopped: plan.is_cancel.then_some(UNFINISHED),
     };
     let id = ledger.store_decision(&decision).await?;
     if let Some(file) = &plan.file {
@@ -77,6 +80,18 @@ pub async fn store(ledger: &Ledger, plan: &BulkPlan) -> Result<i64, OpsError> {
 /// final state, or `None` for an unknown id.
 #[nuncio_runtime::boxed]
 pub async fn apply(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    id: i64,
+    progress: &mut (dyn FnMut(u64, u64) + Send),
+) -> Result<Option<BulkDecision>, OpsError> {
+    apply_items(ledger, names, id, progress).await?;
+    apply_search(ledger, names, id, progress).await
+}
+
+/// The first part of [`apply`]: the changes that were shown. Returns the state before them.
+#[nuncio_runtime::boxed]
+pub(crate) async fn apply_items(
     ledger: &Ledger,
     names: &ConfiguredNames,
     id: i64,
@@ -110,11 +125,33 @@ pub async fn apply(
         .await?;
     }
     applier.apply_pending(&stored, progress).await?;
-    if let Some(search) = &stored.resend_search {
-        Box::pin(resends::extend_decision(ledger, id, search)).await?;
-        if let Some(extended) = ledger.decisions(Some(id), 1).await?.pop() {
-            applier.apply_pending(&extended, progress).await?;
-        }
+    Ok(Some(stored))
+}
+
+/// The second part of [`apply`]: the stored search of a cancel, if there is one.
+#[nuncio_runtime::boxed]
+pub(crate) async fn apply_search(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    id: i64,
+    progress: &mut (dyn FnMut(u64, u64) + Send),
+) -> Result<Option<BulkDecision>, OpsError> {
+    let Some(stored) = ledger.decisions(Some(id), 1).await?.pop() else {
+        return Ok(None);
+    };
+    let Some(search) = &stored.resend_search else {
+        return Ok(Some(stored));
+    };
+    Box::pin(resends::extend_decision(ledger, &stored, search)).await?;
+    if let Some(extended) = ledger.decisions(Some(id), 1).await?.pop() {
+        let applier = Applier {
+            ledger,
+            names,
+            decision: &extended,
+            reason: extended.tag(),
+            provider: String::new(),
+        };
+        applier.apply_pending(&extended, progress).await?;
     }
     Ok(ledger.decisions(Some(id), 1).await?.pop())
 }

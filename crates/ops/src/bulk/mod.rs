@@ -4,6 +4,7 @@
 //! the operator has confirmed it, within a day. So what is applied is what was shown, and any process can resume it.
 
 mod apply;
+mod ended;
 mod evidence;
 mod failures;
 mod gap;
@@ -21,8 +22,9 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-pub(crate) use self::apply::PAGE_SIZE;
+pub(crate) use self::apply::{PAGE_SIZE, apply_items, apply_search};
 pub use self::apply::{apply, store};
+pub use self::ended::covers_ended;
 pub use self::listing::ProviderLogs;
 pub use self::plan::plan;
 pub use self::proof_file::{ProofContent, ProofRequest, ProofSource, tolerance};
@@ -46,6 +48,8 @@ pub struct BulkRequest {
     pub other_providers: bool,
     /// Resend the suppressed notifications with this cause: see [`super::resend::parse_cause`].
     pub suppressed_by: Option<String>,
+    /// For a cancel: see [`BulkPlan::in_broker`].
+    pub in_broker: u64,
     pub by: String,
     pub reason: String,
 }
@@ -64,11 +68,18 @@ pub struct BulkPlan {
     /// For a cancel: sent notifications that have no delivery resend yet, and must get none. `--expect` does not count them.
     pub future_resends: Vec<PlannedChange>,
     /// For a cancel by keys: failed, suppressed and undelivered notifications, which an operator could otherwise resend.
-    /// Any other filter adds only those whose resend is offered.
+    /// A filter that does not search for them adds those whose resend is offered.
     /// `--expect` does not count them.
     pub ended: Vec<PlannedChange>,
-    /// Takes the place of `future_resends`, which are then found after the changes are applied.
+    /// The ended notifications that `resend_search` is going to find, if they were counted.
+    pub found_ended: usize,
+    /// Finds `future_resends` or ended notifications after the changes are applied.
     pub resend_search: Option<resends::ResendSearch>,
+    /// For a cancel: the messages in RabbitMQ that it reads once it is confirmed, matching or not.
+    pub in_broker: u64,
+    pub is_cancel: bool,
+    /// For a cancel that another process may apply: see [`crate::cancel::CancelScope::stored_filter`].
+    pub cancel_filter: Option<String>,
     /// For a cancel, which the caller fills. `--expect` does not count them either.
     pub quarantined: QuarantinedMatches,
     /// The keys to cancel in advance, which the caller fills and applies. `--expect` does not count them.
@@ -118,7 +129,11 @@ impl BulkPlan {
 
     /// Whether a stored decision would change anything.
     pub fn needs_decision(&self) -> bool {
-        self.items().next().is_some() || !self.quarantined.ids.is_empty() || self.opt_outs() > 0
+        self.items().next().is_some()
+            || self.in_broker > 0
+            || self.found_ended > 0
+            || !self.quarantined.ids.is_empty()
+            || self.opt_outs() > 0
     }
 
     /// The number of notifications whose recipients a proof file suppresses. `--expect` does not count them.

@@ -10,7 +10,7 @@ use super::proof_file::plan_by_file;
 use super::selection::{
     add_withheld_failures, all_rows, includes_resendable, is_being_sent, phases, rows,
 };
-use super::{BulkAction, BulkPlan, BulkRequest, PlannedChange, RestAction};
+use super::{BulkAction, BulkPlan, BulkRequest, PlannedChange, RestAction, covers_ended};
 use crate::cancel::QuarantinedMatches;
 use crate::decision::{Decision, Declined, Remedy, decide_checked, is_too_late_to_cancel};
 use crate::resend::{ResendCheck, lost_resend_warning};
@@ -41,7 +41,11 @@ pub async fn plan(
         in_flight: Vec::new(),
         future_resends: Vec::new(),
         ended: Vec::new(),
+        found_ended: 0,
         resend_search: None,
+        in_broker: request.in_broker,
+        is_cancel: matches!(request.action, BulkAction::All(Decision::Cancel)),
+        cancel_filter: None,
         quarantined: QuarantinedMatches::default(),
         unknown_keys: Vec::new(),
         refused: BTreeMap::new(),
@@ -74,9 +78,12 @@ pub async fn plan(
             let filter = &request.filter;
             let cancels_resends = *decision == Decision::Cancel && includes_resendable(filter);
             let cancels_ended = *decision == Decision::Cancel && filter.ids.is_some();
-            let cancels_offered = *decision == Decision::Cancel && filter.ids.is_none();
+            let searches_ended = plan.is_cancel && !cancels_ended && covers_ended(filter);
+            let cancels_offered = plan.is_cancel && !cancels_ended && !searches_ended;
             let is_only_ended = cancels_resends && filter.phases == [Phase::Sent]
-                || (cancels_ended || cancels_offered && filter.subset == Some(Subset::Offered))
+                || (cancels_ended
+                    || searches_ended
+                    || cancels_offered && filter.subset == Some(Subset::Offered))
                     && filter.phases.iter().any(|phase| phase.can_reopen())
                     && filter.phases.iter().all(|phase| phase.is_final());
             let mut selected = Vec::new();
@@ -106,6 +113,9 @@ pub async fn plan(
             }
             if cancels_ended {
                 plan.add_ended(ledger, filter).await?;
+            }
+            if searches_ended {
+                Box::pin(plan.add_ended_search(ledger, filter)).await?;
             }
             if cancels_offered {
                 plan.add_offered(ledger, filter).await?;

@@ -8,15 +8,17 @@
 
 use std::collections::HashSet;
 
+use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::apply::PAGE_SIZE;
-use super::{BulkPlan, MAX_NOTIFICATIONS, PlannedChange};
+use super::{BulkPlan, MAX_NOTIFICATIONS, PlannedChange, ended};
+use crate::filter::with_fixed_times;
 use crate::{OpsError, offers};
 use nuncio_domain::phase::Phase;
 use nuncio_ledger::Ledger;
-use nuncio_ledger::operator::decisions::Action;
+use nuncio_ledger::operator::decisions::{Action, BulkDecision};
 use nuncio_ledger::query::filter::{Filter, Moment, Subset};
 use nuncio_ledger::query::row::Row;
 
@@ -29,6 +31,12 @@ pub struct ResendSearch {
     filter: Filter,
     /// A notification to the filter's recipient. A decision stores no address, because `forget` would miss it.
     recipient_of: Option<Uuid>,
+    /// It also finds the [ended] notifications.
+    #[serde(default)]
+    pub(super) finds_ended: bool,
+    /// It finds only those.
+    #[serde(default)]
+    pub(super) skips_future_resends: bool,
 }
 
 impl BulkPlan {
@@ -56,7 +64,11 @@ impl BulkPlan {
             rows.retain(|row| row.resend.is_waiting);
             self.add_sent(rows);
             if let Some(first) = self.changes.first() {
-                self.resend_search = Some(ResendSearch::new(filter.clone(), &first.row));
+                self.resend_search = Some(ResendSearch::new(
+                    filter.clone(),
+                    first.row.now,
+                    Some(first.row.id),
+                ));
                 return Ok(());
             }
         }
@@ -115,8 +127,12 @@ impl BulkPlan {
     /// Makes the search now, for a dry run that reports its result.
     #[nuncio_runtime::boxed]
     pub async fn find_future_resends(&mut self, ledger: &Ledger) -> Result<(), OpsError> {
-        if let Some(search) = self.resend_search.take() {
-            let mut rows = search.run(ledger).await?;
+        if let Some(mut search) = self.resend_search.take() {
+            search.restore_recipient(ledger).await?;
+            if search.finds_ended {
+                self.found_ended = ended::count(ledger, &search.filter).await?.0;
+            }
+            let mut rows = search.future_resends(ledger).await?;
             rows.retain(|row| !row.resend.is_waiting);
             self.add_sent(rows);
         }
@@ -143,31 +159,33 @@ impl BulkPlan {
 
 impl ResendSearch {
     /// Fixes the times as of the plan, so that a late search spares the corrected campaign that followed.
-    fn new(mut filter: Filter, planned: &Row) -> Self {
-        let now = planned.now;
-        for moment in [
-            &mut filter.since,
-            &mut filter.ended_since,
-            &mut filter.send_from,
-            &mut filter.send_before,
-        ] {
-            *moment = moment.map(|it| Moment::At(it.at(now)));
-        }
+    pub(super) fn new(filter: Filter, now: DateTime<Utc>, any_match: Option<Uuid>) -> Self {
+        let mut filter = with_fixed_times(filter, now);
         filter.until = Some(Moment::At(
             filter.until.map_or(now, |it| it.at(now).min(now)),
         ));
         Self {
-            recipient_of: filter.to.take().map(|_| planned.id),
+            recipient_of: filter.to.take().and(any_match),
             filter,
+            finds_ended: false,
+            skips_future_resends: false,
         }
     }
 
-    async fn run(mut self, ledger: &Ledger) -> Result<Vec<Row>, OpsError> {
+    /// If the notification has been pruned, the search finds nothing.
+    async fn restore_recipient(&mut self, ledger: &Ledger) -> Result<(), OpsError> {
         if let Some(id) = self.recipient_of {
-            let Some(row) = ledger.rows_by_id(vec![id]).await?.pop() else {
-                return Ok(Vec::new());
-            };
-            self.filter.to = Some(row.recipient);
+            match ledger.rows_by_id(vec![id]).await?.pop() {
+                Some(row) => self.filter.to = Some(row.recipient),
+                None => (self.finds_ended, self.skips_future_resends) = (false, true),
+            }
+        }
+        Ok(())
+    }
+
+    async fn future_resends(self, ledger: &Ledger) -> Result<Vec<Row>, OpsError> {
+        if self.skips_future_resends {
+            return Ok(Vec::new());
         }
         resendable(ledger, self.filter).await
     }
@@ -178,18 +196,29 @@ pub(super) fn is_failure(row: &Row) -> bool {
     matches!(row.phase, Phase::Failed | Phase::Suppressed) || row.not_delivered()
 }
 
-/// Makes the stored search of a decision, and adds what it finds to the decision's items.
+/// Makes the stored search of a decision. Cancels the ended notifications, and adds the sent ones to the decision's items.
 pub(super) async fn extend_decision(
     ledger: &Ledger,
-    id: i64,
+    decision: &BulkDecision,
     search: &str,
 ) -> Result<(), OpsError> {
-    let search: ResendSearch = serde_json::from_str(search).map_err(|_| {
+    let id = decision.id;
+    let mut search: ResendSearch = serde_json::from_str(search).map_err(|_| {
         OpsError::Usage(format!(
             "another version stored decision {id}: repeat the cancel to stop its resends"
         ))
     })?;
-    let ids = Vec::from_iter(search.run(ledger).await?.iter().map(|row| row.id));
+    search.restore_recipient(ledger).await?;
+    if search.finds_ended {
+        ended::cancel(ledger, &search.filter, decision).await?;
+    }
+    let ids = Vec::from_iter(
+        search
+            .future_resends(ledger)
+            .await?
+            .iter()
+            .map(|row| row.id),
+    );
     Ok(ledger.finish_resend_search(id, &ids).await?)
 }
 

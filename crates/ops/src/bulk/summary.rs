@@ -175,14 +175,23 @@ impl BulkPlan {
             );
             parts.push(format!("{count} that {text} delivery fails."));
         }
-        if let count @ 1.. = self.ended.len() {
+        let search = self.resend_search.as_ref();
+        if let count @ 1.. = self.ended.len() + self.found_ended {
             parts.push(format!(
                 "{count} that {} failed, suppressed or undelivered can no longer be resent afterwards.",
                 agree(count, "is", "are")
             ));
+        } else if search.is_some_and(|it| it.finds_ended) {
+            parts.push("Matching notifications that are failed, suppressed or undelivered can no longer be resent afterwards.".to_owned());
+        }
+        if self.in_broker > 0 {
+            parts.push(format!(
+                "RabbitMQ holds {}. Those that match will be taken out and cancelled, and the others stay.",
+                plural(self.in_broker, "further message")
+            ));
         }
         parts.extend(self.warning.clone());
-        if self.resend_search.is_some() {
+        if search.is_some_and(|it| !it.skips_future_resends) {
             parts.push("Matching notifications that are already sent will not be resent if their delivery fails.".to_owned());
         }
         if self.has_paused_resends {
@@ -278,6 +287,7 @@ impl BulkPlan {
     /// What confirming does, for a button.
     pub fn action_label(&self) -> String {
         let count = |action| Some(self.count(action)).filter(|count| *count > 0);
+        let ended = self.ended.len() + self.found_ended;
         let parts = [
             count(Action::Sent)
                 .map(|count| format!("mark {} as sent", plural(count, "notification"))),
@@ -295,10 +305,14 @@ impl BulkPlan {
                     plural(self.future_resends.len(), "sent notification")
                 )
             }),
-            (!self.ended.is_empty()).then(|| {
-                let ended = plural(self.ended.len(), "ended notification");
-                format!("prevent the resend of {ended}")
+            (ended > 0).then(|| {
+                format!(
+                    "prevent the resend of {}",
+                    plural(ended, "ended notification")
+                )
             }),
+            (self.in_broker > 0)
+                .then(|| format!("cancel the matches among {} in RabbitMQ", self.in_broker)),
             (!self.unknown_keys.is_empty()).then(|| {
                 let keys = plural(self.unknown_keys.len(), "unknown key");
                 format!("cancel {keys} in advance")

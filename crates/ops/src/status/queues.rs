@@ -109,14 +109,22 @@ pub async fn fetch<'a>(
     channels: &'a [&str],
 ) -> Result<Vec<ChannelQueues>, String> {
     let config = config().map_err(|errors| errors.to_string())?;
-    let mut selected = config.channels.clone();
+    let mut selected = config.channels;
     selected.retain(|one| channels.contains(&&*one.name));
-    if selected.is_empty() || !config.broker.is_enabled() {
+    fetch_from(&config.broker, &selected).await
+}
+
+/// Like [`fetch`], with a loaded configuration.
+pub(crate) async fn fetch_from(
+    broker: &Broker,
+    channels: &[Arc<Channel>],
+) -> Result<Vec<ChannelQueues>, String> {
+    if channels.is_empty() || !broker.is_enabled() {
         return Ok(Vec::new());
     }
     let queues = tokio::time::timeout(TIMEOUT, async {
-        let connection = connect(&config.broker, "nuncio").await?;
-        let queues = measure(&connection, &config.broker, &selected, &[]).await;
+        let connection = connect(broker, "nuncio").await?;
+        let queues = measure(&connection, broker, channels, &[]).await;
         close_connection(&connection).await;
         queues
     });

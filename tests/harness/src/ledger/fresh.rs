@@ -313,23 +313,31 @@ impl Harness {
 
 /// The channels and providers that these tests treat as configured.
 pub fn names() -> ConfiguredNames {
+    let config = config_with(r#"broker.url = "amqp://localhost""#);
+    let mut names = config.expect("valid").names;
+    // The tests insert receipts and old rows themselves.
+    names.providers.get_mut("gateway").unwrap().capability = None;
+    names.keep = None;
+    names
+}
+
+/// The configuration of [`names`], in which nothing waits outside the ledger.
+pub fn disabled_broker() -> Result<nuncio::config::Config, nuncio::config::ConfigErrors> {
+    config_with("broker.enabled = false")
+}
+
+fn config_with(broker: &str) -> Result<nuncio::config::Config, nuncio::config::ConfigErrors> {
     let text = r#"
         channels.mail = { kind = "email", policy = "at-most-once", providers = ["gateway"] }
         channels.sms = { kind = "sms", policy = "at-most-once", providers = ["gateway"] }
         database.url = "postgres://localhost/unused"
-        broker.url = "amqp://localhost"
         [providers.gateway]
         kind = "http"
         send.url = "https://gateway.example/send"
         send.form = { to = "{{ to }}", text = "{{ text }}" }
         send.answers = [{ id = "$.id", means = "accepted" }]
     "#;
-    let config = nuncio::config::parse("nuncio.toml", text, &|_| None);
-    let mut names = config.expect("valid").names;
-    // The tests insert receipts and old rows themselves.
-    names.providers.get_mut("gateway").unwrap().capability = None;
-    names.keep = None;
-    names
+    nuncio::config::parse("nuncio.toml", &format!("{broker}{text}"), &|_| None)
 }
 
 /// A configuration without a broker, which commands must tolerate and report.

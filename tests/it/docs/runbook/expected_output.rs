@@ -124,15 +124,17 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
                 "take",
                 "Took 2100 messages out of nuncio.sms; 3 stay there.",
             ),
-            ("cancel", "Cancel 1 notification"),
             ("resume", "resumes within 2 seconds"),
         ],
     ),
     (
         "a wrong campaign is going out",
         &[
+            ("pause", "1 waiting in RabbitMQ"),
             ("metadata", "12 notifications changed"),
+            ("metadata", "1 taken out of RabbitMQ"),
             ("--send-at", "2 notifications changed"),
+            ("resume", "resumes within 2 seconds"),
         ],
     ),
     (

@@ -150,7 +150,6 @@ pub async fn hundreds_in_doubt(system: &mut System) {
 pub async fn campaign_in_queue(system: &System) {
     // More than a quorum queue delivers without a prefetch limit.
     const CAMPAIGN: usize = 2100;
-    campaign(&system.ledger, 1).await;
     drop(system.world.publisher(&system.config).await); // declares the queues
     let (_connection, amqp) = system.world.broker.channel().await;
     let confirmed = amqp.confirm_select(ConfirmSelectOptions::default()).await;

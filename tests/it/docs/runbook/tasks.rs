@@ -45,6 +45,10 @@ pub async fn prepare(task: &str, system: &mut System) {
                 soon.send_at = Some(Utc::now() + TimeDelta::minutes(10));
                 ledger.accept(soon).await;
             }
+            let mut unread = crate::harness::body("sms", "unread");
+            unread["metadata"] = serde_json::json!({ "campaign": "spring" });
+            let publisher = system.world.publisher(&system.config).await;
+            publisher.json("sms", &unread).await;
         }
         super::relay_log::TASK => super::relay_log::prepare(system).await,
         super::wrong_text::TASK => super::wrong_text::prepare(system).await,

@@ -159,13 +159,17 @@ async fn a_bulk_resend_counts_and_skips_what_was_cancelled_by_key_after_it_faile
         );
         run("cancel cancelled --yes", 3).await;
         run("cancel filtered --dry-run", 3).await;
-        let by_filter = run("cancel --key-prefix filtered --yes --expect 0", 3).await;
+        let by_filter = run(
+            "cancel --key-prefix filtered --phase queued --yes --expect 0",
+            3,
+        )
+        .await;
 
         let resend = format!("resolve {selection} --resend");
         let preview = run(&format!("{resend} --dry-run"), 0).await;
         let skipped = "Skipping 2: The send gate would stop it: its key was cancelled.";
         assert!(preview.contains(skipped), "{preview}");
-        assert!(by_filter.contains("A filter skips"), "{by_filter}");
+        assert!(by_filter.contains("This filter skips"), "{by_filter}");
         run(&format!("{resend} --yes --expect 1"), 0).await;
         world.wait_until_terminal(3).await;
         for (key, sends) in keys.into_iter().zip([1, 1, 2]) {

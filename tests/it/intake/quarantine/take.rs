@@ -227,7 +227,6 @@ async fn dead_letters_are_reported_as_unsearched_and_can_be_taken_found_and_canc
         format!("find {to}"),
         format!("forget {to} --reason asked --by anna --yes"),
         format!("{cancel} news/1"),
-        format!("{cancel} --key-prefix news/"),
     ] {
         let output = run(&line).await;
         assert!(
@@ -273,8 +272,12 @@ async fn dead_letters_are_reported_as_unsearched_and_can_be_taken_found_and_canc
             "4 messages in quarantine will be dropped",
             4,
         ),
-        ("--key-prefix news/ --phase queued", "Some(3)", 4),
-        (&format!("--to {to}"), "with other recipients too", 3),
+        ("--key-prefix news/ --phase queued --expect 0", "Some(3)", 4),
+        (
+            &format!("--to {to} --expect 0"),
+            "with other recipients too",
+            3,
+        ),
         ("news/2", "Some(0)", 2),
         ("--key-prefix news/ --expect 0", "Some(0)", 0),
     ] {

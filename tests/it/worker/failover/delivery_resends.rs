@@ -199,20 +199,12 @@ async fn a_waiting_resend_is_stopped_by_a_delivery_an_opt_out_or_a_cancel() {
         )
         .await;
     assert!(cancel.stdout.contains("will not be resent"), "{cancel:?}");
-    operate(
-        world,
-        config,
-        &[
-            "cancel",
-            "--expect",
-            "1",
-            "--channel",
-            "sms",
-            "--key-prefix",
-            "bulk/",
-        ],
-    )
-    .await;
+    let line = "cancel --channel sms --key-prefix bulk/ --by ann --yes --expect 1";
+    let cancel = world.nuncio(config, &Vec::from_iter(line.split(' '))).await;
+    assert!(
+        cancel.stdout.contains("1 notification changed"),
+        "{cancel:?}"
+    );
     operate(world, config, &["resume", "--provider", "spare"]).await;
     for key in ["opted-out", "delivered", "cancelled", "bulk/1"] {
         shop.wait_for_resend(key, NotSent).await;

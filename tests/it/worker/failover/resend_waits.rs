@@ -266,12 +266,10 @@ async fn a_bulk_cancel_stops_the_future_resends_of_sent_messages() {
         assert_eq!(counts, json!([0, 0, stopped]), "{report}");
     }
     shop.send("late", &american(3)).await;
-    operate(
-        &shop.world,
-        &shop.config,
-        &["cancel", "--channel", "sms", "--key-prefix", "late"],
-    )
-    .await;
+    let late = shop
+        .json("cancel --channel sms --key-prefix late --by ann --yes")
+        .await;
+    assert_eq!(late["stopped_resends"], 1, "{late}");
     for key in ["wrong/open", "right"] {
         shop.report(key, 0, Undelivered).await;
     }

@@ -10,6 +10,8 @@ use crate::send::outcome::codes;
 
 codes! {
     /// A message has at most one of these, except that it may also be a `Duplicate`.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     Effect {
         /// Not sent yet, in doubt, deferred, or waiting for its delivery resend.
         Waiting = "waiting",

@@ -1,0 +1,337 @@
+//! What may still be sent after a bulk cancel, and the commands that stop it.
+
+use std::collections::{BTreeMap, HashSet};
+
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::scope::{CancelScope, Reach};
+use crate::unsearched::Unsearched;
+use crate::{OpsError, bulk};
+use nuncio_domain::message::identity::notification_id;
+use nuncio_domain::phase::Phase;
+use nuncio_engine::outbox::count_waiting;
+use nuncio_ledger::query::filter::Filter;
+use nuncio_output::terminal::shell_quote;
+use nuncio_output::{agree, format};
+
+/// What may still be sent after a bulk cancel.
+#[derive(Default, Serialize)]
+pub struct Remaining {
+    /// Matching notifications that are open, by channel.
+    in_ledger: BTreeMap<String, usize>,
+    #[serde(flatten)]
+    unsearched: Unsearched,
+    /// By channel: why a queue that the cancel was to empty of its matches may still hold some.
+    queue_errors: BTreeMap<String, Vec<String>>,
+    /// The filter cannot be evaluated on a message in RabbitMQ.
+    #[serde(skip)]
+    is_undecidable: bool,
+    /// There is no broker, so there are no queues or prefetched deliveries.
+    #[serde(skip)]
+    is_without_broker: bool,
+    /// Outboxes that may hold more.
+    outboxes: Vec<String>,
+    /// Their waiting rows for the selected channels, matching or not, by outbox.
+    in_outbox: BTreeMap<String, u64>,
+    /// Why an outbox's count is unknown.
+    outbox_errors: BTreeMap<String, String>,
+    unpaused: Vec<String>,
+    /// Channels whose queue has a consumer. It may hold unacknowledged deliveries, which no count includes.
+    still_consumed: Vec<String>,
+    /// The cancel has named a channel, or has found a match or a backlog on one.
+    #[serde(skip)]
+    has_affected_channel: bool,
+    /// To be run before the cancel is repeated.
+    commands: Vec<String>,
+    /// To be run after that.
+    resume_commands: Vec<String>,
+}
+
+/// What a bulk cancel has found in the ledger.
+#[derive(Default)]
+pub struct CancelSelection<'a> {
+    /// The channels on which it has found notifications.
+    pub channels: HashSet<&'a str>,
+    /// What a dry run would cancel.
+    pub planned: HashSet<Uuid>,
+}
+
+impl CancelScope<'_> {
+    /// Finds what may still be sent, and stores it with the decision, if one was applied.
+    pub async fn finish(
+        self,
+        decision: Option<i64>,
+        selection: &CancelSelection<'_>,
+    ) -> Result<Remaining, OpsError> {
+        let (ledger, channels) = (self.ledger, self.channels());
+        let consumed = self.depths.queues.iter().filter(|it| it.own.consumers > 0);
+        let mut remaining = Remaining {
+            unsearched: Unsearched::on(&self.depths, &channels),
+            is_undecidable: self.reach == Reach::Undecidable,
+            still_consumed: consumed.map(|it| it.own.channel.to_string()).collect(),
+            ..Remaining::default()
+        };
+        for (channel, error) in &self.queue_errors {
+            let errors = remaining.queue_errors.entry(channel.clone());
+            errors.or_default().push(error.clone());
+        }
+        if self.reach != Reach::LedgerOnly {
+            remaining.is_without_broker = self.depths.is_without_broker() && !channels.is_empty();
+            remaining.outboxes.clone_from(&self.names.outboxes);
+            for outbox in &self.names.outboxes {
+                match self.count_outbox(outbox, &channels).await {
+                    Ok(0) => {}
+                    Ok(count) => _ = remaining.in_outbox.insert(outbox.clone(), count),
+                    Err(error) => _ = remaining.outbox_errors.insert(outbox.clone(), error),
+                }
+            }
+        }
+        for channel in self.find_open(&selection.planned).await? {
+            *remaining.in_ledger.entry(channel).or_default() += 1;
+        }
+        let mut matched = selection.channels.clone();
+        matched.extend(self.filter.channel.as_deref());
+        for channel in channels {
+            remaining.add_commands(channel, self.is_paused(channel), &matched);
+        }
+        if let Some(id) = decision {
+            let text = (!remaining.is_empty()).then(|| remaining.render());
+            ledger.finish_cancel(id, text.as_deref()).await?;
+        }
+        Ok(remaining)
+    }
+
+    async fn count_outbox(&self, name: &str, channels: &[&str]) -> Result<u64, String> {
+        let outbox = self.sources?.outboxes.iter().find(|it| *it.name == *name);
+        count_waiting(outbox.ok_or("its URL is not available here")?, channels).await
+    }
+
+    /// The channel of each open match.
+    async fn find_open(&self, planned: &HashSet<Uuid>) -> Result<Vec<String>, OpsError> {
+        let mut phases = vec![Phase::Queued, Phase::Sending, Phase::Parked];
+        phases.retain(|it| self.filter.phases.is_empty() || self.filter.phases.contains(it));
+        if phases.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut open = Filter {
+            phases,
+            ..self.filter.clone()
+        };
+        // The message of an unknown key may have arrived since the plan.
+        if let (Some(ids), Some(keys)) = (&mut open.ids, open.keys.take()) {
+            for channel in self.channels() {
+                ids.extend(keys.iter().map(|key| notification_id(channel, key)));
+            }
+            ids.sort_unstable();
+            ids.dedup();
+        }
+        let mut ids = self.ledger.row_ids(&open, bulk::MAX_NOTIFICATIONS).await?;
+        ids.retain(|id| !planned.contains(id));
+        Ok(self.ledger.channels_of(&ids).await?.into_values().collect())
+    }
+}
+
+impl Remaining {
+    /// Whether no match can still be sent.
+    pub fn is_empty(&self) -> bool {
+        self.describe().is_empty()
+    }
+
+    /// Whether a pause could help. A cancel without `--channel` must not advise stopping unrelated login codes.
+    fn may_have_more(&self, channel: &str, matched: &HashSet<&str>) -> bool {
+        let left = &self.unsearched;
+        matched.contains(channel)
+            || self.in_ledger.contains_key(channel)
+            || self.queue_errors.contains_key(channel)
+            || left.in_queue.contains_key(channel)
+            || left.in_dead_letters.contains_key(channel)
+    }
+
+    /// `matched`: the channel that the cancel names, and those of its matches.
+    fn add_commands(&mut self, channel: &str, is_paused: bool, matched: &HashSet<&str>) {
+        let name = shell_quote(channel);
+        if !is_paused {
+            self.unpaused.push(channel.to_owned());
+        }
+        if !self.may_have_more(channel, matched) {
+            return;
+        }
+        self.has_affected_channel = true;
+        if !is_paused {
+            self.commands
+                .push(format!("nuncio pause --channel {name} --reason cancelling"));
+            self.resume_commands
+                .push(format!("nuncio resume --channel {name}"));
+        }
+    }
+
+    /// One line for each place that may hold a match.
+    fn describe(&self) -> String {
+        let mut text = String::new();
+        for (channel, count) in &self.in_ledger {
+            let channel = format::name(channel);
+            let state = agree(
+                count,
+                "matches is being sent, or has",
+                "match are being sent, or have",
+            );
+            text += &format!("Not stopped: {count} on {channel} that {state} just arrived.\n");
+        }
+        for (channel, count) in &self.unsearched.in_queue {
+            let (are, any) = (agree(count, "is", "are"), agree(count, "it", "any of them"));
+            text += &format!(
+                "Not stopped: {count} on {channel} {are} still in RabbitMQ, and {any} may match.\n"
+            );
+        }
+        for (channel, count) in &self.unsearched.in_dead_letters {
+            let letters = agree(
+                count,
+                "is a dead letter, and it",
+                "are dead letters, and any of them",
+            );
+            let them = agree(count, "it", "them");
+            text += &format!(
+                "Not stopped: {count} on {channel} {letters} may match. A redrive would send {them}.\n"
+            );
+        }
+        for (channel, errors) in &self.queue_errors {
+            let errors = errors.join(" ");
+            text +=
+                &format!("Not stopped: messages on {channel} that may be in RabbitMQ. {errors}\n");
+        }
+        for channel in &self.still_consumed {
+            let why = if self.unpaused.contains(channel) {
+                "They cannot be counted unless the channel is paused."
+            } else {
+                "It has not yet applied the pause; if this persists, stop that worker."
+            };
+            text += &format!(
+                "Not stopped: any messages that a worker has prefetched on {channel}. {why}\n"
+            );
+        }
+        if let Some(error) = &self.unsearched.broker_error {
+            text += &format!(
+                "Not stopped: messages that are still in RabbitMQ. They cannot be counted: {error}\n"
+            );
+        }
+        for (outbox, count) in &self.in_outbox {
+            let (are, any) = (agree(count, "is", "are"), agree(count, "it", "any of them"));
+            let them = agree(count, "it", "them");
+            text += &format!(
+                "Not stopped: {count} {are} still in the outbox {outbox}, and {any} may match. Let a relay move \
+                 {them} to the ledger while the channel is paused.\n"
+            );
+        }
+        for (outbox, error) in &self.outbox_errors {
+            text += &format!(
+                "Not stopped: rows that are still in the outbox {outbox}. They cannot be counted: {error}\n"
+            );
+        }
+        text
+    }
+
+    /// What remains, and what to do about it.
+    pub fn render(&self) -> String {
+        let (mut text, left) = (self.describe(), &self.unsearched);
+        if self.is_undecidable && !(left.in_queue.is_empty() && left.in_dead_letters.is_empty()) {
+            text += "A message in RabbitMQ has no provider, due time or time of acceptance yet. To take it out, cancel \
+                     without those filters.\n";
+        }
+        if !text.is_empty() && !self.has_affected_channel {
+            text += "For the commands that stop them, repeat this cancel with --channel NAME.\n";
+        } else if !text.is_empty() {
+            // Two blocks: pasted as one, the channel would resume before the cancel is repeated.
+            for (heading, commands) in [
+                ("To stop them, first run", &self.commands),
+                (
+                    "Only after a repeat of this cancel has stopped everything",
+                    &self.resume_commands,
+                ),
+            ] {
+                if !commands.is_empty() {
+                    text += &format!("{heading}:\n  {}\n", commands.join("\n  "));
+                }
+            }
+            text += "Repeat this cancel until it reports nothing as not stopped.\n";
+        }
+        if self.is_without_broker {
+            let pause = if self.unpaused.is_empty() {
+                ""
+            } else {
+                "run `nuncio pause --channel NAME` and "
+            };
+            text += &format!(
+                "No broker is configured, so no queue was inspected. If the campaign is still arriving, {pause}repeat \
+                 this cancel when it has ended.\n"
+            );
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_pause_is_advised_for_a_channel_without_a_match_or_a_backlog() {
+        let mut remaining = Remaining::default();
+        remaining.in_ledger.insert("orders".into(), 1);
+        remaining.unsearched.in_queue.insert("offers".into(), 1);
+        for channel in ["codes", "news", "offers", "orders"] {
+            remaining.add_commands(channel, false, &["news"].into());
+        }
+        let paused = remaining.commands.iter().filter_map(|it| {
+            it.strip_prefix("nuncio pause --channel ")?
+                .split(' ')
+                .next()
+        });
+        assert_eq!(Vec::from_iter(paused), ["news", "offers", "orders"]);
+        assert_eq!(remaining.unpaused.len(), 4);
+    }
+
+    #[test]
+    fn an_unchecked_queue_gets_commands_only_for_a_named_or_matched_channel() {
+        for matched in [&["offers"][..], &[]] {
+            let mut remaining = Remaining::default();
+            remaining.unsearched.broker_error = Some("connection refused".into());
+            for channel in ["codes", "offers"] {
+                remaining.add_commands(channel, false, &matched.iter().copied().collect());
+            }
+            let text = remaining.render();
+            assert!(
+                text.contains("cannot be counted") && !text.contains("codes"),
+                "{text}"
+            );
+            assert!(!remaining.is_empty());
+            assert_eq!(
+                text.contains("pause --channel offers"),
+                !matched.is_empty(),
+                "{text}"
+            );
+            assert_eq!(
+                text.contains("with --channel NAME"),
+                matched.is_empty(),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_pause_is_advised_only_if_the_channel_is_not_paused() {
+        for is_without_broker in [true, false] {
+            for is_paused in [true, false] {
+                let mut remaining = Remaining {
+                    is_without_broker,
+                    still_consumed: Vec::from_iter((!is_without_broker).then(|| "sms".into())),
+                    ..Remaining::default()
+                };
+                remaining.add_commands("sms", is_paused, &["sms"].into());
+                let text = remaining.render();
+                assert_eq!(text.contains("nuncio pause"), !is_paused, "{text}");
+                assert_eq!(remaining.is_empty(), is_without_broker);
+            }
+        }
+    }
+}
