@@ -3,6 +3,7 @@
 
 mod alerts;
 mod broker_monitor;
+mod categories;
 mod counters;
 mod credentials;
 mod drain;

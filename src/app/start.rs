@@ -169,9 +169,19 @@ impl RunningProcess {
             true => templates::in_use(&self.config.channels),
             false => Vec::new(),
         };
-        if self.prepare_ledger(&templates).await.transpose()?.is_none() {
+        let makes_requests = is_worker || roles.contains(&Role::Resolver);
+        let channels = if makes_requests {
+            self.config.names.channel_names()
+        } else {
+            Vec::new()
+        };
+        let Some(held) = self
+            .prepare_ledger(&templates, &channels)
+            .await
+            .transpose()?
+        else {
             return Ok(None);
-        }
+        };
         if roles.contains(&Role::Events) {
             self.start_events().await;
         }
@@ -193,11 +203,12 @@ impl RunningProcess {
         self.start_monitors(is_worker);
 
         let breakers = Arc::new(Breakers::new(self.ledger.clone(), self.metrics.clone()));
+        self.hold_channels(held, breakers.clone());
         if !breakers.poll_first(&self.stop).await {
             return Ok(None);
         }
         self.start_polling(&breakers, is_worker);
-        if is_worker || roles.contains(&Role::Resolver) {
+        if makes_requests {
             let providers = self.config.providers.iter();
             for provider in providers.filter(|it| needs_watch(&self.config, it)) {
                 let (client, stop) = (self.client.clone(), self.background_stop.clone());
@@ -282,18 +293,20 @@ impl RunningProcess {
         Ok(())
     }
 
-    /// Waits for the database, migrates it, verifies the suppression key and records the request templates in use.
-    /// Returns `None` if shutdown began first.
+    /// Waits for the database, migrates it, verifies the suppression key, and records the request templates in use and
+    /// the categories of `channels`. Returns those that are held, or `None` if shutdown began first.
     async fn prepare_ledger(
         &self,
         templates: &[StoredTemplate],
-    ) -> Option<Result<(), LedgerError>> {
+        channels: &[String],
+    ) -> Option<Result<Vec<String>, LedgerError>> {
         let prepare = || async {
             self.migrate().await?;
             self.ledger.seal_suppression_list().await?;
             // Before anything is claimed: the ledger may have been restored.
             self.ledger.beat().await?;
-            self.ledger.record_templates(templates).await
+            self.ledger.record_templates(templates).await?;
+            self.ledger.check_categories(channels).await
         };
         let has_waited = AtomicBool::new(false);
         let should_retry = |error: &LedgerError| {

@@ -19,7 +19,7 @@ use nuncio_ops::{OpsError, names, offers, operator};
 /// Acknowledge a finding that you have handled, which ends it and its alert.
 ///
 /// From then on it counts only newer messages, and `silent` rests until the channel has sent again. A finding about a
-/// present state, such as `parked`, cannot be acknowledged, except `account_restricted` and `foreign_consumers`. Exits
+/// present state, such as `parked`, cannot be acknowledged, except `account_restricted`, `category_renamed` and `foreign_consumers`. Exits
 /// with 3 if no current finding matches.
 #[derive(Clone, Debug, Args)]
 pub struct AckArgs {

@@ -34,7 +34,7 @@ use nuncio_output::{format, plural, workbook};
 /// The next step is shown for this many of the newest parked notifications. Each takes several queries.
 const MAX_NEXT_STEPS: usize = 3;
 
-/// Show what was sent to one phone number or email address, on all channels: outcomes, duplicates and opt-outs.
+/// Show what was sent to one phone number or email address, on all channels: outcomes, duplicates, replies and opt-outs.
 #[derive(Clone, Debug, Args)]
 pub struct FindArgs {
     /// The phone number or email address, in any spelling.
@@ -55,7 +55,7 @@ pub struct FindArgs {
     /// Also write them and their histories to a new .xlsx file. All cells are text, so no digits are lost.
     #[arg(long, value_name = "FILE")]
     xlsx: Option<PathBuf>,
-    /// Also show the subject of each email, or the text of each SMS. Each history records that you saw it.
+    /// Also show the subject of each email, or the text of each SMS and reply. nuncio records that you saw it.
     #[arg(long)]
     content: bool,
     #[command(flatten)]
@@ -95,8 +95,9 @@ pub async fn run(
         report.reveal(ledger, &by).await?;
     }
     let mut text = format!(
-        "{}{}\n{}\n",
+        "{}{}{}\n{}\n",
         overview(&report, args.content),
+        reply_table(&report),
         quarantine_table(&report),
         report.describe_consent()
     );
@@ -155,7 +156,8 @@ async fn describe_next_steps(
 
 fn overview(report: &RecipientReport, shows_content: bool) -> String {
     let (to, found) = (format::name(&report.to), &report.notifications);
-    if found.is_empty() && report.quarantined.iter().flatten().next().is_some() {
+    let is_quarantined = report.quarantined.iter().flatten().next().is_some();
+    if found.is_empty() && (is_quarantined || !report.replies.is_empty()) {
         return format!("{to}: no notifications.\n");
     }
     if found.is_empty() {
@@ -184,6 +186,26 @@ fn overview(report: &RecipientReport, shows_content: bool) -> String {
             .map(|line| format!("{line}\n")),
     );
     text
+}
+
+fn reply_table(report: &RecipientReport) -> String {
+    if report.replies.is_empty() {
+        return String::new();
+    }
+    let mut replies = table(["RECEIVED (UTC)", "AT NUMBER", "TEXT"]);
+    for reply in &report.replies {
+        replies.add_row([
+            &*reply.received_at.format("%F %T").to_string(),
+            reply.number.as_deref().unwrap_or_default(),
+            reply.text.as_deref().unwrap_or("(--content shows it)"),
+        ]);
+    }
+    let more = if report.more_replies {
+        ", without older ones (--limit)"
+    } else {
+        ""
+    };
+    format!("\nReplies{more}:\n\n{}", indented(&replies))
 }
 
 fn quarantine_table(report: &RecipientReport) -> String {

@@ -85,6 +85,7 @@ struct ForgetReport<'a> {
     quarantined_for_others: usize,
     log_records: i64,
     events: i64,
+    replies: i64,
     unsearched: &'a Unsearched,
     #[serde(flatten)]
     counts: &'a ErasureCounts,
@@ -174,6 +175,7 @@ pub async fn run(
             quarantined_for_others: plan.quarantined_for_others,
             log_records: plan.log_records,
             events: plan.events,
+            replies: plan.replies,
             unsearched: &unsearched,
             counts: &counts,
         });
@@ -254,6 +256,9 @@ fn format_plan(plan: &ErasurePlan, to: &str) -> String {
     if let records @ 1.. = plan.log_records {
         let _ = writeln!(text, "\nRecords copied from a provider's log: {records}.");
     }
+    if let replies @ 1.. = plan.replies {
+        let _ = writeln!(text, "\nReplies: {replies}.");
+    }
     if let events @ 1.. = plan.events {
         let _ = writeln!(text, "\nEvents waiting for your application: {events}.");
     }
@@ -295,6 +300,9 @@ fn format_counts(counts: &ErasureCounts, by: &str) -> String {
         let _ = write!(text, ", and dropped {dropped} from quarantine");
     }
     text += ".\n";
+    if let replies @ 1.. = counts.erased_replies {
+        let _ = writeln!(text, "Erased replies: {replies}.");
+    }
     if let copies @ 1.. = counts.erased_from_copies {
         let _ = writeln!(
             text,

@@ -261,7 +261,7 @@ fn render(
             "Messages in RabbitMQ could not be counted: {error}"
         ));
     }
-    if let Some(pause) = replaced {
+    if let Some(pause) = replaced.filter(|it| it.category_change.is_none()) {
         lines.push(format!(
             "This replaces the pause set at {} by {}: {}",
             format::since(pause.since, now),
@@ -305,7 +305,8 @@ pub(super) async fn resume(
     let (mut resumed, mut message) = (None, "Nothing is paused.\n".to_owned());
     if let Some((part, name)) = target {
         let subject = format!("The {} {}", part.as_str(), format::name(name));
-        if (ledger.resume(part, name, &args.operator.by, args.reason.as_deref())).await? {
+        let (by, reason) = (&args.operator.by, args.reason.as_deref());
+        if nuncio_ops::pause::resume(ledger, (part, name), by, reason).await? {
             let part = part.as_str();
             resumed = Some(ResumedTarget { part, name });
             message = format!("{subject} resumes within 2 seconds, unless the database is slow.\n");

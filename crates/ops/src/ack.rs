@@ -9,6 +9,7 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::acknowledgement::Acknowledgement;
 use nuncio_ledger::Ledger;
+use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::filter::Filter;
 
 /// Which findings to acknowledge, by whom and why.
@@ -42,6 +43,15 @@ impl AckRequest<'_> {
                 || !self.matches(finding.channel.as_deref(), finding.provider.as_deref())
             {
                 continue;
+            }
+            if code == FindingCode::CategoryRenamed
+                && let Some(channel) = &finding.channel
+                && let Some(hold) = status.outages.pause(PauseTarget::Channel, channel)
+                && let Some(change) = &hold.category_change
+            {
+                ledger
+                    .accept_category(channel, change, self.by, self.reason)
+                    .await?;
             }
             let ack = Acknowledgement {
                 code,

@@ -42,6 +42,7 @@ pub struct ErasurePlan {
     pub log_records: i64,
     /// Undelivered events about the recipient, such as a reply.
     pub events: i64,
+    pub replies: i64,
     pub earlier: Vec<Erasure>,
 }
 
@@ -52,6 +53,7 @@ impl ErasurePlan {
             && self.quarantined.is_empty()
             && self.log_records == 0
             && self.events == 0
+            && self.replies == 0
     }
 
     /// Whether to [`record`] the request although the plan is empty. A provider's log can have messages that the ledger
@@ -66,6 +68,7 @@ impl ErasurePlan {
 pub struct ErasureCounts {
     pub cancelled: u64,
     pub erased: u64,
+    pub erased_replies: u64,
     pub dropped_from_quarantine: u64,
     /// Open notifications, which keep their recipient.
     pub left: u64,
@@ -115,6 +118,7 @@ pub async fn plan<'a>(
     }
     plan.log_records = ledger.staged_records_of(to, false).await?;
     plan.events = ledger.count_recipient_events(to).await?;
+    plan.replies = ledger.count_replies(to).await?;
     plan.earlier = ledger.erasures_of(to).await?;
     Ok(plan)
 }
@@ -182,6 +186,7 @@ pub async fn apply(
     }
     erase_receipts(ledger, request).await?;
     ledger.erase_recipient_events(request.recipient).await?;
+    counts.erased_replies = ledger.erase_replies(request.recipient).await?;
     counts.left = (ids.len() as u64).saturating_sub(counts.erased);
     record(ledger, request, &action, &counts).await?;
     Ok(counts)

@@ -2,6 +2,7 @@
 
 use chrono::{DateTime, Utc};
 
+use super::status::outages::{Outages, describe_pause_with_command};
 use super::time::TimeSpec;
 use super::{OpsError, names};
 use nuncio_config::ConfiguredNames;
@@ -48,6 +49,26 @@ impl<'a> PausePlan<'a> {
     pub async fn apply(&self, ledger: &Ledger, by: &str, reason: &str) -> Result<(), LedgerError> {
         (ledger.pause(self.part, self.name, self.until, by, reason)).await
     }
+}
+
+/// Ends an operator's pause, and returns whether there was one. Refuses a channel that is held for its category.
+#[nuncio_runtime::boxed]
+pub async fn resume(
+    ledger: &Ledger,
+    (part, name): (PauseTarget, &str),
+    by: &str,
+    reason: Option<&str>,
+) -> Result<bool, OpsError> {
+    let outages = Outages::read(ledger).await?;
+    if let Some(hold) = outages
+        .pause(part, name)
+        .filter(|it| it.category_change.is_some())
+    {
+        return Err(OpsError::Usage(
+            describe_pause_with_command(hold).to_string(),
+        ));
+    }
+    Ok(ledger.resume(part, name, by, reason).await?)
 }
 
 /// Fails with a usage error if neither the configuration nor the ledger has this channel or provider.

@@ -17,6 +17,7 @@ mod quarantine;
 mod queues;
 mod quoted_text;
 mod recipient;
+mod replies;
 mod resend;
 mod rows;
 mod search;

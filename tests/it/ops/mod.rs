@@ -9,6 +9,7 @@ mod balance;
 mod bounces;
 mod bulk;
 mod cancel_by_keys;
+mod categories;
 mod explain;
 mod explain_pending;
 pub mod exports;

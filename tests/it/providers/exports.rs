@@ -38,7 +38,7 @@ impl Account {
         .await;
         let service = format!("{service}\ntest_url = \"{}\"", fake.url);
         let mut config = config(&world, kind, AtMostOnce, service);
-        config.end += "[suppression]\nstop_keywords = [\"baja\"]\n";
+        config.end += "[suppression]\nstop_keywords = [\"alto\"]\n";
         let migrated = world.nuncio(&config, &["migrate"]).await;
         assert_eq!(migrated.code, Some(0), "{}", migrated.stderr);
         Self {
@@ -510,7 +510,7 @@ async fn listed_keywords_apply_once_and_in_time_order() {
         // After the period.
         (restarted, "START", "received", 0, 300),
         (removed, "STOP", "received", 0, 1),
-        (spanish, "Baja", "received", 0, 1),
+        (spanish, "Alto", "received", 0, 1),
         (chatty, "Stop by at 5", "received", 0, 1),
     ]);
     for export in [None, Some(&*export)] {
@@ -535,6 +535,26 @@ async fn listed_keywords_apply_once_and_in_time_order() {
         // Only the operator's: an overridden STOP never applied.
         assert_eq!(count("select count(*) from suppression_past").await, 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listed_sentence_with_a_stop_word_opts_out_of_marketing_and_is_not_kept() {
+    let (page, _) = twilio_log(&[
+        ("+442079460011", "Stop texting me", "received", 0, 1),
+        ("+442079460012", "It stopped working", "received", 0, 1),
+    ]);
+    let mut account = Account::open("sms", TWILIO, page).await;
+    let channel = account.config.channels.remove(0);
+    account
+        .config
+        .channels
+        .push(channel.setting("purpose = \"marketing\""));
+    let report = account.reconcile(None, &[]).await;
+    assert_eq!(report["counts"]["keywords"], 1, "{report}");
+    let written = "select array(select category from category_suppression), (select count(reply) from inbound_text)";
+    let written = sqlx::query_as(written).fetch_one(&account.world.database.pool);
+    let written: (Vec<String>, i64) = written.await.unwrap();
+    assert_eq!(written, (vec!["marketing".to_owned()], 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
-use nuncio::domain::gate::consent::InboundText;
+use nuncio::domain::gate::consent::{InboundText, Interpretation};
 use nuncio::domain::message::notification::Kind;
 use nuncio::ledger::operator::bulk_action::{BulkAction, BulkKind};
 use nuncio::ledger::receipt::IncomingReceipt;
@@ -189,10 +189,11 @@ fn inbound_text_ids_are_per_provider_and_pruned_after_thirty_days() {
     on_a_fresh_ledger(async |h| {
         let number = "+442079460018";
         let inbound = InboundText::new(Some("1"), number, None, "START");
+        let meaning = Interpretation::default();
         let first_arrival = async |provider| {
             let recorded = h
                 .ledger
-                .record_inbound_text(provider, number, &inbound, None);
+                .record_inbound_text(provider, number, &inbound, &meaning, None);
             recorded.await.unwrap()
         };
         for (days, is_known) in [(29, true), (31, false)] {

@@ -139,6 +139,8 @@ fn a_sender_is_the_channels_if_it_has_the_same_address() {
             kind: Kind::Email,
             senders: vec![("gateway".into(), Some("shop@example.com".into()))],
             ignores_suppression: false,
+            is_marketing: false,
+            has_secrets: false,
             consent: Consent::default(),
         });
         let ledger = Ledger::open(settings).unwrap();

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use url::Url;
 
 pub use super::keyword::{InboundText, Keyword};
+pub use super::reply::{ConsentChange, Interpretation};
 use crate::message::notification::Kind;
 use crate::recipient::mailbox::sender_key;
 use crate::send::outcome::codes;
@@ -71,6 +72,10 @@ pub struct ChannelConsent {
     pub senders: Vec<(Arc<str>, Option<String>)>,
     /// Whether it also sends to suppressed recipients.
     pub ignores_suppression: bool,
+    /// Its purpose is `marketing`.
+    pub is_marketing: bool,
+    /// It has `hide_content` or `keep_content`, so a reply may quote a secret.
+    pub has_secrets: bool,
     pub consent: Consent,
 }
 
@@ -95,7 +100,7 @@ pub fn normalize_sender(sender: &str) -> String {
 #[derive(Clone, Debug, Default)]
 pub struct ConsentRules {
     pub channels: Vec<ChannelConsent>,
-    /// `suppression.stop_keywords`, [normalized](Keyword::normalize).
+    /// The [words](Keyword::words) of each of `suppression.stop_keywords`.
     pub stop_keywords: Vec<String>,
 }
 
@@ -106,12 +111,6 @@ impl ConsentRules {
         channels
             .filter_map(|one| one.consent.category.as_deref())
             .collect()
-    }
-
-    /// Whether any channel limits a STOP to its category.
-    #[must_use]
-    pub fn limits_any_stop(&self) -> bool {
-        self.channels.iter().any(|one| one.consent.limits_stop)
     }
 
     /// [`Consent::scope`] of a channel.
@@ -225,6 +224,8 @@ mod tests {
             kind: Kind::Sms,
             senders: vec![("p".into(), Some(from.to_owned()))],
             ignores_suppression: false,
+            is_marketing: false,
+            has_secrets: false,
             consent: Consent {
                 category: category.map(Arc::from),
                 limits_stop: true,

@@ -7,7 +7,8 @@ use chrono::{DateTime, Utc};
 use super::consent::ConsentRules;
 use crate::recipient::without_rcs_prefix;
 
-/// The keywords of the FCC's rule and of the major providers, without spaces and punctuation.
+/// The keywords of the FCC's rule and of the major providers, and the usual German and Spanish ones, without spaces and
+/// punctuation. None may be the answer to an everyday question.
 const STOP_WORDS: &[&str] = &[
     "STOP",
     "STOPALL",
@@ -21,6 +22,9 @@ const STOP_WORDS: &[&str] = &[
     "ARRET",
     "ARRÊT",
     "TD",
+    "STOPP",
+    "ABMELDEN",
+    "BAJA",
 ];
 
 /// Without YES, which usually answers a question.
@@ -28,6 +32,9 @@ const START_WORDS: &[&str] = &["START", "UNSTOP"];
 
 /// The keywords that also count at the start of a longer text. The others have everyday meanings, as in "Cancel 4711".
 const LEADING_STOP_WORDS: &[&str] = &["STOP", "STOPALL", "UNSUBSCRIBE"];
+
+/// The keywords that count anywhere in a text to a marketing number.
+const EMBEDDED_STOP_WORDS: &[&str] = &["STOP", "STOPP", "STOPALL", "UNSUBSCRIBE"];
 
 /// A hyphen is a break only with a space, unlike in "Stop-over".
 const SENTENCE_BREAKS: &[char] = &[
@@ -39,12 +46,11 @@ const SHORT_CODE_DIGITS: RangeInclusive<usize> = 3..=8;
 
 impl ConsentRules {
     /// The keyword of a text, which includes the configured ones and those that only begin it.
-    #[must_use]
-    pub fn keyword(&self, inbound: &InboundText) -> Option<Keyword> {
+    pub(super) fn keyword(&self, inbound: &InboundText) -> Option<Keyword> {
         if inbound.keyword.is_some() || inbound.is_continuation {
             return inbound.keyword;
         }
-        if (self.stop_keywords).contains(&Keyword::normalize(&inbound.text)) {
+        if self.is_configured_keyword(&Keyword::normalize(&inbound.text)) {
             return Some(Keyword::Stop);
         }
         let text = (inbound.text).trim_start_matches(|c: char| !c.is_alphanumeric());
@@ -53,8 +59,23 @@ impl ConsentRules {
         let before_code = sentence.trim_end_matches(|c: char| c.is_ascii_digit());
         let has_code = SHORT_CODE_DIGITS.contains(&(sentence.len() - before_code.len()));
         let word = Keyword::normalize(if has_code { before_code } else { sentence });
-        let is_stop = LEADING_STOP_WORDS.contains(&&*word) || self.stop_keywords.contains(&word);
+        let is_stop = LEADING_STOP_WORDS.contains(&&*word) || self.is_configured_keyword(&word);
         is_stop.then_some(Keyword::LeadingStop)
+    }
+
+    /// Whether a text has one of [`EMBEDDED_STOP_WORDS`] or a configured keyword as whole words.
+    pub(super) fn has_stop_word(&self, text: &str) -> bool {
+        let words = format!(" {} ", Keyword::words(text));
+        let configured = self.stop_keywords.iter().map(String::as_str);
+        configured
+            .chain(EMBEDDED_STOP_WORDS.iter().copied())
+            .any(|keyword| words.contains(&format!(" {keyword} ")))
+    }
+
+    fn is_configured_keyword(&self, normalized: &str) -> bool {
+        self.stop_keywords
+            .iter()
+            .any(|keyword| Keyword::normalize(keyword) == normalized)
     }
 }
 
@@ -86,6 +107,13 @@ impl Keyword {
         let letters = text.chars().filter(|c| c.is_alphanumeric());
         letters.flat_map(char::to_uppercase).collect()
     }
+
+    /// The runs of letters and digits in a text, in upper case and separated by one space.
+    #[must_use]
+    pub fn words(text: &str) -> String {
+        let words = text.split(|c: char| !c.is_alphanumeric());
+        Vec::from_iter(words.filter(|word| !word.is_empty()).map(Self::normalize)).join(" ")
+    }
 }
 
 /// A text that someone sent to one of our numbers.
@@ -96,10 +124,10 @@ pub struct InboundText {
     pub from: String,
     /// Our number.
     pub to: Option<String>,
-    /// The messaging service that has the number, if the log names one.
+    /// The messaging service that has the number, if the provider names one.
     pub service: Option<String>,
     pub text: String,
-    /// The keyword that the adapter recognized. [`ConsentRules::keyword`] knows more.
+    /// The keyword that the adapter recognized. [`ConsentRules::interpret`] knows more.
     pub keyword: Option<Keyword>,
     /// It is a later part of a long text, so its first word may be from the middle of a sentence.
     pub is_continuation: bool,
@@ -154,12 +182,12 @@ mod tests {
     #[test]
     fn stop_also_counts_before_a_sentence_break_or_a_short_code() {
         let rules = ConsentRules {
-            stop_keywords: vec!["STOPP".into(), "BAJA".into()],
+            stop_keywords: vec!["STOPP".into(), "BAJA".into(), "NO MÁS".into()],
             ..ConsentRules::default()
         };
         let (stop, leading) = (Some(Keyword::Stop), Some(Keyword::LeadingStop));
         for (texts, expected) in [
-            ("stop.|Stopp| ¡baja! |Cancel", stop),
+            ("stop.|Stopp| ¡baja! |Cancel|Nomás", stop),
             ("Stop. Thank you|STOP 12345|stop36111|Stop, please", leading),
             ("Unsubscribe\nAnn|Stop - thanks|¡Baja! Gracias", leading),
             ("Stopp 4711. Danke|Stop all. Now", leading),
@@ -183,7 +211,7 @@ mod tests {
         let mut part = InboundText::new(None, "+15550001", None, "stop. See you there");
         part.is_continuation = true;
         assert_eq!(rules.keyword(&part), None);
-        let unconfigured = InboundText::new(None, "+15550001", None, "Stopp");
+        let unconfigured = InboundText::new(None, "+15550001", None, "No más");
         assert_eq!(ConsentRules::default().keyword(&unconfigured), None);
     }
 }

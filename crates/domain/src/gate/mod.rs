@@ -66,6 +66,7 @@ pub mod consent;
 mod keyword;
 pub mod only_to;
 pub mod quota;
+mod reply;
 pub mod same_text;
 pub mod send_window;
 pub mod wall_clock;

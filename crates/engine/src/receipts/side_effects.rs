@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::record::ReceiptRecorder;
 use nuncio_domain::evidence::receipt::{Delivery, ReceiptScope};
-use nuncio_domain::gate::consent::{InboundText, Keyword, ReportOrigin};
+use nuncio_domain::gate::consent::{ConsentChange, InboundText, ReportOrigin};
 use nuncio_domain::health::incident::cause::Cause;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::message::notification::Kind;
@@ -106,7 +106,7 @@ impl ReceiptRecorder {
         Ok(())
     }
 
-    /// Applies STOP and START, and passes other texts to the application. The providers confirm keywords themselves.
+    /// Applies opt-outs and opt-ins, and records replies. The providers confirm keywords themselves.
     /// `at` is the time that the provider reports.
     #[nuncio_runtime::boxed]
     pub async fn receive_text(
@@ -115,10 +115,6 @@ impl ReceiptRecorder {
         text: &InboundText,
         at: Option<DateTime<Utc>>,
     ) -> Result<(), LedgerError> {
-        let text = &InboundText {
-            keyword: self.ledger.consent().keyword(text),
-            ..text.clone()
-        };
         let Some(from) = phone_number(&text.from) else {
             tracing::warn!(
                 provider,
@@ -127,35 +123,30 @@ impl ReceiptRecorder {
             return Ok(());
         };
         let mut report = report(provider, &from, at);
-        report.origin.number = text.to.as_deref();
-        // Unless a channel limits it, a STOP covers them all.
-        let is_scoped = text.keyword.is_some() && self.ledger.consent().limits_any_stop();
-        let texted_by = match report.origin.number.filter(|_| is_scoped) {
-            Some(number) => self.ledger.channels_that_texted(&from, number).await?,
-            None => Vec::new(),
-        };
-        report.origin.texted_by = &texted_by;
+        let meaning = self.ledger.interpret_text(provider, &from, text).await?;
         // A redelivery is applied again, in case the first attempt failed, but keeps its time.
-        let arrival = self.ledger.record_inbound_text(provider, &from, text, at);
-        let arrival = arrival.await?;
+        let arrival = self
+            .ledger
+            .record_inbound_text(provider, &from, text, &meaning, at)
+            .await?;
         report.at = Some(match text.listed_at {
             // If it was pushed before, it must not move past a removal since then, whatever the provider's clock says.
             Some(listed_at) => listed_at.min(arrival),
             None => at.unwrap_or(arrival),
         });
-        match text.keyword {
-            Some(Keyword::Stop | Keyword::LeadingStop) => {
+        match meaning.change {
+            Some(ConsentChange::OptOut(scopes)) => {
                 // A provider may also report an opt-out that no text caused.
                 if !text.text.is_empty() {
                     report.detail = "texted STOP";
                 }
                 self.ledger
-                    .suppress_reported(report, SuppressionReason::OptedOut)
+                    .suppress_in(scopes, report, SuppressionReason::OptedOut)
                     .await
             }
-            Some(Keyword::Start) => {
+            Some(ConsentChange::OptIn(scopes)) => {
                 report.detail = "texted START";
-                self.ledger.unsuppress_reported(report).await
+                self.ledger.unsuppress_in(scopes, report).await
             }
             None => Ok(()),
         }

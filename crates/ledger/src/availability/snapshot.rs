@@ -9,6 +9,7 @@ use super::breakers::UnavailableProvider;
 use super::routes::{AvoidedRoute, FailingProvider};
 use crate::operator::blocks::BlockedRange;
 use crate::operator::pauses::{Pause, PauseTarget};
+use crate::suppression::categories::CategoryChange;
 use crate::{Ledger, LedgerError, age, count};
 use nuncio_domain::send::breaker::TripCause;
 use nuncio_domain::send::route::CountryRoute;
@@ -37,16 +38,17 @@ macro_rules! availability_query {
             },
             r#",
             active_pause as (
-                select distinct on (part, name) part, name, since, until, paused_by, reason
+                select distinct on (part, name) part, name, since, case when old_category is null then until end as until,
+                    paused_by, reason, old_category, new_category
                 from pause where ended_at is null and coalesce(until > now(), true)
-                order by part, name, since desc
+                order by part, name, old_category is null, since desc
             )
             select now() as "now!",
                 array(select (provider, cause, detail, closed_since, times,
                         greatest(extract(epoch from opens_at - now()), 0)::float8,
                         greatest(extract(epoch from probe_ends_at - now()), 0)::float8, probed_at)
                     from closed_provider order by provider) as "breakers!: Vec<records::BreakerRecord>",
-                array(select (part, name, since, until, paused_by, reason) from active_pause
+                array(select (part, name, since, until, paused_by, reason, old_category, new_category) from active_pause
                     where part <> arg.block_part order by part, name) as "pauses!: Vec<records::PauseRecord>",
                 array(select (name, since, paused_by, reason) from active_pause
                     where part = arg.block_part order by name) as "blocks!: Vec<records::BlockRecord>",
@@ -102,6 +104,8 @@ pub(crate) struct PauseRecord {
     until: Option<DateTime<Utc>>,
     by: String,
     reason: String,
+    old_category: Option<String>,
+    new_category: Option<String>,
 }
 
 #[derive(Debug, sqlx::Type)]
@@ -156,6 +160,10 @@ impl AvailabilitySnapshot {
                 until: it.until,
                 by: it.by,
                 reason: it.reason,
+                category_change: it.old_category.map(|old| CategoryChange {
+                    old,
+                    new: it.new_category,
+                }),
                 now,
             })
         });

@@ -250,6 +250,7 @@ fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> Stri
         Ok(BulkKind::EventRetry) => format!("retried {}", events()),
         Ok(BulkKind::EventDrop) => format!("dropped {}", events()),
         Ok(BulkKind::Export) => format!("exported {} with full recipients", items("notification")),
+        Ok(BulkKind::ViewReplies) => format!("viewed {} from a recipient", items("text")),
         Ok(BulkKind::Ack) => format!("acknowledged {subject}"),
         Ok(BulkKind::CancelInAdvance) => {
             format!("cancelled {} on {subject} in advance", items("key"))

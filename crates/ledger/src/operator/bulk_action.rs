@@ -41,6 +41,8 @@ pub enum BulkKind {
     EventDrop,
     /// Exports notifications with their full recipients. The reason is the filter.
     Export,
+    /// Shows the texts of one recipient's replies.
+    ViewReplies,
     /// Acknowledges a finding or an incident.
     Ack,
     /// Cancels keys whose messages have not arrived.

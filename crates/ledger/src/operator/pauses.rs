@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
+use crate::suppression::categories::{CategoryChange, HOLD_LEASE};
 use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::request::resend_wait::ResendWait;
 use nuncio_domain::send::outcome::codes;
@@ -29,14 +30,19 @@ pub struct Pause {
     pub until: Option<DateTime<Utc>>,
     pub by: String,
     pub reason: String,
+    /// Set if this is no operator's pause, but a [hold](crate::suppression::categories). It conceals the operator's.
+    pub category_change: Option<CategoryChange>,
     /// The database's clock.
     pub now: DateTime<Utc>,
 }
 
 impl Pause {
-    /// The remaining time; `None` if indefinite.
+    /// The remaining time; `None` if indefinite. A hold may lapse without anyone waking what waits for it.
     #[must_use]
     pub fn left(&self) -> Option<Duration> {
+        if self.category_change.is_some() {
+            return Some(HOLD_LEASE);
+        }
         self.until
             .map(|until| (until - self.now).to_std().unwrap_or_default())
     }
@@ -59,7 +65,7 @@ impl Ledger {
         let query = sqlx::query!(
             "with replaced as (
                 update pause set ended_at = now(), ended_by = $4, ended_for = $6
-                where part = $1 and name = $2 and ended_at is null
+                where part = $1 and name = $2 and ended_at is null and old_category is null
              )
              insert into pause (part, name, until, paused_by, reason) values ($1, $2, $3, $4, $5)",
             part.as_str(), // $1
@@ -73,7 +79,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Ends a pause for every worker. Returns whether there was one. A provider's `Retry-After` keeps running.
+    /// Ends an operator's pause for every worker. Returns whether there was one. A provider's `Retry-After` keeps running.
     /// Safe to retry after an error.
     pub async fn resume(
         &self,
@@ -85,7 +91,7 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"with ended as (
                 update pause set ended_at = now(), ended_by = $3, ended_for = $4
-                where part = $1 and name = $2 and ended_at is null and coalesce(until > now(), true)
+                where part = $1 and name = $2 and ended_at is null and old_category is null and coalesce(until > now(), true)
                 returning part, name
              ),
              -- Probe a provider that was unavailable anyway, because the operator may have fixed the cause. Once

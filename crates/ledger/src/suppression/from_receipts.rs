@@ -1,6 +1,6 @@
 //! Suppression changes that providers report. They are ordered by when they happened, not by when they arrive.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
@@ -104,6 +104,17 @@ impl Ledger {
         report: RecipientReport<'_>,
         reason: SuppressionReason,
     ) -> Result<(), LedgerError> {
+        let scopes = self.consent.opt_out_scopes(report.origin, reason);
+        self.suppress_in(scopes, report, reason).await
+    }
+
+    /// [`Self::suppress_reported`] on the lists of these categories. `None` is the list for all messages.
+    pub async fn suppress_in(
+        &self,
+        scopes: BTreeSet<Option<&str>>,
+        report: RecipientReport<'_>,
+        reason: SuppressionReason,
+    ) -> Result<(), LedgerError> {
         let entries = [NewEntry {
             hash: self.key_for_entries().await?.hash(report.address),
             address: Some(report.address),
@@ -115,7 +126,7 @@ impl Ledger {
             told_by: report.origin.provider,
             detail: report.detail,
         };
-        for category in self.consent.opt_out_scopes(report.origin, reason) {
+        for category in scopes {
             let list = SuppressionList {
                 kind: report.origin.kind,
                 category,
@@ -131,8 +142,18 @@ impl Ledger {
         &self,
         report: RecipientReport<'_>,
     ) -> Result<(), LedgerError> {
+        let scopes = self.consent.opt_in_scopes(report.origin);
+        self.unsuppress_in(scopes, report).await
+    }
+
+    /// [`Self::unsuppress_reported`] on the lists of these categories.
+    pub async fn unsuppress_in(
+        &self,
+        scopes: BTreeSet<Option<&str>>,
+        report: RecipientReport<'_>,
+    ) -> Result<(), LedgerError> {
         let hash = self.key_for_entries().await?.hash(report.address);
-        for category in self.consent.opt_in_scopes(report.origin) {
+        for category in scopes {
             self.run(async |connection| {
                 sqlx::query_scalar!(
                     "select record_opt_in($1, $2, $3, $4, $5, $6, $7)",

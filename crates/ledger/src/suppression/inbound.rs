@@ -1,4 +1,4 @@
-//! Deduplicates inbound texts by the provider's message id.
+//! Records inbound texts, and deduplicates them by the provider's message id.
 
 use std::time::Duration;
 
@@ -7,20 +7,44 @@ use uuid::Uuid;
 
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, seconds};
-use nuncio_domain::gate::consent::{InboundText, Keyword};
+use nuncio_domain::gate::consent::{InboundText, Interpretation};
+use nuncio_domain::sanitize::sanitize;
 
 /// How long a redelivery is recognized. Providers retry for days, and Amazon SNS for 23 days at most.
 const KEEP_IDS: Duration = Duration::from_hours(30 * 24);
 
+/// The longest text that providers join from its segments. A longer reply is cut.
+const MAX_REPLY_CHARS: usize = 1600;
+
+/// More than any phone number or sender id has.
+const MAX_NUMBER_CHARS: usize = 64;
+
 impl Ledger {
+    /// What a text from a canonical number means, given the channels that have texted that number.
+    pub async fn interpret_text(
+        &self,
+        provider: &str,
+        from: &str,
+        inbound: &InboundText,
+    ) -> Result<Interpretation<'_>, LedgerError> {
+        let mut texted_by = Vec::new();
+        for sender in [&inbound.to, &inbound.service] {
+            if let Some(sender) = sender {
+                texted_by.extend(self.channels_that_texted(from, sender).await?);
+            }
+        }
+        Ok(self.consent.interpret(provider, inbound, &texted_by))
+    }
+
     /// Records a text from a canonical number, and returns when it first arrived, or its time in the log if it was
-    /// first read there. A text that is more than a keyword becomes a reply event on its first arrival. One without an
+    /// first read there. A reply becomes an event, and is kept, only on its first arrival. A text without an
     /// id is always new. Safe to retry after an error.
     pub async fn record_inbound_text(
         &self,
         provider: &str,
         from: &str,
         inbound: &InboundText,
+        meaning: &Interpretation<'_>,
         at: Option<DateTime<Utc>>,
     ) -> Result<DateTime<Utc>, LedgerError> {
         let key = self.list_key().await?;
@@ -29,12 +53,18 @@ impl Ledger {
         let storable = |text: &str| text.replace('\0', "\u{fffd}");
         let id = inbound.id.as_deref().filter(|id| !id.is_empty());
         let id = id.map(storable);
-        let hash = (id.as_ref())
-            .map(|id| key.hash_bytes(format!("\0inbound\0{provider}\0{id}").as_bytes()));
+        let kept = meaning
+            .is_kept
+            .then(|| sanitize(&inbound.text, MAX_REPLY_CHARS))
+            .filter(|text| !text.is_empty());
+        let hash = match &id {
+            Some(id) => Some(key.hash_bytes(format!("\0inbound\0{provider}\0{id}").as_bytes())),
+            None => kept.as_ref().map(|_| Uuid::new_v4().as_bytes().to_vec()),
+        };
+        let channels = Vec::from_iter(meaning.channels.iter().map(|&name| name.to_owned()));
         let to = inbound.to.as_deref().map(storable);
         // Without an id, every reading of a log would repeat the event.
-        let is_reply = matches!(inbound.keyword, None | Some(Keyword::LeadingStop))
-            && (id.is_some() || inbound.listed_at.is_none());
+        let is_reply = meaning.is_reply && (id.is_some() || inbound.listed_at.is_none());
         let reply = is_reply.then(|| storable(&inbound.text));
         let query = named_query!(
             "record an inbound text",
@@ -47,14 +77,21 @@ impl Ledger {
                 "sender_hash": "bytea" = &recipient[..],
                 "own_number": "text" = to,
                 "reply": "text" = reply,
+                "kept_reply": "text" = kept,
+                "kept_number": "text" = inbound.to.as_ref().map(|to| sanitize(to, MAX_NUMBER_CHARS)),
+                "channels": "text[]" = &channels,
                 "sent_at": "timestamptz" = at,
                 "listed_at": "timestamptz" = inbound.listed_at,
             },
             r#",
-            -- Count the arrivals of a text that has an id.
+            -- Count the arrivals of a text that has an id. A repeat must not restore a reply that was erased.
             recorded as (
-                insert into inbound_text as t (id, received_at)
-                select arg.id_hash, coalesce(arg.listed_at, now()) from arg where arg.id_hash is not null
+                insert into inbound_text as t (id, received_at, sender, own_number, channels, reply)
+                select arg.id_hash, coalesce(arg.listed_at, now()), kept.*
+                from arg left join (
+                    select sender_hash, kept_number, channels, kept_reply from arg where kept_reply is not null
+                ) kept on true
+                where arg.id_hash is not null
                 on conflict (id) do update set arrivals = t.arrivals + 1
                 returning received_at, arrivals
             ),

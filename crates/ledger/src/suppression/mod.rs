@@ -5,9 +5,11 @@
 //! The lists store keyed hashes, so only a known address can be looked up.
 
 mod bounces;
+pub mod categories;
 pub(crate) mod from_receipts;
 mod inbound;
 pub mod key;
+pub mod replies;
 mod senders;
 pub mod unsubscribe;
 

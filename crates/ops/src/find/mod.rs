@@ -27,6 +27,7 @@ use nuncio_ledger::query::filter::{Filter, Moment};
 use nuncio_ledger::query::recipient::Erasure;
 use nuncio_ledger::query::row::{HistoryEntry, Row};
 use nuncio_ledger::suppression::SuppressionEntry;
+use nuncio_ledger::suppression::replies::Reply;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::rich_text::RichText;
 
@@ -54,6 +55,10 @@ pub struct RecipientReport {
     pub notifications: Vec<FoundNotification>,
     /// There are older notifications than the limit allows.
     pub more: bool,
+    /// What the recipient has written, newest first. Empty without the suppression list's secret.
+    pub replies: Vec<Reply>,
+    /// There are older replies than the limit allows.
+    pub more_replies: bool,
     /// `None` without the suppression list's secret.
     pub(crate) suppressed: Option<bool>,
     /// Current entries of the suppression lists, then past ones. `None` without the secret.
@@ -210,6 +215,10 @@ pub async fn find(
         });
     }
     notifications.reverse();
+    let replies = ledger.replies_from(&to, request.since, request.until, limit + 1);
+    let mut replies = unless_sealed(replies.await)?.unwrap_or_default();
+    let more_replies = replies.len() > limit as usize;
+    replies.truncate(limit as usize);
     let kind = Kind::of(&to);
     let opt_outs = unless_sealed(ledger.suppression_of(kind, &to).await)?;
     Ok(RecipientReport {
@@ -225,6 +234,8 @@ pub async fn find(
         to,
         notifications,
         more,
+        replies,
+        more_replies,
         quarantined: quarantined.ok().transpose()?,
         unsearched,
         gap,
@@ -278,6 +289,7 @@ impl RecipientReport {
     /// The ledger knows nothing about this recipient.
     pub fn is_empty(&self) -> bool {
         self.notifications.is_empty()
+            && self.replies.is_empty()
             && self.quarantined.as_ref().is_none_or(Vec::is_empty)
             && self.erased.is_empty()
             && self.opt_outs.as_ref().is_none_or(Vec::is_empty)
@@ -297,7 +309,7 @@ impl RecipientReport {
         lines
     }
 
-    /// Adds the summaries, and records in each history that the operator `by` has seen the content.
+    /// Adds the summaries and the texts of replies, and records that the operator `by` has seen the content.
     #[nuncio_runtime::boxed]
     pub async fn reveal(&mut self, ledger: &Ledger, by: &str) -> Result<(), LedgerError> {
         for one in &mut self.notifications {
@@ -312,7 +324,7 @@ impl RecipientReport {
                 one.summary = summary.map(|text| sanitize(text, MAX_SUMMARY_CHARS));
             }
         }
-        Ok(())
+        ledger.reveal_replies(&mut self.replies, by).await
     }
 
     /// Whether the recipient has opted out, and which channels still send.

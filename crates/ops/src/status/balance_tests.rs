@@ -177,6 +177,7 @@ impl Day {
             7 => {
                 (counts.waiting, counts.waiting_since) = (rows, Some(NOW));
                 status.outages.pauses.push(Pause {
+                    category_change: None,
                     part: PauseTarget::Channel,
                     name: "sms".into(),
                     since: NOW,

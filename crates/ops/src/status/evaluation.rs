@@ -195,6 +195,7 @@ mod tests {
         let (mut status, names, now) =
             (StatusSnapshot::default(), file("sms"), DateTime::UNIX_EPOCH);
         status.outages.pauses.push(Pause {
+            category_change: None,
             part: PauseTarget::Channel,
             name: "sms".into(),
             since: now,

@@ -91,6 +91,18 @@ impl StatusSnapshot {
     fn paused(&self, names: &ConfiguredNames, pause: &Pause) -> HealthFinding {
         let name = format::name(&pause.name);
         let (count, blocked) = self.blocked_by(names, pause.part, &pause.name);
+        if let Some(change) = &pause.category_change {
+            let text = [
+                format!("The channel {name} is held: {}", pause.reason),
+                format!(
+                    "It would send to people who have opted out of {:?}. Restore that category, and restart every process.{blocked}",
+                    change.old
+                ),
+                format!("nuncio list --phase queued --channel {name}"),
+            ];
+            return HealthFinding::new(FindingCode::CategoryRenamed, text)
+                .on_channel(&pause.name, count);
+        }
         let (headline, details) = (
             format!("The {} {name} is paused", pause.part.as_str()),
             describe_pause(pause).then(blocked),

@@ -231,5 +231,12 @@ pub(crate) fn describe_pause(pause: &Pause) -> RichText {
 /// `describe_pause`, followed by the command that ends the pause.
 pub fn describe_pause_with_command(pause: &Pause) -> RichText {
     let (part, name) = (pause.part.as_str(), format::name(&pause.name));
-    describe_pause(pause).then(format!(" To resume now: nuncio resume --{part} {name}"))
+    describe_pause(pause).then(if pause.category_change.is_some() {
+        format!(
+            " Restore the old category, or send to those who opted out of it: \
+             nuncio ack category_renamed --channel {name} --reason TEXT"
+        )
+    } else {
+        format!(" To resume now: nuncio resume --{part} {name}")
+    })
 }

@@ -30,6 +30,7 @@ fn status(pause: Option<(PauseTarget, i64)>) -> StatusSnapshot {
         .outages
         .pauses
         .extend(pause.map(|(part, minutes)| Pause {
+            category_change: None,
             part,
             name: "sms".into(),
             since: ago(minutes),

@@ -87,7 +87,10 @@ impl Run<'_> {
             let next = next.unwrap_or_else(|| Err(READER_FAILED.to_owned()));
             let (page, summary) = next.map_err(ReconcileError::File)?;
             let Some(mut page) = page else { break summary };
-            keywords.extend(page.inbound.drain(..).filter(|it| self.is_keyword(it)));
+            keywords.extend(
+                self.keywords_among(std::mem::take(&mut page.inbound))
+                    .await?,
+            );
             let times = page.records.iter().map(|record| &record.at);
             outside_period += times.filter(|at| !state.listed.contains(*at)).count() as u64;
             self.stage(state, page).await?;

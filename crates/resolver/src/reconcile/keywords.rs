@@ -21,8 +21,23 @@ use nuncio_output::format;
 const MAX_EXAMPLES: usize = 3;
 
 impl Run<'_> {
-    pub(super) fn is_keyword(&self, text: &InboundText) -> bool {
-        self.reconciler.ledger.consent().keyword(text).is_some()
+    /// The texts that opt out or in.
+    pub(super) async fn keywords_among(
+        &self,
+        texts: Vec<InboundText>,
+    ) -> Result<Vec<InboundText>, LedgerError> {
+        let (ledger, provider) = (&self.reconciler.ledger, &self.provider.name);
+        let mut keywords = Vec::new();
+        for text in texts {
+            if !ledger.consent().may_change_consent(&text) {
+                continue;
+            }
+            let meaning = ledger
+                .interpret_text(provider, &person(&text), &text)
+                .await?;
+            keywords.extend(meaning.change.map(|_| text));
+        }
+        Ok(keywords)
     }
 
     /// Applies the keywords to a configured `from`, and returns the others for [`Self::apply_deferred`]. Until then
@@ -30,9 +45,9 @@ impl Run<'_> {
     pub(super) async fn apply_keywords(
         &self,
         state: &mut Checkpoint,
-        mut texts: Vec<InboundText>,
+        texts: Vec<InboundText>,
     ) -> Result<Vec<InboundText>, LedgerError> {
-        texts.retain(|text| self.is_keyword(text));
+        let mut texts = self.keywords_among(texts).await?;
         // The ledger orders them by time. With the newest first, one that is overridden never applies, even briefly.
         texts.sort_by_key(|text| Reverse((text.listed_at, text.id.clone())));
         texts.dedup();
@@ -85,7 +100,7 @@ impl Run<'_> {
     /// Whether a notification to this person, of any age, had the text's destination as its own `from`.
     async fn replies_to_own_sender(&self, text: &InboundText) -> Result<bool, LedgerError> {
         let ledger = &self.reconciler.ledger;
-        let person = format!("+{}", normalize_sender(&text.from));
+        let person = person(text);
         for sender in [&text.to, &text.service] {
             if let Some(sender) = sender
                 && !ledger
@@ -146,6 +161,11 @@ impl Checkpoint {
 fn is_addressed_to(text: &InboundText, senders: &HashSet<String>) -> bool {
     let mut destinations = text.to.iter().chain(&text.service);
     destinations.any(|destination| senders.contains(&sender_key(destination)))
+}
+
+/// The canonical number of a text's sender.
+fn person(text: &InboundText) -> String {
+    format!("+{}", normalize_sender(&text.from))
 }
 
 /// Empty if the log does not have it.

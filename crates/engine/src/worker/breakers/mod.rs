@@ -43,6 +43,7 @@ use nuncio_domain::stored_text::{RUN_DETAIL, response_status};
 use nuncio_ledger::operator::blocks::BlockedRange;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::process::pending::{PendingWork, PolledChannel};
+use nuncio_ledger::suppression::categories::HOLD_LEASE;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::Provider;
 use nuncio_runtime::lock::Mutex;
@@ -63,6 +64,8 @@ pub struct Breakers {
     metrics: Arc<Metrics>,
     states: Mutex<HashMap<Arc<str>, BreakerState>>,
     pauses: PauseCache,
+    /// The channels that this process holds, because their category has changed.
+    held: Mutex<Vec<String>>,
     blocks: RwLock<Vec<BlockedRange>>,
     avoidance: AvoidanceCache,
     pauses_read_at: Mutex<Option<Instant>>,
@@ -83,6 +86,7 @@ impl Breakers {
             metrics,
             states: Mutex::default(),
             pauses: PauseCache::default(),
+            held: Mutex::default(),
             blocks: RwLock::default(),
             avoidance: AvoidanceCache::default(),
             pauses_read_at: Mutex::default(),
@@ -124,7 +128,15 @@ impl Breakers {
     /// The minimum remaining time of a channel's pause, if it is paused.
     #[must_use]
     pub fn channel_paused(&self, channel: &str) -> Option<Duration> {
-        self.pauses.left(PauseTarget::Channel, channel)
+        let is_held = || self.held.lock().iter().any(|name| name == channel);
+        self.pauses
+            .left(PauseTarget::Channel, channel)
+            .or_else(|| is_held().then_some(HOLD_LEASE))
+    }
+
+    /// Treats exactly these channels as paused even if their [holds](nuncio_ledger::suppression::categories) lapse.
+    pub fn hold(&self, channels: &[String]) {
+        *self.held.lock() = channels.to_vec();
     }
 
     /// Whether an operator has blocked a range with this recipient.
@@ -317,7 +329,18 @@ impl Breakers {
         *self.blocks.write().unwrap_or_else(PoisonError::into_inner) = found.blocks;
         self.avoidance.replace(found.avoided, found.failing);
         *self.pauses_read_at.lock() = Some(began);
-        for (part, name) in changes.paused {
+        // A hold has its own log line.
+        let is_hold = |name: &str| {
+            found
+                .pauses
+                .iter()
+                .any(|it| it.name == name && it.category_change.is_some())
+        };
+        for (part, name) in changes
+            .paused
+            .into_iter()
+            .filter(|(_, name)| !is_hold(name))
+        {
             let channel = (part == PauseTarget::Channel).then(|| tracing::field::display(&name));
             tracing::info!(%name, channel, "{} paused by an operator", part.as_str());
         }

@@ -104,6 +104,7 @@ mod tests {
             until: seconds.map(|seconds| now + chrono::TimeDelta::seconds(seconds)),
             by: "ann".into(),
             reason: "a test".into(),
+            category_change: None,
             now,
         };
         let cache = PauseCache::default();

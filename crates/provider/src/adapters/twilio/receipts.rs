@@ -20,6 +20,7 @@ pub(super) fn parse(url: &Url, fields: &[(String, String)]) -> Option<Receipt> {
     if field("SmsStatus").or(field("MessageStatus")) == Some("received") {
         let body = field("Body").unwrap_or_default();
         let mut text = InboundText::new(field("MessageSid"), field("From")?, field("To"), body);
+        text.service = field("MessagingServiceSid").map(str::to_owned);
         // Advanced Opt-Out also knows the account's own keywords.
         match field("OptOutType") {
             Some("STOP") => text.keyword = Some(Keyword::Stop),
