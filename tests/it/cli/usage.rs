@@ -174,7 +174,7 @@ async fn commands_report_a_missing_schema() {
         &["suppress", "list"],
     ] {
         let ended = world.nuncio(&config, line).await;
-        assert_mentions(&ended, 2, "`nuncio run` or `nuncio migrate`");
+        assert_mentions(&ended, 2, "`nuncio migrate` creates it");
     }
     assert_mentions(
         &world.nuncio(&config, &["check"]).await,

@@ -26,7 +26,11 @@ fn one_bare_recipient_is_not_extended() {
 fn a_copy_shows_to_and_cc_but_no_blind_recipient() {
     let changes =
         json!({"to": "Smith, Ann <ann@example.org>", "cc": ["b@example.org"], "bcc": MAIL});
-    let message = decoded(changes).expect("valid");
+    let channels = parse_channels(
+        "providers.relay = { kind = 'smtp', url = 'smtps://relay.example' }\n\
+         [channels.c]\nkind = 'email'\npolicy = 'at-most-once'\nfrom = 'a@example.org'\nproviders = ['relay']",
+    );
+    let message = decode_message(&channels[0], &mail(changes), &Envelope::default()).unwrap();
     let (mut copy, recipients) = (message.notification, message.recipients);
     let first = copy.content.extended.clone().expect("extended");
     assert_eq!(first.recipient_name.as_deref(), Some("Smith, Ann"));
