@@ -12,4 +12,4 @@ comment on column decision_provider.taken_from_queue is
 comment on column decision_provider.found_ended is
     'The failed, suppressed and undelivered notifications that the search of a cancel has found.';
 comment on column decision_provider.not_stopped is
-    'What may still be sent after a cancel, and the remedy. Null if nothing may.';
+    'What may still be sent after a cancel, and the remedy. Empty if nothing may, and null for another decision.';

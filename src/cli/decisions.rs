@@ -59,7 +59,7 @@ pub async fn run(
             .collect();
         let is_complete = found
             .iter()
-            .all(|it| it.done == it.total && it.not_stopped.is_none());
+            .all(|it| it.done == it.total && it.not_stopped.as_ref().is_none_or(String::is_empty));
         code = if is_complete { DONE } else { NOT_CHANGED };
     }
     if args.json {
@@ -145,6 +145,9 @@ fn render(decision: &BulkDecision) -> String {
         format::name(&decision.by),
     );
     let mut text = format!("{id}: {at} by {by}, {done} of {total} changed");
+    if let taken @ 1.. = decision.taken_from_queue {
+        text += &format!(", {taken} taken out of RabbitMQ");
+    }
     let skipped = decision.moved + decision.refused;
     if skipped > 0 {
         text += &format!(", {skipped} skipped");

@@ -168,6 +168,8 @@ async fn plan_page(
         plan.cancel_filter = scope.stored_filter();
         scope.assume_read();
         let selection = CancelSelection {
+            about: &plan.about,
+            has_matches: true,
             channels: plan.items().map(|change| &*change.row.channel).collect(),
             planned: plan.changes.iter().map(|change| change.row.id).collect(),
         };
@@ -324,16 +326,24 @@ impl Console {
         let Some(decision) = ledger.decisions(Some(id), 1).await?.pop() else {
             return Ok(());
         };
-        // At once, so that the progress page shows it while the queues are measured.
-        if decision.cancel_filter.is_some() {
-            ledger.confirm_decision(id).await?;
-        }
-        match CancelScope::of_decision(ledger, names, &self.sources, &decision).await? {
+        match CancelScope::confirm_stored(ledger, names, &self.sources, &decision).await? {
             Some(mut scope) => {
                 scope.apply(id, &mut |_, _, _| {}).await?;
-                scope.finish(Some(id), &CancelSelection::default()).await?;
+                let selection = CancelSelection {
+                    about: &decision.about,
+                    ..CancelSelection::default()
+                };
+                scope.finish(Some(id), &selection).await?;
             }
-            None => _ = bulk::apply(ledger, names, id, &mut |_, _| {}).await?,
+            None => {
+                bulk::apply(ledger, names, id, &mut |_, _| {}).await?;
+                if decision.cancel_filter.is_some() {
+                    // It still says that the cancel must be repeated.
+                    ledger
+                        .finish_cancel(id, decision.not_stopped.as_deref().unwrap_or_default())
+                        .await?;
+                }
+            }
         }
         Ok(())
     }
@@ -369,11 +379,12 @@ impl Console {
             untouched,
             under_way: self.under_way.lock().contains(&id),
         };
+        let is_stopped = decision.not_stopped.as_deref() == Some("");
         let not_stopped_lines = Serde(Vec::from_iter(
             decision.not_stopped.iter().flat_map(|it| it.lines()),
         ));
         let page = ConsolePage::new("decision", format!("Decision {id}"), page)
-            .with_context(context! { not_stopped_lines });
+            .with_context(context! { not_stopped_lines, is_stopped });
         let is_recent = |at| decision.now - at < MAX_REFRESH_AGE;
         let is_running =
             decision.ended_at.is_none() && decision.confirmed_at.is_some_and(is_recent);

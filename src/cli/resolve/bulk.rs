@@ -104,6 +104,11 @@ pub(super) async fn run(
         }
         let planned = plan.changes.iter().filter(|_| dry_run);
         let selection = CancelSelection {
+            about: &plan.about,
+            has_matches: dry_run
+                || !plan.changes.is_empty()
+                || !plan.quarantined.ids.is_empty()
+                || !plan.unknown_keys.is_empty(),
             channels: plan.items().map(|it| &*it.row.channel).collect(),
             planned: planned.map(|change| change.row.id).collect(),
         };
@@ -113,6 +118,9 @@ pub(super) async fn run(
 
     let mut outcome = BulkOutcome::read(ledger, args, &plan, decision.as_ref()).await?;
     outcome.key_warning = keys.warning;
+    outcome.has_open_keys = closed_keys == Some(0)
+        && !keys.envelopes.is_empty()
+        && args.shared.filter.selects_whole_messages();
     outcome.closed_keys = closed_keys;
     outcome.cancelled_keys = cancelled_keys;
     outcome.has_gap = has_gap;

@@ -29,8 +29,8 @@ pub(super) struct BulkOutcome<'a> {
     stopped_resends: u32,
     already_ended: u32,
     dropped: u32,
-    /// This cancel has matched something, or an earlier run of it has.
-    has_matched: bool,
+    /// Emails in the file of keys can still get recipients, because the cancel was not confirmed.
+    pub has_open_keys: bool,
     /// About the file of keys.
     pub key_warning: Option<String>,
     /// Only a cancel has these three.
@@ -160,7 +160,7 @@ impl<'a> BulkOutcome<'a> {
             stopped_resends,
             already_ended,
             dropped: decision.map_or(0, |decision| decision.dropped_from_quarantine),
-            has_matched: plan.is_cancel && ledger.has_recent_match(&plan.about).await?,
+            has_open_keys: false,
             key_warning: None,
             cancelled_keys: None,
             closed_keys: None,
@@ -169,14 +169,13 @@ impl<'a> BulkOutcome<'a> {
         })
     }
 
-    /// Whether the plan had an effect, all of it was applied, and no match of a cancel may remain. The repeat of a cancel
-    /// needs no effect, because an operator repeats it until it succeeds.
+    /// Whether all of the plan was applied. A cancel must leave nothing to send, and another decision must change something.
     pub(super) fn is_complete(&self) -> bool {
         let keys = self.cancelled_keys.as_ref();
-        let is_applied = self.decision.is_some() || !self.plan.has_effect();
-        (self.changed > 0 || self.has_matched && is_applied || keys.is_some())
-            && self.remaining.as_ref().is_none_or(Remaining::is_empty)
-            && keys.is_none_or(|keys| keys.too_late.is_empty())
+        let is_applied = self.decision.is_some() || keys.is_some() || !self.plan.has_effect();
+        self.remaining.as_ref().map_or(self.changed > 0, |it| {
+            it.is_empty() && is_applied && !self.has_open_keys
+        }) && keys.is_none_or(|keys| keys.too_late.is_empty())
             && self.changed as usize == self.plan.changes.len()
             && self.dropped as usize == self.plan.quarantined.ids.len()
     }
@@ -258,10 +257,8 @@ impl<'a> BulkOutcome<'a> {
             text += "Further ended notifications may still be resent: repeat this command.\n";
         }
         if let Some(remaining) = &self.remaining {
-            if self.is_complete() {
+            if self.is_complete() && !self.args.shared.dry_run {
                 text += "Nothing that matches is left to send.\n";
-            } else if self.decision.is_some() && !self.has_matched {
-                text += "Nothing has matched: check the filter.\n";
             }
             text += &remaining.render();
             if self.key_warning.is_some() && !self.args.in_advance {

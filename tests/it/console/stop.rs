@@ -156,8 +156,19 @@ async fn stop_takes_a_paused_campaign_out_of_rabbitmq_although_the_list_is_empty
     let world = World::new().await;
     let config = config(&world, &token_config("ann", "act"));
     let publisher = world.publisher(&config).await;
-    for key in ["news/1", "order/1", "news/2"] {
-        publisher.send("sms", key).await;
+    let h = crate::harness::ledger::harness(&world);
+    h.ledger.migrate().await.unwrap();
+    let conflicting = h
+        .accept(crate::harness::ledger::fresh::notification("sms", "news/1"))
+        .await;
+    for (key, campaign) in [
+        ("news/1", "spring"),
+        ("order/1", "none"),
+        ("news/2", "spring"),
+    ] {
+        let mut message = body("sms", key);
+        message["metadata"] = json!({ "campaign": campaign });
+        publisher.json("sms", &message).await;
     }
     let pause = "pause --channel sms --reason wrong --by ann --yes";
     let paused = world
@@ -170,7 +181,10 @@ async fn stop_takes_a_paused_campaign_out_of_rabbitmq_although_the_list_is_empty
     let ann = [("cookie", &*cookie)];
 
     let list = console
-        .get("/list?channel=sms&phase=queued&key_prefix=news/", &ann)
+        .get(
+            "/list?channel=sms&phase=queued&metadata=campaign%3Dspring",
+            &ann,
+        )
         .await;
     assert!(list.text.contains("Stop them"), "{}", list.text);
     let form = ("form", list.csrf_token());
@@ -179,7 +193,7 @@ async fn stop_takes_a_paused_campaign_out_of_rabbitmq_although_the_list_is_empty
         ("decision", "cancel"),
         ("channel", "sms"),
         ("phase", "any"),
-        ("key_prefix", "news/"),
+        ("metadata", "campaign=spring"),
         ("reason", "wrong"),
     ];
     let plan = console.post("/decisions", &ann, &stop).await.text;
@@ -197,11 +211,33 @@ async fn stop_takes_a_paused_campaign_out_of_rabbitmq_although_the_list_is_empty
     .await;
     assert_eq!(
         json!([decision["taken_from_queue"], decision["not_stopped"]]),
-        json!([2, null])
+        json!([2, ""])
     );
     assert_eq!(world.row("sms", "news/2").await.phase, Cancelled);
+    let cancelled = h.ledger.find_cancelled(&[conflicting]).await.unwrap();
+    assert!(cancelled.is_empty());
+    let page = console.get("/decisions/1", &ann).await.text;
+    assert!(page.contains("Nothing that matches is left"), "{page}");
     wait_until("the order is back in the queue", async || {
         (world.broker.ready(&config.queue("sms")).await.0 == 1).then_some(())
     })
     .await;
+
+    // Resuming an interrupted cancel must not read the queue, which may hold the corrected campaign.
+    console.post("/decisions", &ann, &stop).await;
+    h.ledger.confirm_decision(2).await.unwrap();
+    console
+        .post("/decisions/2", &ann, &[form, ("expect", "0")])
+        .await;
+    let resumed = wait_until("the resumed decision has ended", async || {
+        let decision = console.get("/decisions/2.json", &ann).await.json();
+        decision["ended_at"].is_string().then_some(decision)
+    })
+    .await;
+    assert!(
+        resumed["not_stopped"]
+            .to_string()
+            .contains("has not finished"),
+        "{resumed}"
+    );
 }

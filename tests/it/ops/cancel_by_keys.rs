@@ -76,7 +76,8 @@ fn a_keys_file_also_cancels_failed_suppressed_and_undelivered_messages() {
             ("--yes --expect 0", "r/3\n", json!([0, 0, 0, 0, 1])),
             ("--yes --expect 1", file, json!([0, 1, 1, 0, 3])),
             ("--yes --expect 0", file, json!([0, 0, 0, 0, 0])),
-            ("--yes --expect 0", "r/4\nr/5\n", json!([3, 0, 0, 0, 0])),
+            ("--yes --expect 0", "r/5\n", json!([0, 0, 0, 0, 0])),
+            ("--yes --expect 0", "typo/1\n", json!([3, 0, 0, 0, 0])),
         ] {
             let line = format!("--keys - {flags}");
             assert_eq!(report(&h, &line, file, &fields).await, expected, "{flags}");
@@ -188,7 +189,7 @@ fn the_unknown_keys_of_a_file_are_counted_apart_from_its_notifications() {
         for (flags, expected) in [
             ("--dry-run", json!([0, 1, 0, 600, null])),
             ("--yes --expect 1", json!([0, 1, 1, 600, 600])),
-            ("--yes --expect 0", json!([3, 0, 0, 0, null])),
+            ("--yes --expect 0", json!([0, 0, 0, 0, null])),
         ] {
             let line = format!("--channel sms --keys - --in-advance {flags}");
             assert_eq!(report(&h, &line, &file, &fields).await, expected, "{flags}");

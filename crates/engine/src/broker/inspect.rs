@@ -8,7 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
+use futures_util::stream::SelectAll;
+use futures_util::{FutureExt as _, StreamExt as _};
 use lapin::message::Delivery;
 use lapin::options::{BasicAckOptions, BasicCancelOptions, BasicConsumeOptions, BasicQosOptions};
 use lapin::types::{AMQPValue, FieldTable};
@@ -50,6 +51,10 @@ pub enum InspectionPurpose {
     DeadLetters,
 }
 
+/// Receives a message with its delivery tag. Returns whether the message is certainly going to be acked, so that no
+/// copy of it is needed.
+pub type Visitor<'a> = dyn FnMut(u64, RawMessage, MessageSummary) -> bool + Send + 'a;
+
 /// A queue's messages, consumed but not acked.
 pub struct QueueInspection<'a> {
     broker: &'a Broker,
@@ -62,6 +67,8 @@ pub struct QueueInspection<'a> {
     unreserved: Option<u32>,
     /// The consumers that it has started.
     consumers: u32,
+    /// Those of a classic queue, which stay subscribed. Otherwise the queue would look empty and unused to a cancel.
+    subscribed: SelectAll<Consumer>,
     /// The queue that was read.
     pub queue: String,
     /// By delivery tag, which is the order of the queue.
@@ -111,6 +118,7 @@ impl<'a> QueueInspection<'a> {
             is_dead: matches!(purpose, InspectionPurpose::DeadLetters),
             unreserved,
             consumers: 0,
+            subscribed: SelectAll::new(),
             queue,
             unacked: BTreeMap::new(),
             inspected: 0,
@@ -125,9 +133,13 @@ impl<'a> QueueInspection<'a> {
     /// When the broker or the ledger is unreachable, the queue does not exist, or its messages are near the delivery limit.
     pub async fn read(
         &mut self,
-        visit: &mut (dyn FnMut(u64, RawMessage, MessageSummary) + Send),
+        visit: &mut Visitor<'_>,
         progress: &mut (dyn FnMut(u64, u64) + Send),
     ) -> Result<u64, RedriveError> {
+        // Acks have let the broker deliver these.
+        while let Some(Some(delivery)) = self.subscribed.next().now_or_never() {
+            self.inspect(delivery?, visit);
+        }
         let found = with_timeout(async { Ok(find_queue(&self.amqp, &self.queue).await?) }).await?;
         if found.message_count() == 0 {
             return Ok(0);
@@ -168,6 +180,10 @@ impl<'a> QueueInspection<'a> {
                     }
                 }
                 progress(self.inspected, total);
+            }
+            if !self.channel.quorum {
+                self.subscribed.push(consumer);
+                continue;
             }
             let (tag, options) = (consumer.tag(), BasicCancelOptions::default());
             with_timeout(async { Ok(self.amqp.basic_cancel(tag, options).await?) }).await?;
@@ -223,11 +239,7 @@ impl<'a> QueueInspection<'a> {
         republished.and(recorded)
     }
 
-    fn inspect(
-        &mut self,
-        mut delivery: Delivery,
-        visit: &mut (dyn FnMut(u64, RawMessage, MessageSummary) + Send),
-    ) {
+    fn inspect(&mut self, mut delivery: Delivery, visit: &mut Visitor<'_>) {
         let (tag, properties) = (delivery.delivery_tag, &delivery.properties);
         let headers = properties.headers().as_ref();
         let earlier =
@@ -255,6 +267,8 @@ impl<'a> QueueInspection<'a> {
             .key
             .as_ref()
             .map(|key| notification_id(&self.channel.name, key));
+        let is_taken = visit(tag, message, seen);
+        let copy = copy.filter(|_| !is_taken);
         self.unacked.insert(
             tag,
             Unacked {
@@ -264,7 +278,6 @@ impl<'a> QueueInspection<'a> {
             },
         );
         self.inspected += 1;
-        visit(tag, message, seen);
     }
 
     /// Covers forced runs, and deliveries to workers, which the ledger has not counted.

@@ -26,11 +26,7 @@ impl Ledger {
     }
 
     /// Records that a cancel has finished, and what may still be sent. Idempotent.
-    pub async fn finish_cancel(
-        &self,
-        decision: i64,
-        not_stopped: Option<&str>,
-    ) -> Result<(), LedgerError> {
+    pub async fn finish_cancel(&self, decision: i64, not_stopped: &str) -> Result<(), LedgerError> {
         let query = sqlx::query!(
             "update decision_provider set cancel_filter = null, not_stopped = $2 where decision_id = $1",
             decision,
@@ -40,13 +36,14 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether a confirmed decision of the last day with this description has matched anything.
-    pub async fn has_recent_match(&self, about: &str) -> Result<bool, LedgerError> {
+    /// Whether a confirmed decision of the last day with this description has removed messages from RabbitMQ or the
+    /// quarantine.
+    pub async fn has_removed_messages(&self, about: &str) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select exists (
                 select from decision join decision_provider on decision_id = id
                 where about = $1 and confirmed_at > now() - interval '1 day'
-                    and (total + taken_from_queue + found_ended > 0 or cardinality(quarantine_ids) > 0)) as "exists!""#,
+                    and (taken_from_queue > 0 or cardinality(quarantine_ids) > 0)) as "exists!""#,
             about,
         );
         self.fetch_one(query).await

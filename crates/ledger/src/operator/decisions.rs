@@ -111,7 +111,7 @@ pub struct BulkDecision {
     pub taken_from_queue: u32,
     /// The ended notifications that its search has found. No other count includes them.
     pub found_ended: u32,
-    /// What may still be sent after a cancel, and the remedy.
+    /// What may still be sent after a cancel, and the remedy. Empty if nothing may, and `None` for another decision.
     pub not_stopped: Option<String>,
     /// When the operator confirmed it.
     pub confirmed_at: Option<DateTime<Utc>>,

@@ -1,7 +1,7 @@
 //! Takes the matches of a bulk cancel out of a queue, or out of its dead letters.
 //!
 //! Their keys are cancelled in advance before they are acked. So a match that an interrupted cancel leaves in the queue,
-//! or that the application publishes again, is dropped as a duplicate. No body is kept, in memory or in the ledger.
+//! or that the application publishes again, is dropped as a duplicate. The body of a match is not kept.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::cancel_in_advance::first_provider;
 use crate::quarantine::messages;
 use crate::{OpsError, filter};
 use nuncio_config::Channel;
+use nuncio_domain::message::identity::notification_id;
 use nuncio_engine::broker::dead_letters::RedriveError;
 use nuncio_engine::broker::inspect::{InspectionPurpose, QueueInspection};
 use nuncio_engine::intake::cancel::is_cancellation;
@@ -79,8 +80,8 @@ impl CancelScope<'_> {
             Ok((first, second)) => Ok(describe_rest(&first, &second, flag)),
             Err(OpsError::Redrive(RedriveError::NearDeliveryLimit(_))) => Ok(vec![
                 "Its queue was not read, because the messages in it are close to their delivery limit. Set the matches \
-                 aside with `nuncio quarantine take --force` and the same filter. If that takes all of them, you can \
-                 resume the channel."
+                 aside with `nuncio quarantine take --force` and the same filter. A repeat cannot read it either, so \
+                 resume once nothing else is reported."
                     .to_owned(),
             ]),
             Err(OpsError::Redrive(error)) => Ok(vec![format!("They could not be read: {error}")]),
@@ -100,13 +101,14 @@ impl CancelScope<'_> {
         let mut visit = |tag, message: RawMessage, summary: MessageSummary| {
             // An event that cancels a key sends nothing, and must not be lost.
             if !filter::matches(&self.filter, &summary) || is_cancellation(channel, &message) {
-                return;
+                return false;
             }
-            if filter::matches_all_recipients(&self.filter, &summary) {
-                matches.push((tag, summary.key.filter(|key| is_storable(key))));
-            } else {
+            if !filter::matches_all_recipients(&self.filter, &summary) {
                 shared += 1;
+                return false;
             }
+            matches.push((tag, summary.key.filter(|key| is_storable(key))));
+            true
         };
         let unread = queue
             .read(&mut visit, &mut |done, all| {
@@ -122,7 +124,11 @@ impl CancelScope<'_> {
         let mut taken = 0;
         for page in matches.chunks(PAGE_SIZE as usize) {
             let keys = page.iter().filter_map(|(_, key)| key.as_deref());
-            let keys = Vec::from_iter(keys.map(|key| Cancellation { key, reason }));
+            let mut keys = Vec::from_iter(keys.map(|key| Cancellation { key, reason }));
+            // A notification that the ledger has is cancelled only if it matches itself: this may be a key conflict.
+            let ids = Vec::from_iter(keys.iter().map(|it| notification_id(name, it.key)));
+            let known = ledger.find_known_messages(&ids).await?;
+            keys.retain(|it| !known.contains(&notification_id(name, it.key)));
             let source = CancelSource::Bulk(&action);
             ledger.cancel_keys(name, provider, &keys, source).await?;
             ledger
@@ -158,7 +164,7 @@ fn describe_rest(first: &Pass, second: &Pass, flag: &str) -> Vec<String> {
     if let shared @ 1.. = first.shared + second.shared {
         reasons.push(format!(
             "Some recipients of {} match, and others do not. To stop all of them, run `nuncio quarantine take{flag}` with \
-             the same filter.",
+             the same filter, and drop them from the quarantine.",
             messages(shared)
         ));
     }

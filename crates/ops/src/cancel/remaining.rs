@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::QuarantinedMatches;
 use super::scope::{CancelScope, Reach};
 use crate::unsearched::Unsearched;
 use crate::{OpsError, bulk};
@@ -24,6 +25,10 @@ pub struct Remaining {
     unsearched: Unsearched,
     /// By channel: why a queue that the cancel was to empty of its matches may still hold some.
     queue_errors: BTreeMap<String, Vec<String>>,
+    /// Matching messages in quarantine that were kept, because they have other recipients too.
+    in_quarantine: usize,
+    /// The filter matches nothing at all, so it is probably mistyped.
+    is_unmatched: bool,
     /// The filter cannot be evaluated on a message in RabbitMQ.
     #[serde(skip)]
     is_undecidable: bool,
@@ -51,6 +56,10 @@ pub struct Remaining {
 /// What a bulk cancel has found in the ledger.
 #[derive(Default)]
 pub struct CancelSelection<'a> {
+    /// The description of its plan.
+    pub about: &'a str,
+    /// It need not be checked whether the filter matches anything.
+    pub has_matches: bool,
     /// The channels on which it has found notifications.
     pub channels: HashSet<&'a str>,
     /// What a dry run would cancel.
@@ -70,6 +79,7 @@ impl CancelScope<'_> {
             unsearched: Unsearched::on(&self.depths, &channels),
             is_undecidable: self.reach == Reach::Undecidable,
             still_consumed: consumed.map(|it| it.own.channel.to_string()).collect(),
+            in_quarantine: self.count_shared().await?,
             ..Remaining::default()
         };
         for (channel, error) in &self.queue_errors {
@@ -95,9 +105,12 @@ impl CancelScope<'_> {
         for channel in channels {
             remaining.add_commands(channel, self.is_paused(channel), &matched);
         }
+        if remaining.is_empty() && !selection.has_matches {
+            remaining.is_unmatched = !self.matches_anything(selection.about).await?;
+        }
         if let Some(id) = decision {
             let text = (!remaining.is_empty()).then(|| remaining.render());
-            ledger.finish_cancel(id, text.as_deref()).await?;
+            ledger.finish_cancel(id, &text.unwrap_or_default()).await?;
         }
         Ok(remaining)
     }
@@ -107,6 +120,50 @@ impl CancelScope<'_> {
         count_waiting(outbox.ok_or("its URL is not available here")?, channels).await
     }
 
+    async fn count_shared(&self) -> Result<usize, OpsError> {
+        let Filter {
+            to,
+            country,
+            domain,
+            prefix,
+            ..
+        } = &self.filter;
+        if [to, country, domain, prefix].iter().all(|it| it.is_none()) {
+            return Ok(0);
+        }
+        let channels = self.sources.map_or(&[][..], |it| &it.channels);
+        let found = QuarantinedMatches::find(self.ledger, self.names, channels, &self.filter);
+        Ok(found.await?.shared.len())
+    }
+
+    /// Whether a notification in any phase matches. A message that this cancel or an earlier run of it has removed leaves
+    /// at most its key, so for the other conditions that run is the evidence.
+    async fn matches_anything(&self, about: &str) -> Result<bool, OpsError> {
+        if self.filter.ids.is_none() && self.ledger.has_removed_messages(about).await? {
+            return Ok(true);
+        }
+        let any = Filter {
+            phases: Vec::new(),
+            subset: None,
+            with_markers: true,
+            ..self.ledger_filter()
+        };
+        Ok(!self.ledger.row_ids(&any, 1).await?.is_empty())
+    }
+
+    /// The filter with the ids of all its keys, because the ledger may have got unknown ones since the plan.
+    fn ledger_filter(&self) -> Filter {
+        let mut filter = self.filter.clone();
+        if let (Some(ids), Some(keys)) = (&mut filter.ids, filter.keys.take()) {
+            for channel in self.channels() {
+                ids.extend(keys.iter().map(|key| notification_id(channel, key)));
+            }
+            ids.sort_unstable();
+            ids.dedup();
+        }
+        filter
+    }
+
     /// The channel of each open match.
     async fn find_open(&self, planned: &HashSet<Uuid>) -> Result<Vec<String>, OpsError> {
         let mut phases = vec![Phase::Queued, Phase::Sending, Phase::Parked];
@@ -114,18 +171,10 @@ impl CancelScope<'_> {
         if phases.is_empty() {
             return Ok(Vec::new());
         }
-        let mut open = Filter {
+        let open = Filter {
             phases,
-            ..self.filter.clone()
+            ..self.ledger_filter()
         };
-        // The message of an unknown key may have arrived since the plan.
-        if let (Some(ids), Some(keys)) = (&mut open.ids, open.keys.take()) {
-            for channel in self.channels() {
-                ids.extend(keys.iter().map(|key| notification_id(channel, key)));
-            }
-            ids.sort_unstable();
-            ids.dedup();
-        }
         let mut ids = self.ledger.row_ids(&open, bulk::MAX_NOTIFICATIONS).await?;
         ids.retain(|id| !planned.contains(id));
         Ok(self.ledger.channels_of(&ids).await?.into_values().collect())
@@ -133,9 +182,9 @@ impl CancelScope<'_> {
 }
 
 impl Remaining {
-    /// Whether no match can still be sent.
+    /// Whether the filter has matched something, and no match can still be sent.
     pub fn is_empty(&self) -> bool {
-        self.describe().is_empty()
+        !self.is_unmatched && self.describe().is_empty()
     }
 
     /// Whether a pause could help. A cancel without `--channel` must not advise stopping unrelated login codes.
@@ -200,6 +249,12 @@ impl Remaining {
             text +=
                 &format!("Not stopped: messages on {channel} that may be in RabbitMQ. {errors}\n");
         }
+        if let count @ 1.. = self.in_quarantine {
+            text += &format!(
+                "Not stopped: {count} in quarantine with other recipients too, which a release would send. \
+                 `nuncio quarantine drop` stops a message for all its recipients.\n"
+            );
+        }
         for channel in &self.still_consumed {
             let why = if self.unpaused.contains(channel) {
                 "They cannot be counted unless the channel is paused."
@@ -254,6 +309,9 @@ impl Remaining {
                 }
             }
             text += "Repeat this cancel until it reports nothing as not stopped.\n";
+        }
+        if self.is_unmatched {
+            text += "Nothing has matched: check the filter.\n";
         }
         if self.is_without_broker {
             let pause = if self.unpaused.is_empty() {

@@ -69,7 +69,10 @@ impl Reach {
             || !filter.deliveries.is_empty()
         {
             Self::LedgerOnly
-        } else if filter.subset.is_some() || filter.provider.is_some() || filter.until.is_some() {
+        } else if filter.subset.is_some()
+            || filter.provider.is_some()
+            || filter.since.or(filter.until).is_some()
+        {
             Self::Undecidable
         } else {
             Self::Decidable
@@ -115,16 +118,19 @@ impl<'a> CancelScope<'a> {
         Ok(scope)
     }
 
-    /// The scope of a stored cancel from the console. `None` for another decision, or if the cancel has finished.
-    pub async fn of_decision(
+    /// Confirms a stored cancel from the console. `None` for another decision, and once it is confirmed: by the
+    /// time that a cancel is resumed, RabbitMQ may hold the corrected campaign.
+    pub async fn confirm_stored(
         ledger: &'a Ledger,
         names: &'a ConfiguredNames,
         sources: &'a MessageSources,
         decision: &BulkDecision,
     ) -> Result<Option<Self>, OpsError> {
-        let Some(stored) = &decision.cancel_filter else {
+        let (Some(stored), None) = (&decision.cancel_filter, decision.confirmed_at) else {
             return Ok(None);
         };
+        // At once, so that the progress page shows it while the queues are measured.
+        ledger.confirm_decision(decision.id).await?;
         let filter = serde_json::from_str(stored)
             .map_err(|_| OpsError::Usage("another version stored this cancel: repeat it".into()))?;
         Self::measure(ledger, names, Ok(sources), filter)
@@ -132,7 +138,7 @@ impl<'a> CancelScope<'a> {
             .map(Some)
     }
 
-    /// The filter for [`Self::of_decision`]. `None` if it has a recipient, which must not be stored.
+    /// The filter for [`Self::confirm_stored`]. `None` if it has a recipient, which must not be stored.
     pub fn stored_filter(&self) -> Option<String> {
         let filter = &self.filter;
         filter
@@ -286,7 +292,7 @@ mod tests {
         for (flag, value, expected) in [
             ("channel", "sms", Reach::Decidable),
             ("key-prefix", "sale/", Reach::Decidable),
-            ("since", "2h", Reach::Decidable),
+            ("since", "2h", Reach::Undecidable),
             ("phase", "queued,parked", Reach::Decidable),
             ("phase", "due", Reach::Undecidable),
             ("provider", "twilio", Reach::Undecidable),

@@ -54,6 +54,8 @@ pub async fn plan<'a>(
         if message.large.is_none() && filter::matches(filter, &summary) {
             matching.push((tag, message));
         }
+        // The operator may still decline.
+        false
     };
     let mut inspection = QueueInspection::open(broker, channel, ledger, purpose).await?;
     if let Err(error) = inspection.read(&mut visit, progress).await {

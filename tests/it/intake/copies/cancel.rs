@@ -27,7 +27,7 @@ async fn recipients_that_arrive_after_a_late_cancel_by_keys_are_recorded() {
             ("", 3, 0),
             (" --yes --expect 1", 3, 0),
             (" --yes --expect 0 --domain example.net", 3, 0),
-            (" --yes --expect 0", 3, 1),
+            (" --yes --expect 0", 0, 1),
         ] {
             let line = format!("cancel --keys {} --by joe{flags}", file.display());
             assert_eq!(

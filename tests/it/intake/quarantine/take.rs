@@ -112,8 +112,15 @@ async fn take_removes_a_campaign_and_keeps_the_order_of_the_rest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
+    for queue_type in ["quorum", "classic"] {
+        kill_before_the_ack(queue_type).await;
+    }
+}
+
+async fn kill_before_the_ack(queue_type: &'static str) {
     let world = World::new().await;
-    let config = sms(&world);
+    let mut config = sms(&world);
+    config.channels[0].queue_type = queue_type;
     let publisher = world.publisher(&config).await;
     for key in ["a", "b", "c"] {
         publisher.json("sms", &message(key, Some("spring"))).await;
@@ -137,6 +144,8 @@ async fn a_take_killed_before_its_ack_leaves_messages_in_both_places() {
         (world.quarantine().await.len() == 3).then_some(())
     })
     .await;
+    // A cancel can tell that somebody holds the messages.
+    assert_eq!(world.broker.ready(&config.queue("sms")).await, (0, 1));
     killed.kill().await;
     proxy.cut();
     wait_for_depth(&world, &config, 3).await;

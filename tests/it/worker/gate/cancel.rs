@@ -61,8 +61,25 @@ async fn a_cancel_on_a_paused_channel_takes_its_matches_out_of_rabbitmq_for_good
                 refused.contains("close to their delivery limit"),
                 "{refused}"
             );
+        } else {
+            run(&world, &config, &format!("{CANCEL} --yes --expect 0")).await;
         }
 
+        let (_connection, amqp) = world.broker.channel().await;
+        for key in ["order/0", "order/1"] {
+            let next = wait_until("the orders are back", async || {
+                let options = lapin::options::BasicGetOptions { no_ack: true };
+                amqp.basic_get(config.queue("sms").into(), options)
+                    .await
+                    .expect("a queue")
+            })
+            .await;
+            let body: Value = serde_json::from_slice(&next.delivery.data).expect("JSON");
+            assert_eq!(body["key"], key);
+        }
+        for key in ["order/0", "order/1"] {
+            publisher.send("sms", key).await;
+        }
         publisher.json("sms", &offer("offer/0")).await;
         publisher.send("sms", "order/last").await;
         run(&world, &config, "resume --channel sms").await;
