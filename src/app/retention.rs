@@ -214,8 +214,8 @@ async fn expire_quarantine(ledger: &Ledger, ages: &QuarantineAges) -> Duration {
             largest_batch = deleted;
         }
         for (queue, age) in &ages.bodies {
-            let erased = ledger.erase_quarantined_bodies(queue, *age, QUARANTINE_BATCH);
-            largest_batch = largest_batch.max(erased.await?);
+            let examined = ledger.erase_quarantined_bodies(queue, *age, QUARANTINE_BATCH);
+            largest_batch = largest_batch.max(examined.await?);
         }
         Ok(largest_batch == u64::from(QUARANTINE_BATCH))
     };

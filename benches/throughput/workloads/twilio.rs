@@ -52,7 +52,7 @@ impl Twilio {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let settings = format!(
             "kind = \"twilio\"\ntest_url = \"http://{}\"\naccount_sid = \"AC{SECRET}\"\nsecret = \"{SECRET}\"\n\
-             receipts = {{ secret = \"{SECRET}\" }}\n",
+             receipts = {{ secret = \"{SECRET}\" }}\nreconcile_every = false\n",
             listener.local_addr()?
         );
         let api = Arc::new(Api {

@@ -31,7 +31,7 @@ impl ChannelSettings {
     /// copy of a message, and only an expired code is of no use.
     #[must_use]
     pub fn keep_quarantined_body(&self) -> Option<Duration> {
-        (self.purpose == Some(Purpose::Codes))
+        (self.purpose == Some(Purpose::Codes) && !self.has_timed_rule)
             .then_some(self.keep_content?.max(self.expires_after?))
     }
 }

@@ -91,6 +91,17 @@ pub(super) fn has_skip_rule(channel: &Section<'_, '_>) -> bool {
     })
 }
 
+/// Needs no templates. Call it before [`read`].
+pub(super) fn has_timed_rule(channel: &Section<'_, '_>) -> bool {
+    let rules = channel.peek("rules").and_then(|rules| rules.as_array());
+    let mut rules = rules.into_iter().flatten();
+    rules.any(|rule| {
+        rule.pointer("/send_at")
+            .or(rule.pointer("/expires_at"))
+            .is_some()
+    })
+}
+
 /// `max_attachments` is the channel's, or 0.
 pub(super) fn read(
     channel: &mut Section<'_, '_>,

@@ -233,6 +233,8 @@ pub struct ChannelSettings {
     pub bind: Vec<Binding>,
     /// Some of its events leave no record.
     pub has_skip_rule: bool,
+    /// A rule sets `send_at` or `expires_at`, so its message may outlive `expires_after`.
+    pub has_timed_rule: bool,
     /// An HTTP post without a key is a new message each time.
     pub key_optional: bool,
     /// The top-level setting: an AMQP `message-id` is the key only of a message that has no other.

@@ -285,7 +285,7 @@ async fn every_constraint_rejects_invalid_rows_on_both_sides() {
             "id": 1, "queue": "q", "reason": "r", "detail": "d", "body": "\\x", "body_size": 0,
             "body_sha256": format!("\\x{}", "00".repeat(32)),
             "digest": format!("\\x{}", "00".repeat(32)), "first_at": NOW, "last_at": NOW,
-            "seen": 1, "state": "held",
+            "seen": 1, "state": "held", "is_erasable": true,
         });
         for (name, value) in changes.as_object().expect("an object") {
             message[name] = value.clone();

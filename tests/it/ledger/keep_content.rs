@@ -198,11 +198,14 @@ async fn workers_delete_quarantined_messages_after_their_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quarantined_code_is_erased_once_it_has_expired_unless_it_predates_the_upgrade() {
+async fn a_quarantined_code_is_erased_once_it_has_expired_unless_it_has_own_times_or_is_from_before_the_upgrade()
+ {
     let world = World::new().await;
     let mut config = config(&world, "0s");
     config.channels[0].purpose = Some("codes");
     config.channels[0].more += "ignores_suppression = true\n";
+    // The secret with which that release sealed its ledger.
+    config.end += "[suppression]\nkey = '0123456789abcdef0123456789abcdef'\n";
     PREVIOUS.restore(&world).await;
     let earlier = format!(
         "insert into quarantine (queue, reason, detail, body, body_size, body_sha256, digest)
@@ -212,11 +215,18 @@ async fn a_quarantined_code_is_erased_once_it_has_expired_unless_it_predates_the
     execute(&world, &earlier).await;
     let worker = world.start(&config).await;
     let publisher = world.publisher(&config).await;
-    for (channel, body) in [("login", "expired"), ("login", "valid"), ("other", "order")] {
+    let (scheduled, lasting) = (r#"{"send_at":"2099"#, r#"{"expires_at" : "2099"#);
+    for (channel, body) in [
+        ("login", r#"{"expires_at":null"#),
+        ("login", scheduled),
+        ("login", lasting),
+        ("login", "valid"),
+        ("other", "order"),
+    ] {
         publisher.raw(channel, body.as_bytes(), None).await;
     }
     wait_until("all are quarantined", async || {
-        (world.quarantine().await.len() == 4).then_some(())
+        (world.quarantine().await.len() == 6).then_some(())
     })
     .await;
     let age = "update quarantine set last_at = now() - interval '11 minutes' where body <> 'valid'";
@@ -230,7 +240,10 @@ async fn a_quarantined_code_is_erased_once_it_has_expired_unless_it_predates_the
     worker.stop().await;
     let mut bodies = Vec::from_iter(world.quarantine().await.into_iter().map(|row| row.body));
     bodies.sort();
-    assert_eq!(bodies, ["", "earlier", "order", "valid"].map(str::as_bytes));
+    assert_eq!(
+        bodies,
+        ["", "earlier", "order", "valid", lasting, scheduled].map(str::as_bytes)
+    );
     let release = ["quarantine", "release", &erased.to_string(), "--yes"];
     let ended = world.nuncio(&config, &release).await;
     assert!(

@@ -143,6 +143,7 @@ fn read(
         queue,
         bind: rules::bindings(section),
         has_skip_rule: rules::has_skip_rule(section),
+        has_timed_rule: rules::has_timed_rule(section),
         key_optional: key_optional(section, policy),
         amqp_message_id_last,
         quorum,

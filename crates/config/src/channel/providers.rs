@@ -10,7 +10,7 @@ use nuncio_domain::message::copies::PrivateCopies;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::recipient::mailbox;
 use nuncio_provider::Provider;
-use nuncio_provider::facts::SuppressionScope;
+use nuncio_provider::facts::{InboundTexts, SuppressionScope};
 use nuncio_provider::settings::{ProviderEntries, ProviderEntry, ProviderSettings};
 use nuncio_toml::values::{boolean, duration, line, nearest, string, type_name};
 use nuncio_toml::{Section, inner};
@@ -130,12 +130,17 @@ pub(super) fn check_spares(section: &Section<'_, '_>, listed: &[&ProviderEntry])
         let reports_them = provider.has_receipts || provider.has_opt_outs_reconciled();
         if keeps_opt_outs && !reports_them && all().any(shares_recipients) {
             let name = &provider.name;
+            let or_log = if provider.facts.inbound_texts == InboundTexts::WebhookOrLog {
+                "remove its `reconcile_every = false`, "
+            } else {
+                ""
+            };
             section.error(
                 "providers",
                 format!(
-                    "opt-outs at {name} cannot reach nuncio, so a failover would send campaigns to people who opted \
-                     out there: set up [providers.{name}.receipts], or give the channel one provider. See \
-                     docs/guides/suppression.md#opt-outs-and-spares"
+                    "opt-outs at {name} cannot reliably reach nuncio, so a failover would send campaigns to people who \
+                     opted out there: {or_log}set up [providers.{name}.receipts], or give the channel one provider. \
+                     See docs/guides/suppression.md#opt-outs-and-spares"
                 ),
             );
         }

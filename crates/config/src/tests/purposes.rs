@@ -309,10 +309,18 @@ fn codes_and_campaigns_exclude_premium_rate_and_satellite_numbers_without_region
 
 #[test]
 fn a_quarantined_body_is_erased_only_if_it_is_a_code_that_has_expired() {
+    let timed = |key| {
+        format!(
+            "rules = [{{ key = '{{{{ event.id }}}}', to = '{{{{ event.to }}}}', text = 'a', {key} = '{{{{ event.at }}}}' }}]"
+        )
+    };
     for (purpose, lines, minutes) in [
         ("codes", "", Some(60)),
         ("codes", "keep_content = '0s'", Some(10)),
         ("codes", "keep_content = false", None),
+        ("codes", RULES, Some(60)),
+        ("codes", &timed("send_at"), None),
+        ("codes", &timed("expires_at"), None),
         ("codes", "expires_after = false", None),
         (
             "transactional",

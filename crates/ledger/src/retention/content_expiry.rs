@@ -55,8 +55,11 @@ impl Ledger {
         Ok(!self.apply(&moves).await?.is_empty())
     }
 
-    /// Erases up to `limit` bodies that last arrived in a queue's quarantine at least `age` ago, and returns their number.
-    /// The messages stay held, so their finding lasts until an operator has seen it.
+    /// Erases the bodies that last arrived in a queue's quarantine at least `age` ago. Examines up to `limit`, and returns
+    /// their number. The messages stay held, so their finding lasts until an operator has seen it.
+    ///
+    /// A body with its own `send_at` or `expires_at` may be valid for longer, and is spared for good. It may be
+    /// malformed, so it is searched instead of parsed.
     pub async fn erase_quarantined_bodies(
         &self,
         queue: &str,
@@ -64,18 +67,21 @@ impl Ledger {
         limit: u32,
     ) -> Result<u64, LedgerError> {
         let query = sqlx::query_scalar!(
-            r#"with erased as (
-                update quarantine set body = '' where id = any(array(
-                    select id from quarantine
-                    where queue = $1 and is_erasable and octet_length(body) > 0
-                        and last_at < now() - make_interval(secs => $2)
-                    limit $3 for update skip locked))
-                returning queue, digest, reason
+            r#"with due as (
+                select id, encode(body, 'escape') !~ '"(send|expires)_at"\s*:\s*"' as has_expired
+                from quarantine
+                where queue = $1 and is_erasable and octet_length(body) > 0
+                    and last_at < now() - make_interval(secs => $2)
+                limit $3 for update skip locked
+             ), examined as (
+                update quarantine q set is_erasable = has_expired, body = case when has_expired then '' else body end
+                from due where q.id = due.id
+                returning queue, digest, reason, has_expired
              ), events as (
-                delete from quarantined_event v using erased q
-                where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
+                delete from quarantined_event v using examined q
+                where has_expired and (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
              )
-             select count(*) as "erased!" from erased"#,
+             select count(*) as "examined!" from examined"#,
             queue,
             seconds(age),
             i64::from(limit),

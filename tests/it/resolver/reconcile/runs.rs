@@ -203,14 +203,19 @@ async fn continuous_runs_record_delivery_states_without_receipts() {
 }
 
 #[tokio::test]
-async fn a_new_ledger_is_reconciled_by_default_and_reports_no_earlier_traffic() {
+async fn the_first_default_run_compares_what_the_ledger_sent_and_reports_no_earlier_traffic() {
     let world = World::new().await;
     let mut config = world.config().channel(sms()).pool(1);
-    config.reconciles_by_default = true;
-    let earlier = json!({"count": 3, "to": "+4915112345678"});
+    let earlier = json!({"count": 3, "to": "+4915112345678", "over": "3h"});
     world.sandbox.add_foreign_records(earlier).await;
+    // As after an upgrade, the ledger has traffic but no earlier run.
+    send(&world, &config, "worker", &["a"]).await;
+    age_requests(&world).await;
+    config.reconciles_by_default = true;
     let mut worker = world.start(&config).await;
     worker.wait_for_log("reconciled the provider's log").await;
+    let matching = "reconciliation where report->'counts'->>'matched' = '1'";
+    assert_eq!(count(&world, matching).await, 1);
     let status = world.nuncio(&config, &["status", "--json"]).await;
     let status: Value = serde_json::from_str(&status.stdout).unwrap();
     assert_eq!(status["health"], json!([]));
