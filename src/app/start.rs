@@ -170,11 +170,10 @@ impl RunningProcess {
             false => Vec::new(),
         };
         let makes_requests = is_worker || roles.contains(&Role::Resolver);
-        let channels = if makes_requests {
-            self.config.names.channel_names()
-        } else {
-            Vec::new()
-        };
+        // Other roles record opt-outs. Without a category, those apply to all messages, which needs no hold.
+        let names = &self.config.names;
+        let mut channels = names.channel_names();
+        channels.retain(|name| makes_requests || names.category_of(name).is_some());
         let Some(held) = self
             .prepare_ledger(&templates, &channels)
             .await

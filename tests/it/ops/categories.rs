@@ -5,6 +5,7 @@ use nuncio::domain::message::notification::Kind;
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::ledger::operator::pauses::PauseTarget;
+use nuncio::ledger::suppression::{SuppressionCause, SuppressionList, SuppressionReason};
 use nuncio::ledger::{Ledger, LedgerSettings};
 
 use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
@@ -97,6 +98,44 @@ fn a_hold_outlasts_an_operators_pause_and_a_process_with_the_old_name_until_it_l
         assert_eq!(pausers().await, ["worker"]);
         execute(&h, "update pause set until = until - interval '15 seconds'").await;
         assert_eq!(pausers().await, ["ben"]);
+    });
+}
+
+#[test]
+fn an_opt_out_during_a_hold_applies_under_both_names() {
+    on_a_fresh_ledger(async |h| {
+        let opt_out = async |number: u8, category| {
+            let list = SuppressionList {
+                kind: Kind::Sms,
+                category: Some(category),
+            };
+            let cause = SuppressionCause {
+                reason: SuppressionReason::OptedOut,
+                told_by: "a",
+                detail: "a test",
+            };
+            let address = [format!("+44207946001{number}")];
+            assert_eq!(h.ledger.suppress(list, &address, cause).await.unwrap(), 1);
+            let entries = h
+                .ledger
+                .suppression_of(Kind::Sms, &address[0])
+                .await
+                .unwrap();
+            let mut categories = Vec::from_iter(entries.into_iter().filter_map(|it| it.category));
+            categories.sort();
+            categories.join(" ")
+        };
+        start(&h, "a=old").await;
+        assert_eq!(opt_out(1, "old").await, "old");
+        start(&h, "a=new").await;
+        assert_eq!(opt_out(2, "new").await, "new old");
+        assert_eq!(opt_out(3, "old").await, "new old");
+        assert_eq!(opt_out(4, "other").await, "other");
+        execute(&h, "update pause set until = now()").await;
+        assert_eq!(opt_out(5, "new").await, "new old");
+        assert_eq!(opt_out(6, "old").await, "old");
+        start(&h, "a=old b=new").await;
+        assert_eq!(opt_out(7, "new").await, "new");
     });
 }
 

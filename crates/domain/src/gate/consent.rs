@@ -86,6 +86,8 @@ pub struct ReportOrigin<'a> {
     pub provider: &'a str,
     /// For an inbound text: our number.
     pub number: Option<&'a str>,
+    /// The messaging service that has that number.
+    pub service: Option<&'a str>,
     /// The channels whose messages to this person named that number as their own `from`.
     pub texted_by: &'a [String],
 }
@@ -182,34 +184,28 @@ impl ConsentRules {
         categories.chain([None]).collect()
     }
 
-    /// The provider's channels, or only those that have the number as their default if there are any; and the channels
-    /// that texted the person from it.
-    fn candidates(&self, origin: ReportOrigin<'_>) -> Vec<&ChannelConsent> {
-        let number = origin.number.map(normalize_sender);
-        let (mut all, mut from_number) = (Vec::new(), Vec::new());
-        for channel in self.channels.iter().filter(|one| one.kind == origin.kind) {
-            let mut senders = channel.senders.iter();
-            let Some((_, from)) = senders.find(|(provider, _)| **provider == *origin.provider)
-            else {
-                continue;
-            };
-            all.push(channel);
-            if number.is_some() && from.as_deref().map(normalize_sender) == number {
-                from_number.push(channel);
-            }
-        }
-        let mut candidates = if from_number.is_empty() {
-            all
-        } else {
-            from_number
-        };
+    /// The channels that use a report's number: those whose sender is the number or its service, and those that texted
+    /// the person from it. If there are none, it may be any of the provider's channels.
+    pub(super) fn candidates(&self, origin: ReportOrigin<'_>) -> Vec<&ChannelConsent> {
+        let channels = self.channels.iter().filter(|it| it.kind == origin.kind);
+        let at_provider = channels.clone().filter(|it| {
+            it.senders
+                .iter()
+                .any(|(name, _)| **name == *origin.provider)
+        });
+        let at_provider = Vec::from_iter(at_provider);
+        let destinations = [origin.number, origin.service].map(|it| it.map(normalize_sender));
+        let at_number = Vec::from_iter(channels.filter(|channel| {
+            let mut senders = channel.senders.iter().flat_map(|(_, from)| from);
+            senders.any(|from| destinations.contains(&Some(normalize_sender(from))))
+                || origin.texted_by.iter().any(|name| **name == *channel.name)
+        }));
         // If no channel uses the provider, the report cannot be attributed.
-        if !candidates.is_empty() {
-            let texted =
-                |one: &&ChannelConsent| origin.texted_by.iter().any(|name| **name == *one.name);
-            candidates.extend(self.channels.iter().filter(texted));
+        if at_number.is_empty() || at_provider.is_empty() {
+            at_provider
+        } else {
+            at_number
         }
-        candidates
     }
 }
 
@@ -295,6 +291,7 @@ mod tests {
                 kind: Kind::Sms,
                 provider,
                 number,
+                service: None,
                 texted_by: &[],
             };
             assert_eq!(

@@ -5,10 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::consent::{
-    ChannelConsent, ConsentRules, InboundText, Keyword, ReportOrigin, SuppressionReason,
-    normalize_sender,
-};
+use super::consent::{ConsentRules, InboundText, Keyword, ReportOrigin, SuppressionReason};
 use crate::message::notification::Kind;
 
 /// The effects of an inbound text.
@@ -43,32 +40,27 @@ impl ConsentRules {
             kind: Kind::Sms,
             provider,
             number: inbound.to.as_deref(),
+            service: inbound.service.as_deref(),
             texted_by,
         };
-        let channels = self.channels_at(inbound, origin);
-        let is_marketing = !channels.is_empty() && channels.iter().all(|it| it.is_marketing);
-        let marketing_scopes: BTreeSet<_> = channels
-            .iter()
-            .filter(|_| is_marketing)
-            .map(|it| it.consent.category.as_deref())
-            .collect();
+        let channels = self.candidates(origin);
+        // A process without the provider's channels knows neither their purposes nor whether they have secrets.
+        let is_known = !channels.is_empty();
+        let is_marketing = is_known && channels.iter().all(|it| it.is_marketing);
+        let may_be_secret = !is_known || channels.iter().any(|it| it.has_secrets);
         let keyword = self.keyword(inbound);
         let change = match keyword {
             Some(Keyword::Stop | Keyword::LeadingStop) => Some(ConsentChange::OptOut(
                 self.opt_out_scopes(origin, SuppressionReason::OptedOut),
             )),
-            Some(Keyword::Start) => Some(ConsentChange::OptIn(
-                &self.opt_in_scopes(origin) | &marketing_scopes,
-            )),
-            None => (is_marketing && self.has_stop_word(&inbound.text))
-                .then_some(ConsentChange::OptOut(marketing_scopes)),
+            Some(Keyword::Start) => Some(ConsentChange::OptIn(self.opt_in_scopes(origin))),
+            None if is_marketing && self.has_stop_word(&inbound.text) => {
+                let categories = channels.iter().map(|it| it.consent.category.as_deref());
+                Some(ConsentChange::OptOut(categories.collect()))
+            }
+            None => None,
         };
         let is_reply = matches!(keyword, None | Some(Keyword::LeadingStop));
-        // A process without the provider's channels cannot know whether they have secrets.
-        let is_configured =
-            |it: &ChannelConsent| it.senders.iter().any(|(at, _)| **at == *provider);
-        let may_be_secret =
-            channels.iter().any(|it| it.has_secrets) || !self.channels.iter().any(is_configured);
         Interpretation {
             change,
             is_reply,
@@ -82,32 +74,6 @@ impl ConsentRules {
     pub fn may_change_consent(&self, inbound: &InboundText) -> bool {
         self.keyword(inbound).is_some() || self.has_stop_word(&inbound.text)
     }
-
-    /// The channels whose sender is the text's number or messaging service, and those that texted the person from it.
-    /// A number that is no channel's sender may be used by any of the provider's channels that has no number of its own.
-    fn channels_at(&self, inbound: &InboundText, origin: ReportOrigin<'_>) -> Vec<&ChannelConsent> {
-        let destinations = inbound.to.iter().chain(&inbound.service);
-        let destinations = Vec::from_iter(destinations.map(|it| normalize_sender(it)));
-        let names_it = |channel: &ChannelConsent| {
-            let mut senders = channel.senders.iter().flat_map(|(_, from)| from);
-            senders.any(|from| destinations.contains(&normalize_sender(from)))
-        };
-        let is_number = |from: &str| !from.contains(char::is_alphabetic);
-        let may_use_it = |channel: &ChannelConsent| {
-            channel.senders.iter().any(|(provider, from)| {
-                **provider == *origin.provider
-                    && (origin.number.is_none() || !from.as_deref().is_some_and(is_number))
-            })
-        };
-        let sms = self.channels.iter().filter(|it| it.kind == Kind::Sms);
-        let is_named = sms.clone().any(names_it);
-        sms.filter(|it| {
-            names_it(it)
-                || (!is_named && may_use_it(it))
-                || origin.texted_by.iter().any(|name| **name == *it.name)
-        })
-        .collect()
-    }
 }
 
 #[cfg(test)]
@@ -115,7 +81,7 @@ mod tests {
     use chrono::DateTime;
 
     use super::*;
-    use crate::gate::consent::Consent;
+    use crate::gate::consent::{ChannelConsent, Consent};
 
     const OFFERS: &str = "+15550001";
     const ORDERS: &str = "+15550002";
@@ -181,7 +147,7 @@ mod tests {
             (sentences, "1 555 0001", "out of deals news, kept"),
             (sentences, ORDERS, "kept"),
             (sentences, SHARED, ""),
-            (sentences, UNNAMED, "kept"),
+            (sentences, UNNAMED, ""),
             (others, OFFERS, "kept"),
             (others, SHARED, ""),
             (keywords, OFFERS, "out of all"),
@@ -214,8 +180,8 @@ mod tests {
         // Further channels, the number, its messaging service, the channel that texted from it, and the result.
         #[rustfmt::skip]
         let table: [(&[_], _, _, _, _); 9] = [
-            (&[pool], Some(UNNAMED), None, None, "out of pool, kept"),
-            (&[pool, codes], Some(UNNAMED), None, None, ""),
+            (&[pool], Some(UNNAMED), None, None, ""),
+            (&[codes], Some(UNNAMED), None, Some("offers"), "out of deals, kept"),
             (&[pool, codes], Some(UNNAMED), Some("MG1"), None, "out of pool, kept"),
             (&[pool], Some(OFFERS), Some("MG1"), None, "out of deals news pool, kept"),
             (&[pool], Some(ORDERS), Some("MG1"), None, "kept"),
@@ -238,8 +204,12 @@ mod tests {
                 assert!(is_lifted, "{to:?} {service:?}");
             }
         }
-        let unconfigured = ConsentRules::default();
-        let meaning = unconfigured.interpret("p", &text(OFFERS, "Please stop"), &[]);
-        assert_eq!(describe(&meaning), "");
+        // With only the first channels, a number that none of them names.
+        for (channels, expected) in [(0, ""), (2, "out of deals news, kept"), (3, "kept")] {
+            let mut rules = rules(&[]);
+            rules.channels.truncate(channels);
+            let meaning = rules.interpret("p", &text(UNNAMED, "Please stop"), &[]);
+            assert_eq!(describe(&meaning), expected, "{channels}");
+        }
     }
 }

@@ -222,6 +222,7 @@ fn report<'a>(
             kind: Kind::of(address),
             provider,
             number: None,
+            service: None,
             texted_by: &[],
         },
         address,

@@ -7,9 +7,12 @@
 //! a process with the new name renews it. After the name is changed back, it therefore lasts until the last process with
 //! the new name has stopped, in whatever order processes restart. Those processes also keep the hold in memory, because
 //! the row may lapse while the database is unreachable.
+//!
+//! Nobody knows yet which name will stay, so an opt-out during the hold is recorded under both.
 
 use std::time::Duration;
 
+use super::SuppressionList;
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::gate::consent::ChannelConsent;
@@ -87,6 +90,33 @@ impl Ledger {
         );
         let held = self.fetch_all(query).await?;
         Ok(held.into_iter().map(|row| row.channel).collect())
+    }
+
+    /// The other names of a list's category in holds. After a hold has lapsed, a name that no channel has run with
+    /// still stands for the old one.
+    pub(super) async fn other_category_names(
+        &self,
+        list: SuppressionList<'_>,
+    ) -> Result<Vec<String>, LedgerError> {
+        let Some(category) = list.category else {
+            return Ok(Vec::new());
+        };
+        let query = sqlx::query!(
+            r#"select distinct name, case when new_category = $1 then old_category else new_category end as "other!"
+             from pause where ended_at is null and new_category is not null and case
+                when until > now() then $1 in (old_category, new_category)
+                else new_category = $1 and not exists (select from channel_category where category = $1) end"#,
+            category,
+        );
+        let has_other_kind = |channel: &str| {
+            let mut channels = self.consent.channels.iter();
+            channels.any(|it| *it.name == *channel && it.kind != list.kind)
+        };
+        let holds = self.fetch_all(query).await?.into_iter();
+        Ok(holds
+            .filter(|it| !has_other_kind(&it.name))
+            .map(|it| it.other)
+            .collect())
     }
 
     /// Lets a held channel run with its new category, and ends its hold. Safe to retry after an error.

@@ -148,7 +148,24 @@ impl Ledger {
         self.add_entries(list, cause, &entries).await
     }
 
+    /// Returns how many are new on `list`. They are also added under the other name of a [renamed category](categories).
     async fn add_entries(
+        &self,
+        list: SuppressionList<'_>,
+        cause: SuppressionCause<'_>,
+        entries: &[NewEntry<'_>],
+    ) -> Result<u64, LedgerError> {
+        for name in self.other_category_names(list).await? {
+            let other = SuppressionList {
+                kind: list.kind,
+                category: Some(&name),
+            };
+            self.add_to_list(other, cause, entries).await?;
+        }
+        self.add_to_list(list, cause, entries).await
+    }
+
+    async fn add_to_list(
         &self,
         list: SuppressionList<'_>,
         cause: SuppressionCause<'_>,
