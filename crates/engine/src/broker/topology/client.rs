@@ -11,7 +11,7 @@ use lapin::types::FieldTable;
 use lapin::{Channel as AmqpChannel, Connection, ExchangeKind};
 use uuid::Uuid;
 
-use super::object::{BrokerObject, lacks_safe_dead_lettering};
+use super::object::{BrokerObject, differs_in_dead_lettering};
 use crate::broker::connection::{BrokerError, with_timeout};
 
 const PASSIVE_DECLARE_HELP: &str = "\
@@ -50,12 +50,28 @@ impl<'c> TopologyClient<'c> {
         object: &BrokerObject,
         mode: DeclareMode,
     ) -> Result<(), BrokerError> {
-        let mut declared = self.call(|amqp| declare(amqp, object, mode)).await;
+        self.declare_variant(object, mode, &mut false).await
+    }
+
+    /// Like [`Self::declare`]. `is_older` says whether the queue is expected to lack safe dead-lettering, and is
+    /// corrected. The broker logs each wrong expectation as an error.
+    pub(super) async fn declare_variant(
+        &mut self,
+        object: &BrokerObject,
+        mode: DeclareMode,
+        is_older: &mut bool,
+    ) -> Result<(), BrokerError> {
+        let older = object.without_safe_dead_lettering();
+        let variant = |is_older: bool| older.as_ref().filter(|_| is_older).unwrap_or(object);
+        let expected = variant(*is_older);
+        let mut declared = self.call(|amqp| declare(amqp, expected, mode)).await;
         if let Err(refusal) = &declared
-            && lacks_safe_dead_lettering(&refusal.to_string())
-            && let Some(older) = object.without_safe_dead_lettering()
+            && older.is_some()
+            && differs_in_dead_lettering(&refusal.to_string())
         {
-            declared = self.call(|amqp| declare(amqp, &older, mode)).await;
+            *is_older = !*is_older;
+            let other = variant(*is_older);
+            declared = self.call(|amqp| declare(amqp, other, mode)).await;
         }
         match declared {
             Err(error) if matches!(object, BrokerObject::ForeignExchange(_)) => {

@@ -63,6 +63,8 @@ struct ObjectState {
     was_recreated: bool,
     /// When its arguments were last verified.
     declared_at: Option<Instant>,
+    /// It is a queue [without safe dead-lettering](BrokerObject::without_safe_dead_lettering).
+    is_older: bool,
     /// When the user last lacked the permission to declare it.
     forbidden_at: Option<Instant>,
     problem: Option<BrokerIncident>,
@@ -319,8 +321,12 @@ impl Topology {
         if !is_lost && (is_known_queue || is_recent(state.forbidden_at)) {
             return Ok(());
         }
-        let declared = client.declare(object, DeclareMode::Active).await;
+        let mut is_older = state.is_older && !is_gone;
+        let declared = client
+            .declare_variant(object, DeclareMode::Active, &mut is_older)
+            .await;
         self.update(object, |state| {
+            state.is_older = is_older && declared.is_ok();
             state.declared_at = declared.is_ok().then(Instant::now);
             state.was_recreated |= is_gone && declared.is_ok();
         });

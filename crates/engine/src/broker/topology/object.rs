@@ -206,7 +206,7 @@ impl fmt::Display for BrokerObject {
 }
 
 /// Whether the broker refused a declaration because of an argument of [`SAFE_DEAD_LETTERING`].
-pub(super) fn lacks_safe_dead_lettering(refusal: &str) -> bool {
+pub(super) fn differs_in_dead_lettering(refusal: &str) -> bool {
     SAFE_DEAD_LETTERING
         .iter()
         .any(|(name, _)| refusal.contains(&format!("inequivalent arg '{name}'")))
