@@ -63,7 +63,8 @@ async fn a_quarantined_message_is_reported_once_and_never_masks_a_notification()
     assert_eq!(HttpClient::new().get(&url).await.json()["phase"], "sent");
     worker.stop().await;
 
-    wait_for_links(&world, 2).await;
+    // The conflict has a link too, for its own event.
+    wait_for_links(&world, 3).await;
     execute(
         &world,
         "update quarantine set last_at = now() - interval '2 days'",
