@@ -310,6 +310,13 @@ groups:
           summary: "A provider is avoided{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
           runbook_url: runbook.md#task-a-provider-is-unavailable
 
+      - alert: NuncioCategoryRenamed
+        expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="category_renamed"}) > 0
+        labels: { severity: page, code: category_renamed }
+        annotations:
+          summary: "A channel's category has changed{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-a-category-was-renamed
+
       - alert: NuncioBrokenGuarantee
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="broken_guarantee"}) > 0
         labels: { severity: page, code: broken_guarantee }

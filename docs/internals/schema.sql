@@ -1657,6 +1657,13 @@ CREATE TABLE public.category_suppression (
 
 COMMENT ON TABLE public.category_suppression IS 'Recipients who get no messages of one category. Holds no addresses.';
 
+CREATE TABLE public.channel_category (
+    channel text NOT NULL,
+    category text NOT NULL
+);
+
+COMMENT ON TABLE public.channel_category IS 'The category whose opt-outs each channel last obeyed.';
+
 CREATE TABLE public.channel_minute (
     at timestamp with time zone NOT NULL,
     channel text NOT NULL,
@@ -1805,7 +1812,11 @@ CREATE TABLE public.decision_provider (
     decision_id bigint NOT NULL,
     provider text NOT NULL,
     quarantine_ids bigint[],
-    resend_search text
+    resend_search text,
+    cancel_filter text,
+    taken_from_queue integer DEFAULT 0 NOT NULL,
+    found_ended integer DEFAULT 0 NOT NULL,
+    not_stopped text
 );
 
 ALTER TABLE ONLY public.decision_provider REPLICA IDENTITY FULL;
@@ -1813,6 +1824,14 @@ ALTER TABLE ONLY public.decision_provider REPLICA IDENTITY FULL;
 COMMENT ON TABLE public.decision_provider IS 'The provider whose export a bulk decision is based on.';
 
 COMMENT ON COLUMN public.decision_provider.resend_search IS 'The filter of a bulk cancel as JSON, until it has searched for resends. Holds no recipient.';
+
+COMMENT ON COLUMN public.decision_provider.cancel_filter IS 'The filter of a cancel from the console as JSON, until the cancel has finished. Holds no recipient.';
+
+COMMENT ON COLUMN public.decision_provider.taken_from_queue IS 'The messages that a cancel has taken out of queues and dead-letter queues.';
+
+COMMENT ON COLUMN public.decision_provider.found_ended IS 'The failed, suppressed and undelivered notifications that the search of a cancel has found.';
+
+COMMENT ON COLUMN public.decision_provider.not_stopped IS 'What may still be sent after a cancel, and the remedy. Empty if nothing may, and null for another decision.';
 
 CREATE TABLE public.erasure (
     at timestamp with time zone DEFAULT now() NOT NULL,
@@ -2047,10 +2066,19 @@ COMMENT ON TABLE public.history_repeat IS 'Repeat counts for identical rows of "
 CREATE TABLE public.inbound_text (
     id bytea NOT NULL,
     received_at timestamp with time zone DEFAULT now() NOT NULL,
-    arrivals integer DEFAULT 1 NOT NULL
+    arrivals integer DEFAULT 1 NOT NULL,
+    sender bytea,
+    own_number text,
+    channels text[],
+    reply text,
+    CONSTRAINT inbound_text_reply_is_whole CHECK ((num_nulls(sender, channels, reply) = ANY (ARRAY[0, 3])))
 );
 
-COMMENT ON TABLE public.inbound_text IS 'When each recent inbound text first arrived. Holds no numbers or texts.';
+COMMENT ON TABLE public.inbound_text IS 'When each recent inbound text first arrived. A reply also has its text, for 30 days.';
+
+COMMENT ON COLUMN public.inbound_text.sender IS 'The keyed hash of the number that sent the reply.';
+
+COMMENT ON COLUMN public.inbound_text.channels IS 'The channels that used own_number when the reply arrived.';
 
 CREATE TABLE public.incident (
     id uuid NOT NULL,
@@ -2460,12 +2488,19 @@ CREATE TABLE public.pause (
     reason text NOT NULL,
     ended_at timestamp with time zone,
     ended_by text,
-    ended_for text
+    ended_for text,
+    old_category text,
+    new_category text,
+    CONSTRAINT pause_new_category_has_old CHECK (((new_category IS NULL) OR (old_category IS NOT NULL)))
 );
 
 ALTER TABLE ONLY public.pause REPLICA IDENTITY FULL;
 
 COMMENT ON TABLE public.pause IS 'Paused channels and providers: by whom, why and until when.';
+
+COMMENT ON COLUMN public.pause.old_category IS 'Set if nuncio holds the channel because it has left this category. The processes that have new_category renew `until`.';
+
+COMMENT ON COLUMN public.pause.new_category IS 'Null if the category was removed.';
 
 CREATE TABLE public.pinned_resend (
     notification_id uuid NOT NULL
@@ -2485,7 +2520,6 @@ CREATE TABLE public.process (
     lost_claims bigint DEFAULT 0 NOT NULL,
     schema_version bigint,
     tzdata_version text,
-    forwarded_at timestamp with time zone,
     tasks text[],
     failing_logins text[]
 )
@@ -2498,8 +2532,6 @@ COMMENT ON TABLE public.process IS 'nuncio processes: where they run, when they 
 COMMENT ON COLUMN public.process.schema_version IS 'The last migration that the process knows. Null for versions before this column.';
 
 COMMENT ON COLUMN public.process.tzdata_version IS 'The release of the IANA time zone data that the process uses. Null for versions before this column.';
-
-COMMENT ON COLUMN public.process.forwarded_at IS 'When its HTTP API, without tokens, last served a request that came through a proxy.';
 
 COMMENT ON COLUMN public.process.tasks IS 'The housekeeping that it is configured for. Of the running processes that list a task, the oldest runs it.';
 
@@ -2613,6 +2645,7 @@ CREATE TABLE public.quarantine (
     seen bigint DEFAULT 1 NOT NULL,
     state text DEFAULT 'held'::text NOT NULL,
     person integer,
+    is_erasable boolean DEFAULT true NOT NULL,
     CONSTRAINT event_is_whole CHECK (((event_source IS NULL) = (event_id IS NULL))),
     CONSTRAINT hashes_are_sha256 CHECK (((octet_length(body_sha256) = 32) AND (octet_length(digest) = 32))),
     CONSTRAINT only_held_ones_keep_bytes CHECK (((state = 'held'::text) OR (body = '\x'::bytea))),
@@ -2622,13 +2655,15 @@ CREATE TABLE public.quarantine (
 
 COMMENT ON TABLE public.quarantine IS 'Incoming messages that could not become notifications, with the reason.';
 
-COMMENT ON COLUMN public.quarantine.body IS 'Empty if the message was too large, or has been released or dropped.';
+COMMENT ON COLUMN public.quarantine.body IS 'Empty if the message was too large, or has been released, dropped or erased by keep_content.';
 
 COMMENT ON COLUMN public.quarantine.seen IS 'The number of times that the message was received.';
 
 COMMENT ON COLUMN public.quarantine.state IS 'held, released or dropped. Returns to held if the message is received again.';
 
 COMMENT ON COLUMN public.quarantine.person IS 'A 16-bit fingerprint of the recipient. Null if nobody is missing a message, or if an earlier release wrote the row.';
+
+COMMENT ON COLUMN public.quarantine.is_erasable IS 'Whether keep_content may erase the body. False if it last arrived under release 0.10.0 or earlier, or was found to have its own times.';
 
 CREATE TABLE public.quarantine_history (
     id bigint NOT NULL,
@@ -3359,6 +3394,9 @@ ALTER TABLE ONLY public.bulk_action
 ALTER TABLE ONLY public.category_suppression
     ADD CONSTRAINT category_suppression_pkey PRIMARY KEY (recipient, kind, category);
 
+ALTER TABLE ONLY public.channel_category
+    ADD CONSTRAINT channel_category_pkey PRIMARY KEY (channel);
+
 ALTER TABLE ONLY public.claim_batch
     ADD CONSTRAINT claim_batch_pkey PRIMARY KEY (token);
 
@@ -3586,6 +3624,10 @@ CREATE INDEX history_of_quarantined ON public.quarantine_history USING btree (qu
 CREATE INDEX history_person ON public.history USING btree (id) WHERE (event = 'person'::text);
 
 CREATE INDEX history_receipt ON public.history USING btree (at) WHERE (event = 'receipt'::text);
+
+CREATE INDEX inbound_text_reply_expiry ON public.inbound_text USING btree (received_at) WHERE (reply IS NOT NULL);
+
+CREATE INDEX inbound_text_sender ON public.inbound_text USING btree (sender, received_at) WHERE (reply IS NOT NULL);
 
 CREATE INDEX incident_changed ON public.incident USING btree (changed_at);
 

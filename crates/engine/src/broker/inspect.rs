@@ -140,7 +140,7 @@ impl<'a> QueueInspection<'a> {
         while let Some(Some(delivery)) = self.subscribed.next().now_or_never() {
             self.inspect(delivery?, visit);
         }
-        let found = with_timeout(async { Ok(find_queue(&self.amqp, &self.queue).await?) }).await?;
+        let found = with_timeout(find_queue(&self.amqp, &self.queue)).await?;
         if found.message_count() == 0 {
             return Ok(0);
         }

@@ -28,10 +28,8 @@ impl Ledger {
         inbound: &InboundText,
     ) -> Result<Interpretation<'_>, LedgerError> {
         let mut texted_by = Vec::new();
-        for sender in [&inbound.to, &inbound.service] {
-            if let Some(sender) = sender {
-                texted_by.extend(self.channels_that_texted(from, sender).await?);
-            }
+        for sender in [&inbound.to, &inbound.service].into_iter().flatten() {
+            texted_by.extend(self.channels_that_texted(from, sender).await?);
         }
         Ok(self.consent.interpret(provider, inbound, &texted_by))
     }
