@@ -161,8 +161,13 @@ fn overview(report: &RecipientReport, shows_content: bool) -> String {
         return format!("{to}: no notifications.\n");
     }
     if found.is_empty() {
+        let replies = if shows_content && !report.to.contains('@') {
+            "Replies are not kept at a number whose channel has `hide_content` or `keep_content`.\n"
+        } else {
+            ""
+        };
         return format!(
-            "Nothing for {to} in this period. Check for another number or address, or another sending system.\n"
+            "Nothing for {to} in this period. Check for another number or address, or another sending system.\n{replies}"
         );
     }
     let more = if report.more {

@@ -98,7 +98,8 @@ fn check_without_broker(file: &Section<'_, '_>) {
 
 /// Reads the URL, and returns one for each of its hosts.
 fn host_urls(section: &mut Section<'_, '_>, key: &str) -> Option<Vec<SecretString>> {
-    let alternative = ". To run without RabbitMQ, set `broker.enabled = false`";
+    let alternative =
+        ". Set it to RabbitMQ's URL. Only if you use no RabbitMQ, set `broker.enabled = false`";
     let (url, source) = unchecked_url(section, key, VARIABLE, alternative)?;
     if is_stand_in(&url) {
         return Some(vec![url]);

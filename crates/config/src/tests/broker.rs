@@ -55,8 +55,7 @@ fn a_missing_url_is_an_error_unless_the_broker_is_disabled() {
         for broker in ["", "[broker]\n"] {
             let errors = without_variable(&format!("{broker}{sections}"));
             let errors = errors.err().expect("an error");
-            let remedy =
-                "NUNCIO_AMQP_URL is not set. To run without RabbitMQ, set `broker.enabled = false`";
+            let remedy = "NUNCIO_AMQP_URL is not set. Set it to RabbitMQ's URL. Only if you use no RabbitMQ, set `broker.enabled = false`";
             assert!(errors.contains(remedy), "{errors}");
         }
         let config = without_variable(&format!("{DISABLED}{sections}")).expect("valid");

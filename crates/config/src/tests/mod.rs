@@ -266,7 +266,7 @@ fn an_empty_file_reports_what_is_required() {
     assert_eq!(
         nothing.as_deref(),
         Some(
-            "nuncio.toml:1:1: broker: is missing, and the environment variable NUNCIO_AMQP_URL is not set. To run without RabbitMQ, set `broker.enabled = false`\n\
+            "nuncio.toml:1:1: broker: is missing, and the environment variable NUNCIO_AMQP_URL is not set. Set it to RabbitMQ's URL. Only if you use no RabbitMQ, set `broker.enabled = false`\n\
              nuncio.toml:1:1: channels: at least one channel is required, such as [channels.sms]\n\
              nuncio.toml:1:1: database: is missing, and the environment variable NUNCIO_DATABASE_URL is not set\n\
              3 errors in the configuration"

@@ -187,7 +187,7 @@ impl BulkPlan {
         if self.in_broker > 0 {
             parts.push(format!(
                 "RabbitMQ holds {}. Those that match will be taken out and cancelled, and the others stay.",
-                plural(self.in_broker, "further message")
+                plural(self.in_broker, "message")
             ));
         }
         parts.extend(self.warning.clone());

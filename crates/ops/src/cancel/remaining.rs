@@ -308,7 +308,7 @@ impl Remaining {
                     text += &format!("{heading}:\n  {}\n", commands.join("\n  "));
                 }
             }
-            text += "Repeat this cancel until it reports nothing as not stopped.\n";
+            text += "Repeat this cancel until it lists nothing under \"Not stopped\".\n";
         }
         if self.is_unmatched {
             text += "Nothing has matched: check the filter.\n";
