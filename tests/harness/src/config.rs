@@ -215,7 +215,7 @@ pub struct Config {
     pub end: String,
     /// Replaces the generated file. `channels` still determines which queues it has.
     pub whole: Option<String>,
-    /// Leaves `reconcile_every` at its default. See [`Config::file_text`].
+    /// Leaves `reconcile_every` at its default. See `Config::file_text`.
     pub reconciles_by_default: bool,
     receipts: bool,
     database: Url,
