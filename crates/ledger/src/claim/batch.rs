@@ -1,5 +1,5 @@
 //! Claim batches. Until their outcomes are written, first claims are found through their batch and are in no index,
-//! so settling them updates none: see `migrations/0001_ledger.sql`.
+//! so settling them updates none: see `migrations/released/0001_ledger.sql`.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The table `recipient_message`, for channels with `latest_only`: see `migrations/0087_latest_only.sql`.
+//! The table `recipient_message`, for channels with `latest_only`: see `migrations/released/0087_latest_only.sql`.
 //! Channels with `same_text_within` use it only for the time at which each message was due.
 //!
 //! The statement that inserts a notification also inserts its record, and the gate's statement searches for a newer one.

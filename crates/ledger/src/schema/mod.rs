@@ -9,6 +9,7 @@ pub(crate) mod search_path;
 pub mod sequences;
 pub(crate) mod session;
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use sqlx::migrate::{Migration, Migrator};
@@ -21,7 +22,12 @@ use super::error::has_sqlstate;
 use super::{Ledger, LedgerError};
 use crate::advisory_locks;
 
-static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
+/// Every migration, in order.
+static MIGRATIONS: LazyLock<Vec<Migration>> = LazyLock::new(|| {
+    let released = sqlx::migrate!("../../migrations/released");
+    let later = sqlx::migrate!("../../migrations");
+    released.iter().chain(later.iter()).cloned().collect()
+});
 
 /// The migration that defines `wal_timeline()`.
 const TIMELINE_MIGRATION: i64 = 13;

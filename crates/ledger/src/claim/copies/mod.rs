@@ -1,4 +1,4 @@
-//! Inserts the copies of messages, all or none: see `migrations/0070_copies.sql`.
+//! Inserts the copies of messages, all or none: see `migrations/released/0070_copies.sql`.
 
 mod plan;
 
