@@ -1,5 +1,6 @@
 //! Polling for conditions instead of sleeping.
 
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 /// The timeout for a condition. It is far longer than anything takes on a busy machine, so only a failing test reaches
@@ -50,7 +51,10 @@ impl Deadline {
 }
 
 /// Polls until `poll` returns a value. `what` describes the condition in the timeout message.
-pub async fn wait_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+pub async fn wait_until<T>(
+    what: &(impl Display + ?Sized),
+    mut poll: impl AsyncFnMut() -> Option<T>,
+) -> T {
     let (mut patience, began) = (Deadline::new(), Instant::now());
     loop {
         let polled = Instant::now();

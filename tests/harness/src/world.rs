@@ -295,10 +295,31 @@ impl World {
     /// Waits until this many rows exist and none is queued or sending.
     pub async fn wait_until_terminal(&self, rows: usize) -> Vec<Row> {
         use nuncio::domain::phase::Phase;
-        wait_until(&format!("{rows} rows are final or parked"), async || {
+        // In the message, because a CI log may keep nothing else of the failure.
+        let last_seen = std::sync::Mutex::new(String::new());
+        let what = std::fmt::from_fn(|f| {
+            let last_seen = last_seen.lock().expect("the lock is not poisoned");
+            write!(f, "{rows} rows are final or parked; {last_seen}")
+        });
+        wait_until(&what, async || {
             let found = self.rows().await;
-            let open = |row: &Row| matches!(row.phase, Phase::Queued | Phase::Sending);
-            (found.len() == rows && !found.iter().any(open)).then_some(found)
+            let is_open = |row: &&Row| matches!(row.phase, Phase::Queued | Phase::Sending);
+            let open = Vec::from_iter(found.iter().filter(is_open));
+            let first = open.first().map(|row| {
+                (
+                    &row.key,
+                    row.phase,
+                    row.attempt,
+                    &row.doubt_cause,
+                    &row.last_text,
+                )
+            });
+            *last_seen.lock().expect("the lock is not poisoned") = format!(
+                "found {}, of which {} are open, first {first:?}",
+                found.len(),
+                open.len()
+            );
+            (found.len() == rows && open.is_empty()).then_some(found)
         })
         .await
     }

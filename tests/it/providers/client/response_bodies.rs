@@ -4,7 +4,7 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
 
-use crate::harness::{Channel, Supports, World};
+use crate::harness::{Channel, Supports, World, execute, wait_until};
 
 /// The memory, in KiB, that about a hundred such responses may add to a worker.
 const MAX_GROWTH_KIB: u64 = 20 * 1024;
@@ -52,6 +52,13 @@ async fn endless_responses_use_bounded_memory_and_cause_no_resend() {
             .send_all(keys().map(|key| (channel.to_owned(), key)))
             .await;
     }
+    // Twenty failures trip the circuit breaker. Each message that is claimed after that would be a probe, which fails and
+    // doubles the pause.
+    wait_until("every message was requested", async || {
+        execute(&world, "delete from closed_provider").await;
+        (world.sandbox.summary().await["requests"].as_u64() >= Some(196)).then_some(())
+    })
+    .await;
     let rows = world.wait_until_terminal(196).await;
     let grown = worker.peak_kib() - before;
     assert!(grown < MAX_GROWTH_KIB, "{grown} KiB more");
