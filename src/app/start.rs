@@ -32,6 +32,7 @@ use nuncio_engine::worker::poll::keep_polling;
 use nuncio_engine::worker::templates;
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::query::filter::Filter;
+use nuncio_ledger::schema::MigrationProgress;
 use nuncio_ledger::transition::templates::StoredTemplate;
 use nuncio_ledger::unsent::orphans;
 use nuncio_resolver::Resolver;
@@ -334,7 +335,7 @@ impl RunningProcess {
         let mut reported = Vec::new();
         loop {
             let report = |text: &str| tracing::warn!("{text}");
-            let result = self.ledger.migrate_after_backup(report).await;
+            let result = self.ledger.migrate_after_backup(report, log_progress).await;
             let is_refused = matches!(result, Err(LedgerError::OlderProcesses(_)));
             self.awaits_stop.store(is_refused, Ordering::Relaxed);
             match result {
@@ -441,5 +442,12 @@ impl RunningProcess {
             let relaying = relay.run(self.stop.clone());
             self.supervisor.spawn(&workers.intake, relaying);
         }
+    }
+}
+
+/// Logs each migration when it starts, and every five seconds while it runs.
+fn log_progress(progress: &MigrationProgress) {
+    if progress.seconds.is_multiple_of(5) {
+        tracing::info!("{progress}");
     }
 }

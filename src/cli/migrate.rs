@@ -6,6 +6,7 @@ use crate::cli::exit::{COULD_NOT_RUN, DONE};
 use crate::cli::terminal::Terminal;
 use nuncio_config::Outline;
 use nuncio_ledger::Ledger;
+use nuncio_ledger::schema::MigrationProgress;
 use nuncio_ledger::schema::indexes::IndexProgress;
 use nuncio_ops::OpsError;
 use nuncio_ops::migrate::{MigrateRequest, migrate};
@@ -51,10 +52,9 @@ pub async fn run(
     };
     let progress = Progress::spinner();
     let on_blocked = |text: &str| progress.suspend(|| print_stderr(&format!("nuncio: {text}")));
-    let report = migrate(ledger, request, on_blocked, |build| {
-        progress.set_message(describe(build))
-    })
-    .await;
+    let on_migration = |migration: &MigrationProgress| progress.set_message(migration.to_string());
+    let on_build = |build: &IndexProgress| progress.set_message(describe(build));
+    let report = migrate(ledger, request, on_blocked, on_migration, on_build).await;
     progress.finish();
     let report = report?;
     let mut text = match report.migrations_applied {

@@ -1,4 +1,4 @@
-//! The files of attachments, stored once per hash: see `migrations/released/0047_attachments.sql`.
+//! The files of attachments, stored once per hash: see `migrations/schema/03_content.sql`.
 
 use std::collections::BTreeMap;
 

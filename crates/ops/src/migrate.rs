@@ -6,6 +6,7 @@ use super::OpsError;
 use nuncio_domain::event::Destination;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::event::triggers::MAX_LOCK_ATTEMPTS;
+use nuncio_ledger::schema::MigrationProgress;
 use nuncio_ledger::schema::indexes::IndexProgress;
 
 pub struct MigrateRequest<'a> {
@@ -31,10 +32,13 @@ pub async fn migrate(
     ledger: &Ledger,
     request: MigrateRequest<'_>,
     on_blocked: impl Fn(&str),
-    progress: impl Fn(&IndexProgress),
+    on_migration: impl Fn(&MigrationProgress),
+    on_build: impl Fn(&IndexProgress),
 ) -> Result<MigrateReport, OpsError> {
     let mut report = MigrateReport {
-        migrations_applied: ledger.migrate_after_backup(on_blocked).await?,
+        migrations_applied: ledger
+            .migrate_after_backup(on_blocked, on_migration)
+            .await?,
         sequences_advanced: ledger.advance_sequences().await?,
         ..MigrateReport::default()
     };
@@ -46,7 +50,7 @@ pub async fn migrate(
                 missing.join(", ")
             )));
         }
-        report.built = ledger.build_indexes(progress).await?;
+        report.built = ledger.build_indexes(on_build).await?;
     }
     report.incomplete = !ledger.enable_stats(MAX_LOCK_ATTEMPTS).await?;
     for destination in request.events {

@@ -68,6 +68,30 @@ pub async fn declare_previous_queues(connection: &Connection, config: &nuncio::c
     client.close().await;
 }
 
+/// Replaces the world's ledger with a dump, as if the time `stopped_at` were now.
+pub async fn restore_dump(world: &World, dump: &str, stopped_at: &str) {
+    let mut session = world.database.session().await;
+    let mut statements = "drop schema public cascade; create schema public;\n".to_owned();
+    let mut lines = dump.lines();
+    while let Some(line) = lines.next() {
+        if !line.starts_with("COPY ") {
+            statements += line;
+            statements.push('\n');
+            continue;
+        }
+        execute_in(&mut session, take(&mut statements)).await;
+        let rows = lines.by_ref().take_while(|row| *row != "\\.");
+        let rows: String = rows.flat_map(|row| [row, "\n"]).collect();
+        let mut copy = session.copy_in_raw(line).await.expect("the table exists");
+        copy.send(rows.into_bytes())
+            .await
+            .expect("the rows are sent");
+        copy.finish().await.expect("the rows are valid");
+    }
+    statements += &KILLED_JUST_NOW.replace("STOPPED_AT", stopped_at);
+    execute_in(&mut session, statements + NOT_RESTORED).await;
+}
+
 pub struct Release {
     pub commit: &'static str,
     /// When the release's last worker stopped.
@@ -112,27 +136,7 @@ impl Release {
 
     /// Replaces the world's ledger with the release's dump. No process in it counts as running, so it can be migrated at once.
     pub async fn restore(&self, world: &World) {
-        let mut session = world.database.session().await;
-        let mut statements = "drop schema public cascade; create schema public;\n".to_owned();
-        let dump = self.read("ledger.sql");
-        let mut lines = dump.lines();
-        while let Some(line) = lines.next() {
-            if !line.starts_with("COPY ") {
-                statements += line;
-                statements.push('\n');
-                continue;
-            }
-            execute_in(&mut session, take(&mut statements)).await;
-            let rows = lines.by_ref().take_while(|row| *row != "\\.");
-            let rows: String = rows.flat_map(|row| [row, "\n"]).collect();
-            let mut copy = session.copy_in_raw(line).await.expect("the table exists");
-            copy.send(rows.into_bytes())
-                .await
-                .expect("the rows are sent");
-            copy.finish().await.expect("the rows are valid");
-        }
-        statements += &KILLED_JUST_NOW.replace("STOPPED_AT", self.stopped_at);
-        execute_in(&mut session, statements + NOT_RESTORED).await;
+        restore_dump(world, &self.read("ledger.sql"), self.stopped_at).await;
     }
 
     /// The release's configuration, with the world's servers and queues.

@@ -16,14 +16,11 @@ async fn names(world: &World, query: &'static str) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn the_ledger_page_lists_exactly_the_tables_of_the_schema() {
+async fn every_table_says_what_it_holds() {
     let world = World::new().await;
-    let (_, section) = crate::harness::manual::page(PAGE)
-        .split_once("## Tables")
-        .expect("the section");
-    let listed: BTreeSet<String> = code_spans(section).map(str::to_owned).collect();
-    let query = "select tablename::text from pg_tables where schemaname = 'public'";
-    assert_eq!(listed, names(&world, query).await);
+    let query = "select relname::text from pg_class
+        where relnamespace = 'public'::regnamespace and relkind in ('r', 'v') and obj_description(oid, 'pg_class') is null";
+    assert_eq!(names(&world, query).await, BTreeSet::new());
 }
 
 #[tokio::test]

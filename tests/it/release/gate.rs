@@ -70,6 +70,7 @@ async fn beside_an_older_process_commands_name_it_and_change_nothing_and_run_wai
     execute(&world, STOP).await;
     worker.ready().await;
     assert!(is_migrated(&world).await);
+    worker.wait_for_log("applying migration 1 of ").await;
     let check = world.nuncio(&config, &["check"]).await.stdout;
     assert!(!check.contains("needs a stop"), "{check}");
     assert_eq!(worker.stop().await.code, Some(0));
@@ -164,7 +165,7 @@ async fn a_process_that_registers_while_the_migration_waits_for_its_locks_is_not
         .await;
         starting.commit().await.unwrap();
     };
-    let (result, ()) = tokio::join!(ledger.migrate_after_backup(|_| ()), commit);
+    let (result, ()) = tokio::join!(ledger.migrate_after_backup(|_| (), |_| ()), commit);
     assert!(
         matches!(result, Err(LedgerError::OlderProcesses(_))),
         "{result:?}"

@@ -2,11 +2,11 @@
 
 use sqlx::AssertSqlSafe;
 
-use crate::harness::releases::{PREVIOUS, RELEASES, Release};
+use crate::harness::releases::{PREVIOUS, Release};
 use crate::harness::{World, execute};
 
 /// Changes the release's ledger with `setup`, and migrates it.
-async fn migrated(release: &Release, setup: &str) -> World {
+pub(super) async fn migrated(release: &Release, setup: &str) -> World {
     let world = World::new().await;
     release.restore(&world).await;
     execute(&world, setup).await;
@@ -15,31 +15,9 @@ async fn migrated(release: &Release, setup: &str) -> World {
     world
 }
 
-async fn texts(world: &World, query: &str) -> Vec<String> {
+pub(super) async fn texts(world: &World, query: &str) -> Vec<String> {
     let query = sqlx::query_scalar(AssertSqlSafe(query.to_owned()));
     query.fetch_all(&world.database.pool).await.unwrap()
-}
-
-#[tokio::test]
-async fn every_ledger_gets_the_rules_and_functions_of_a_new_one() {
-    const SHAPE: &str = "
-        select conname::text from pg_constraint where conrelid = 'entry'::regclass
-        union all select concat_ws(' ', relname, relreplident) from pg_class
-            where relnamespace = 'public'::regnamespace and relkind in ('r', 'v')
-        union all select proname::text from pg_proc where pronamespace = 'public'::regnamespace
-            and proname !~ '^record_.*event'
-        union all select tgname::text from pg_trigger where tgrelid = 'entry'::regclass
-            and tgname in ('stats_change', 'guard_attachments', 'guard_erased_content', 'queue_for_scrubbing')
-        order by 1";
-    let new = texts(&World::new().await, SHAPE).await;
-    for part in ["row_is_sound", "stats_change", "acceptance f"] {
-        assert!(new.iter().any(|line| line == part), "{part}");
-    }
-    assert!(!new.iter().any(|line| line == "due_exactly_while_open"));
-    for release in RELEASES {
-        let world = migrated(&release, "select").await;
-        assert_eq!(texts(&world, SHAPE).await, new, "{}", release.commit);
-    }
 }
 
 #[tokio::test]
@@ -103,7 +81,6 @@ async fn only_the_records_of_pruned_messages_are_deleted() {
          select queue, sha256(''), 'invalid', '', '', '' from unnest(array['kept', 'pruned']) queue",
     )
     .await;
-    let left =
-        "select provider from provider_request union all select queue from quarantined_event";
+    let left = "select provider from provider_request union all select queue from quarantine where routing_key is not null";
     assert_eq!(texts(&world, left).await, ["kept", "kept"]);
 }

@@ -1,6 +1,10 @@
 //! Upgrades from the releases in `tests/releases`: every ledger opens whole, no older program runs on a migrated ledger, and the
 //! previous release's documented interfaces still work.
 
+mod busy_ledger;
+mod codes;
+mod duplicates;
+mod event_queue;
 mod fence;
 mod gate;
 mod ledger;
@@ -8,6 +12,8 @@ mod leftovers;
 mod previous_program;
 mod removed_findings;
 mod resume;
+mod schema;
+mod side_tables;
 mod stored_text;
 mod surface;
 mod upgrade_0d731e0;

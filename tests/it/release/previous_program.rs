@@ -8,6 +8,8 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
+use super::leftovers::texts;
+use super::schema::describe_schema;
 use crate::harness::Supports::{FuzzyLookup, Lookup, Nothing, Replay, Tombstone};
 use crate::harness::{Channel, Config, Worker, World, body, execute, recipient, tools, wait_until};
 
@@ -148,6 +150,65 @@ async fn the_previous_release_sends_nothing_if_it_was_frozen_during_the_migratio
 
     let worker = world.start(&config).await;
     for row in world.wait_until_terminal(2).await {
+        assert_eq!((row.phase, row.sends), (Sent, 1), "{row:?}");
+    }
+    worker.stop().await;
+    world.audit(&config).await;
+}
+
+/// Holds a migration after all of its statements, until the advisory lock 1 is free.
+const HOLD_MIGRATION: &str = "
+    create function hold() returns trigger language plpgsql set lock_timeout = 0 as
+        'begin perform pg_advisory_xact_lock(1); return new; end';
+    create trigger hold before insert on _sqlx_migrations for each row when (new.version = VERSION)
+        execute function hold()";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_previous_release_still_runs_after_a_killed_migration_which_can_then_be_completed() {
+    let world = World::new().await;
+    let config = world
+        .config()
+        .channel(Channel::new("sms", AtMostOnce, Nothing));
+    let versions = "select version::text from nuncio_migration m order by m.version";
+    let mut pending = texts(&world, versions).await;
+    let old = start_previous(&world, &config).await;
+    let publisher = world.publisher(&config).await;
+    publisher.send("sms", "before").await;
+    world.wait_until_terminal(1).await;
+    old.stop().await;
+    let applied = texts(&world, versions).await;
+    pending.retain(|version| !applied.contains(version));
+    let (total, last) = (pending.len(), pending.last().unwrap());
+    let schema = describe_schema(&world).await;
+
+    execute(&world, HOLD_MIGRATION.replace("VERSION", last)).await;
+    let mut session = world.database.session().await;
+    let lock = sqlx::raw_sql("select pg_advisory_lock(1)");
+    lock.execute(&mut session).await.unwrap();
+    let mut killed = world.spawn_command(&config, &["migrate"]);
+    let progress = format!("applying migration {total} of {total} (");
+    killed.wait_for_log(&progress).await;
+    world.database.wait_for_blocked_session("it is held").await;
+    killed.kill().await;
+    drop(session);
+    // Waits for the locks of the killed transaction.
+    execute(&world, "drop function hold cascade").await;
+    assert_eq!(describe_schema(&world).await, schema);
+    assert_eq!(texts(&world, versions).await, applied);
+
+    let program = previous_program().await;
+    let old = world.start_binary(&program, &config, &[]).await;
+    publisher.send("sms", "between").await;
+    world.wait_until_terminal(2).await;
+    old.stop().await;
+
+    let migrated = world.nuncio(&config, &["migrate", "--json"]).await;
+    assert_eq!(migrated.code, Some(0), "{migrated:?}");
+    let report: Value = serde_json::from_str(&migrated.stdout).unwrap();
+    assert_eq!(report["migrations_applied"], total);
+    let worker = world.start(&config).await;
+    publisher.send("sms", "after").await;
+    for row in world.wait_until_terminal(3).await {
         assert_eq!((row.phase, row.sends), (Sent, 1), "{row:?}");
     }
     worker.stop().await;

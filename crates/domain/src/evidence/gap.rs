@@ -1,7 +1,7 @@
 //! Restore detection: decides from heartbeats whether the ledger has lost a period of time.
 //!
 //! A ledger restored from a backup, or promoted from a lagging standby, does not know what was sent since. Heartbeats
-//! reveal that through properties that a copy cannot preserve: see `migrations/released/0013_restored.sql`.
+//! reveal that through properties that a copy cannot preserve: see `migrations/schema/17_restores.sql`.
 //!
 //! After a gap, the deadline of `resend.within` still applies to a notification if all of these are true:
 //!

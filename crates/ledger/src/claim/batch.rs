@@ -1,7 +1,7 @@
 //! Claim batches. Until their outcomes are written, first claims are found through their batch and are in no index,
-//! so settling them updates none: see `migrations/released/0001_ledger.sql`.
+//! so settling them updates none: see `migrations/schema/01_notifications.sql`.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -135,9 +135,10 @@ impl Ledger {
         let ids: Vec<Uuid> = each().map(|one| one.id).collect();
         let provider_ids: Vec<Option<&str>> = each().map(|m| m.provider_id.as_deref()).collect();
         let findable = each().filter(|one| !one.has_send_key_reference);
-        let (named, names): (Vec<Uuid>, Vec<&str>) = findable
+        let findable: BTreeSet<_> = findable
             .filter_map(|one| Some((one.id, one.provider_id.as_deref()?)))
-            .unzip();
+            .collect();
+        let (named, names): (Vec<Uuid>, Vec<&str>) = findable.into_iter().unzip();
         let (mut tokens, mut firsts, mut lasts) = (Vec::new(), Vec::new(), Vec::new());
         let mut last = 0;
         for group in accepted.chunk_by(|a, b| a.0 == b.0) {
@@ -173,7 +174,12 @@ impl Ledger {
             &named,
             &names as &[&str],
         );
-        Ok(self.fetch_all(query).await?.into_iter().collect())
+        match self.fetch_all(query).await {
+            // unique_violation: a receipt has indexed one of the ids in the same microsecond. That is too rare to pay for
+            // `on conflict` in every batch, so these outcomes are written to their rows instead.
+            Err(error) if error.sqlstate().as_deref() == Some("23505") => Ok(HashSet::new()),
+            tokens => Ok(tokens?.into_iter().collect()),
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The table `recipient_message`, for channels with `latest_only`: see `migrations/released/0087_latest_only.sql`.
+//! The table `recipient_message`, for channels with `latest_only`: see `migrations/schema/06_ordering.sql`.
 //! Channels with `same_text_within` use it only for the time at which each message was due.
 //!
 //! The statement that inserts a notification also inserts its record, and the gate's statement searches for a newer one.
@@ -23,7 +23,6 @@ use nuncio_domain::gate::OVERTAKEN;
 use nuncio_domain::message::notification::Notification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::diversion::{EarlierMessage, RecipientHistory};
-use nuncio_domain::stored_text::PINNED;
 
 /// Parked notifications that one statement closes.
 const PAGE: i64 = 500;
@@ -101,8 +100,8 @@ impl Ledger {
                 -- The gate's own guards suppress without a send.
                 (phase = 'failed' or phase = 'suppressed' and sends > 0
                     -- A cancellation pins too.
-                    or (select true from pinned_resend where notification_id = other.id) and (
-                        exists (select from history where notification_id = other.id and detail = $5)
+                    or is_pinned and (
+                        exists (select from history where notification_id = other.id and code = 'pinned')
                         or exists (select from provider_request
                             where notification_id = other.id and outcome = 'not_sent' and provider is not null))
                 ) is true as "is_refused!"
@@ -111,12 +110,11 @@ impl Ledger {
                 where recipient = own.hash and asked_at > now() - make_interval(secs => $4)
                     and channel = $1 and notification_id <> own.id
                 offset 0) record, lateral (
-                select id, phase, sends from entry where id = record.notification_id offset 0) other"#,
+                select id, phase, sends, is_pinned from entry where id = record.notification_id offset 0) other"#,
             channel,
             &Vec::from_iter(notifications.iter().map(|it| it.id)),
             &Vec::from_iter(notifications.iter().map(|it| key.hash(&it.to))),
             seconds(look_back),
-            PINNED,
         );
         let rows = self.fetch_all(query).await?;
         let mut histories = HashMap::<Uuid, RecipientHistory>::new();

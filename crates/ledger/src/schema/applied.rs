@@ -3,7 +3,7 @@
 use sqlx::migrate::Migration;
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use super::{MIGRATIONS, schema_version};
+use super::migrations::{MIGRATIONS, schema_version};
 use crate::{Ledger, LedgerError};
 
 /// The migration that excluded all releases up to 0.10.0, and deleted the records of their migrations.

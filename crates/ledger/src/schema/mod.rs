@@ -5,32 +5,24 @@ pub mod database;
 pub mod gate;
 pub mod indexes;
 pub mod login;
+mod migrations;
 pub(crate) mod search_path;
 pub mod sequences;
 pub(crate) mod session;
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
-use sqlx::migrate::{Migration, Migrator};
-use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr};
+use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
 use self::applied::AppliedMigrations;
 use self::indexes::build_if_small;
+pub use self::migrations::MigrationProgress;
+pub(crate) use self::migrations::schema_version;
+use self::migrations::tables;
 use self::search_path::{SettingScope, confine};
 use super::error::has_sqlstate;
 use super::{Ledger, LedgerError};
 use crate::advisory_locks;
-
-/// Every migration, in order.
-static MIGRATIONS: LazyLock<Vec<Migration>> = LazyLock::new(|| {
-    let released = sqlx::migrate!("../../migrations/released");
-    let later = sqlx::migrate!("../../migrations");
-    released.iter().chain(later.iter()).cloned().collect()
-});
-
-/// The migration that defines `wal_timeline()`.
-const TIMELINE_MIGRATION: i64 = 13;
 
 /// The pause after a blocked migration. Each attempt holds up the writers of a table for its lock timeout.
 const BLOCKED_RETRY: Duration = Duration::from_mins(1);
@@ -38,9 +30,13 @@ const BLOCKED_RETRY: Duration = Duration::from_mins(1);
 impl Ledger {
     /// [`Ledger::migrate`], which outlasts a backup: it calls `report`, and tries again once a minute, or as soon as the
     /// transactions that were in its way have ended. Returns the number of migrations that it applied.
-    pub async fn migrate_after_backup(&self, report: impl Fn(&str)) -> Result<usize, LedgerError> {
+    pub async fn migrate_after_backup(
+        &self,
+        report: impl Fn(&str),
+        on_progress: impl Fn(&MigrationProgress),
+    ) -> Result<usize, LedgerError> {
         loop {
-            match self.migrate_and_count().await {
+            match self.migrate_and_count(&on_progress).await {
                 Err(error @ LedgerError::MigrationBlocked) => {
                     report(&format!(
                         "{error}: trying again once a minute, and when it ends"
@@ -77,15 +73,18 @@ impl Ledger {
     /// # Errors
     /// [`LedgerError::OlderProcesses`], with nothing changed, while a process lives that the migrations would exclude.
     pub async fn migrate(&self) -> Result<(), LedgerError> {
-        self.migrate_and_count().await.map(drop)
+        self.migrate_and_count(&ignore_progress).await.map(drop)
     }
 
-    async fn migrate_and_count(&self) -> Result<usize, LedgerError> {
+    async fn migrate_and_count(
+        &self,
+        on_progress: &impl Fn(&MigrationProgress),
+    ) -> Result<usize, LedgerError> {
         if self.pgbouncer {
             self.connect().await?;
         }
         let mut connection = self.acquire().await?;
-        let done = apply_pending(&mut connection).await;
+        let done = apply_pending(&mut connection, on_progress).await;
         if done.is_err() {
             // A session stays read-only even after its server is writable again.
             connection.discard();
@@ -94,12 +93,19 @@ impl Ledger {
     }
 }
 
-async fn apply_pending(connection: &mut PgConnection) -> Result<usize, LedgerError> {
+fn ignore_progress(_: &MigrationProgress) {}
+
+async fn apply_pending(
+    connection: &mut PgConnection,
+    on_progress: &impl Fn(&MigrationProgress),
+) -> Result<usize, LedgerError> {
     let mut transaction = connection.begin().await?;
     confine(&mut transaction, SettingScope::Transaction).await?;
     let mut applied = 0;
     if !is_up_to_date(&mut transaction).await? {
-        applied = update(&mut transaction).await.map_err(explain_failure)?;
+        applied = update(&mut transaction, on_progress)
+            .await
+            .map_err(explain_failure)?;
     }
     repair_timeline(&mut transaction).await?;
     build_if_small(&mut transaction).await?;
@@ -151,7 +157,10 @@ async fn repair_timeline(transaction: &mut PgConnection) -> Result<(), LedgerErr
 }
 
 /// Returns the number of migrations that it applied: none if another process got the lock first.
-async fn update(transaction: &mut PgConnection) -> Result<usize, LedgerError> {
+async fn update(
+    transaction: &mut PgConnection,
+    on_progress: &impl Fn(&MigrationProgress),
+) -> Result<usize, LedgerError> {
     // A migration may read whole tables, which the session's settings forbid.
     sqlx::raw_sql(
         "set local statement_timeout = 0; set local enable_seqscan = on; set local enable_hashjoin = on",
@@ -168,8 +177,9 @@ async fn update(transaction: &mut PgConnection) -> Result<usize, LedgerError> {
     if pending.is_empty() {
         return Ok(0);
     }
-    let is_empty = is_empty_database(transaction).await?;
-    if !is_empty {
+    let applied = if is_empty_database(transaction).await? {
+        migrations::create_ledger(transaction).await?
+    } else {
         // Before the gate, so that a restricted user does not learn this only after sending has stopped.
         may_update(transaction).await?;
         // Waiting for a table lock blocks all later writers.
@@ -177,30 +187,11 @@ async fn update(transaction: &mut PgConnection) -> Result<usize, LedgerError> {
             .execute(&mut *transaction)
             .await?;
         gate::close(transaction, &pending).await?;
-    }
-    let migrations = pending.iter().map(|&it| tolerate_aurora(it.clone()));
-    let mut migrator = Migrator::with_migrations(migrations.collect());
-    migrator.set_locking(false).set_ignore_missing(true);
-    migrator.run(&mut *transaction).await?;
+        migrations::apply(transaction, &pending, on_progress).await?;
+        pending.len()
+    };
     gate::record_compatible(transaction).await?;
-    if is_empty {
-        // Created again when needed: see `suppression::key`.
-        sqlx::query!("delete from suppression_key")
-            .execute(&mut *transaction)
-            .await?;
-    }
-    Ok(pending.len())
-}
-
-/// Aurora refuses `pg_current_wal_lsn()` with SQLSTATE 55000, which the released migration does not catch. This adds
-/// it to the handler and keeps the released checksum.
-fn tolerate_aurora(mut migration: Migration) -> Migration {
-    if migration.version == TIMELINE_MIGRATION {
-        let handler = "exception when object_not_in_prerequisite_state or ";
-        let sql = migration.sql.as_str().replace("exception when ", handler);
-        migration.sql = AssertSqlSafe(sql).into_sql_str();
-    }
-    migration
+    Ok(applied)
 }
 
 /// Whether the database has no ledger yet. Fails if none can be created in its encoding.
@@ -232,26 +223,6 @@ async fn may_update(connection: &mut PgConnection) -> Result<(), LedgerError> {
             "it cannot create tables, or does not own them".into(),
         )),
     }
-}
-
-/// The last migration that this program knows.
-pub(crate) fn schema_version() -> i64 {
-    let versions = MIGRATIONS.iter().map(|migration| migration.version);
-    versions.max().unwrap_or_default()
-}
-
-/// Every table of the ledger, as the migrations name them.
-fn tables() -> impl Iterator<Item = &'static str> {
-    let lines = MIGRATIONS
-        .iter()
-        .flat_map(|migration| migration.sql.as_str().lines());
-    lines.filter_map(|line| {
-        let rest = line.strip_prefix("create table ")?;
-        let rest = rest.strip_prefix("if not exists ").unwrap_or(rest);
-        let name = rest.split([' ', '(']).next()?;
-        // Only migrations write it.
-        (name != "_sqlx_migrations").then_some(name)
-    })
 }
 
 /// Compresses new content with lz4 if the server has it and no method was chosen: the default, pglz, is most of what a

@@ -1,4 +1,4 @@
-//! Lifts the entries that false bounces have caused: see `migrations/released/0068_lifted_bounces.sql`.
+//! Lifts the entries that false bounces have caused: see `migrations/schema/13_suppression.sql`.
 
 use uuid::Uuid;
 

@@ -1,6 +1,7 @@
 //! A server that refuses to report its WAL position, as Amazon Aurora does.
 
 use super::config;
+use crate::harness::releases::FIRST;
 use crate::harness::{World, execute};
 
 const IMITATE_AURORA: &str = "
@@ -34,4 +35,16 @@ async fn a_ledger_works_without_wal_positions_and_check_warns_about_it() {
             .await;
         worker.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_ledger_from_before_restore_detection_is_migrated_without_wal_positions() {
+    let world = World::new().await;
+    FIRST.restore(&world).await;
+    execute(&world, IMITATE_AURORA).await;
+    let ledger = crate::harness::ledger::open(&world, 1);
+    ledger.migrate().await.unwrap();
+    let timeline = sqlx::query_scalar("select wal_timeline()").fetch_one(&world.database.pool);
+    let timeline: String = timeline.await.unwrap();
+    assert_eq!(timeline, "0");
 }

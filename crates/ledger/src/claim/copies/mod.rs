@@ -1,4 +1,4 @@
-//! Inserts the copies of messages, all or none: see `migrations/released/0070_copies.sql`.
+//! Inserts the copies of messages, all or none: see `migrations/schema/03_content.sql`.
 
 mod plan;
 
@@ -13,7 +13,7 @@ use self::plan::{StoredCopy, StoredRow};
 use super::deferred::Deferral;
 use super::insert::ClaimColumns;
 use super::latest_only::RecipientColumns;
-use super::{Claim, ClaimTerms, NewClaim};
+use super::{Claim, ClaimTerms, NewClaim, recovered_result};
 use crate::copies::shown_hash;
 use crate::statement::Rows as _;
 use crate::suppression::key::ListKey;
@@ -87,18 +87,19 @@ impl Ledger {
     /// Queues the new copies of messages that share no copy, in one transaction. Those that may have been sent in a gap
     /// are in doubt. Call it on a [pinned](Ledger::pin) ledger. Returns the claims of each message: see `plan::decide`.
     ///
-    /// Safe to retry: the rows of an unconfirmed commit are then duplicates, and are sent like any queued row. Sets
+    /// After an error, retry with the same `token`, by which the rows of an unconfirmed commit are recognized. Sets
     /// `may_have_committed` before it sends a COMMIT.
     pub async fn claim_copies(
         &self,
         terms: &ClaimTerms,
         messages: &[NewMessage],
         key: &ListKey,
+        token: Uuid,
         may_have_committed: &AtomicBool,
     ) -> Result<Vec<Vec<CopyClaim>>, LedgerError> {
         // A pass fails only if another process has committed a row, which the next pass reads.
         loop {
-            let (stored, horizon) = self.stored_copies(terms, messages, key).await?;
+            let (stored, horizon) = self.stored_copies(terms, messages, key, token).await?;
             let (mut results, mut new) = (Vec::new(), NewCopies::default());
             for message in messages {
                 let stored = stored.get(&message.id).map_or(&[][..], Vec::as_slice);
@@ -130,14 +131,14 @@ impl Ledger {
                 }
                 results.push(claims);
             }
-            if new.claims.is_empty()
-                || self
-                    .insert_copies(terms, &new, key, may_have_committed)
+            if !new.claims.is_empty()
+                && !self
+                    .insert_copies(terms, &new, key, token, may_have_committed)
                     .await?
             {
-                return Ok(results);
-            }
-            if terms.deadline.is_some() && terms.deadline <= Some(self.now().await?) {
+                if terms.deadline.is_none() || terms.deadline > Some(self.now().await?) {
+                    continue;
+                }
                 for copy in results.iter_mut().flatten() {
                     if matches!(
                         copy.claim,
@@ -146,8 +147,19 @@ impl Ledger {
                         copy.claim = Claim::TooLate;
                     }
                 }
-                return Ok(results);
             }
+            let stored = stored.into_values().flatten();
+            let mut recovered: HashMap<Uuid, Claim> = stored
+                .filter_map(|one| Some((one.id, one.recovered?)))
+                .collect();
+            for copy in results.iter_mut().flatten() {
+                if matches!(copy.claim, Claim::Duplicate(_))
+                    && let Some(claim) = recovered.remove(&copy.id)
+                {
+                    copy.claim = claim;
+                }
+            }
+            return Ok(results);
         }
     }
 
@@ -157,6 +169,7 @@ impl Ledger {
         terms: &ClaimTerms,
         messages: &[NewMessage],
         key: &ListKey,
+        token: Uuid,
     ) -> Result<(StoredCopies, DateTime<Utc>), LedgerError> {
         let (mut message_ids, mut ids) = (Vec::new(), Vec::new());
         let (mut lists, mut independent) = (Vec::new(), Vec::new());
@@ -181,7 +194,8 @@ impl Ledger {
                 union select message_id, notification_id from message_copy
                     where message_id = any((select $4::uuid[])::uuid[]) and list_key > $5
             ), stored as (
-                select w.message_id, w.id, n.key, n.recipient, n.content, n.phase, c.recipients, c.list_key
+                select w.message_id, w.id, n.key, n.recipient, n.content, n.phase, c.recipients, c.list_key,
+                    n.doubt_since, (select intake_token from entry where id = n.id)
                 from wanted w
                 left join lateral (select * from notification where id = w.id offset 0) n on true
                 left join lateral (select * from message_copy where notification_id = w.id limit 1) c on true
@@ -189,7 +203,8 @@ impl Ledger {
             )
             select h.horizon as "horizon!", s.message_id as "message_id?", s.id as "id?", s.key as "key?",
                 s.recipient as "recipient?", s.content as "content?", s.phase as "phase?: Phase",
-                s.recipients as "recipients?", (s.list_key <> $5) is true as "has_other_key!"
+                s.recipients as "recipients?", (s.list_key <> $5) is true as "has_other_key!",
+                (s.intake_token = $7) is true as "is_ours!", s.doubt_since is not null as "is_in_doubt!"
             from (select greatest(now() - make_interval(secs => $6), (select before from forgotten where one_row))
                 as horizon) h
             left join stored s on true"#,
@@ -199,6 +214,7 @@ impl Ledger {
             &independent,
             key.fingerprint(),
             seconds(terms.retention),
+            token,
         );
         let (mut stored, mut horizon) = (StoredCopies::new(), DateTime::<Utc>::MIN_UTC);
         for found in self.fetch_all(query).await? {
@@ -206,6 +222,7 @@ impl Ledger {
             let (Some(message_id), Some(id)) = (found.message_id, found.id) else {
                 continue;
             };
+            let own_phase = found.phase.filter(|_| found.is_ours);
             let row = (found.key.zip(found.recipient)).zip(found.content.zip(found.phase));
             stored.entry(message_id).or_default().push(StoredCopy {
                 id,
@@ -217,6 +234,7 @@ impl Ledger {
                 }),
                 recipients_hash: found.recipients,
                 has_other_key: found.has_other_key,
+                recovered: own_phase.map(|phase| recovered_result(phase, found.is_in_doubt)),
             });
         }
         Ok((stored, horizon))
@@ -228,13 +246,14 @@ impl Ledger {
         terms: &ClaimTerms,
         new: &NewCopies,
         key: &ListKey,
+        token: Uuid,
         may_have_committed: &AtomicBool,
     ) -> Result<bool, LedgerError> {
         let known = self.verified().await?;
         let mut columns = ClaimColumns::of(&new.claims);
         let recipients = RecipientColumns::of(terms, &columns, key);
-        // `unknown_request_hash()`. The plan has checked the age.
-        columns.hashes.fill(b"");
+        // A copy is rendered when it is due. The plan has checked the age.
+        columns.hashes.clear();
         columns.occurrence_times.clear();
         let insert = self.deferred_insert(
             &known,
@@ -243,6 +262,7 @@ impl Ledger {
             &columns,
             &recipients,
             Deferral::Copies,
+            token,
         );
         drop(columns);
         let lock = sqlx::query!("select lock_messages($1, false)::text", &new.message_ids);

@@ -1,0 +1,125 @@
+-- Detects a ledger that has gone back in time, because it was restored from a backup or promoted from a lagging
+-- standby.
+
+-- wal_timeline() changes with a promotion or a point-in-time recovery. It is constant where the server does not reveal
+-- it, as on Aurora.
+do $$ begin
+    perform pg_walfile_name(pg_current_wal_lsn());
+    create function wal_timeline() returns text language sql as 'select left(pg_walfile_name(pg_current_wal_lsn()), 8)';
+exception when object_not_in_prerequisite_state or feature_not_supported or insufficient_privilege then
+    create function wal_timeline() returns text language sql as 'select ''0''::text';
+end $$;
+
+-- Identifies this copy of the ledger by the oid of `entry`, which a restore changes, and by the timeline. It looks the
+-- name up each time, because a cached plan would keep the oid of a dropped table. Null while a restore is loading rows,
+-- because keys are added after them.
+create function ledger_identity() returns text
+    language sql as $$
+    select case when to_regclass('entry_pkey') is not null then
+        to_regclass('entry')::oid::text || '/' || wal_timeline() end
+$$;
+
+create function ledger_has_changed() returns text
+    language plpgsql as $$ begin
+        raise exception 'the ledger is being restored, or was replaced: nothing is claimed before that was looked at'
+            using errcode = 'NU001';
+    end $$;
+
+-- Returns true, or fails. Every statement that claims something to be sent calls it.
+create function require_ledger(known text) returns boolean
+    language sql as $$ select case when ledger_identity() = known then true else ledger_has_changed()::boolean end $$;
+
+-- The last moment at which a process was alive. There is one row, unless a restore has added its own.
+--
+-- Never rewrite this table in a migration, as a new column with a volatile default would. That changes the row's
+-- `xmin`, which looks like a restore.
+create table heartbeat (
+    -- ledger_identity() at that time.
+    identity      text not null,
+    -- The transaction that wrote the row. It equals the row's `xmin`, unless the row was copied here.
+    written_by    text not null default (txid_current() % 4294967296)::text,
+    at            timestamptz not null,
+    -- A claim that was made by then can be sent for this long.
+    longest_lease interval not null,
+    row_id        uuid primary key default gen_random_uuid()
+)
+with (fillfactor = 50);
+comment on table heartbeat is 'When a process of nuncio was last alive, and which copy of the ledger it had.';
+
+-- The periods that were lost. Anything that was open during a gap may have been sent.
+create table gap (
+    -- The last moment that this ledger knows of, and the last at which the lost one may have been written.
+    since      timestamptz not null,
+    until      timestamptz not null,
+    -- No lost claim can make a request after this time.
+    sends_end  timestamptz not null,
+    -- What revealed it: restored, promoted, went_back or by_hand.
+    sign       text not null,
+    noticed_at timestamptz not null default now(),
+    -- The number of notifications that may have been sent in it.
+    doubted    bigint not null default 0,
+    -- All of them have been marked as in doubt. Nothing is claimed until then.
+    done       boolean not null default false,
+    -- Which rows an operator has declared unaffected: `all`, or the `scheduled` ones.
+    released   text,
+    -- A process kept running throughout the gap.
+    survived   boolean,
+    row_id     uuid primary key default gen_random_uuid()
+);
+comment on table gap is 'Periods that are missing from this ledger because of a restore or failover.';
+
+create function gap_candidates(until timestamptz) returns table (id uuid, channel text)
+    language sql stable as $$
+    select id, channel from (
+        select id, channel, accepted_at, due_at from open_notification
+        -- A row that waits for a retry cannot be rescheduled.
+        where phase <> 'queued' or due_at <= until or sends = 0
+        union all
+        select id, channel, accepted_at, due_at from entry where waits_since is not null and phase = 'queued'
+    ) open
+    -- The margin covers rows written after the last heartbeat by a clock that was ahead.
+    where due_at <= until or accepted_at <= until + interval '5 seconds'
+$$;
+comment on function gap_candidates(timestamptz) is
+    'The notifications that may have been sent in a gap that ends at this time.';
+
+-- The rows that an operator can release from a gap's doubt.
+create table gap_row (
+    notification_id uuid primary key,
+    -- The start of the first gap that affected it.
+    since           timestamptz not null,
+    -- It was not due, so only a lost `reschedule` could have sent it.
+    scheduled       boolean not null,
+    -- As the gap set it in `entry`. A later request changes it there.
+    last_request_at timestamptz not null
+);
+comment on table gap_row is 'Notifications that were neither claimed nor in doubt before a gap, and can be released.';
+
+-- Only a `reschedule` within those seconds could have sent such a notification, so it need not wait for evidence.
+create function is_scheduled_after_short_gaps(id uuid, requested_at timestamptz) returns boolean
+    language sql stable as $$
+    select exists (
+        select from gap_row r
+        where r.notification_id = id and r.scheduled and r.last_request_at = requested_at
+            and (select bool_and(g.released is not null or g.survived is true and g.until - g.since < interval '1 minute')
+                from gap g where g.until >= r.since))
+$$;
+comment on function is_scheduled_after_short_gaps(uuid, timestamptz) is
+    'Whether a notification with this last_request_at is in doubt only because of short gaps before its time.';
+
+-- Changes of server that lost nothing.
+create table switchover (
+    -- These two are from the last heartbeat before it. A worker that remembers a later one records a gap after all.
+    identity     text not null,
+    heartbeat_at timestamptz not null,
+    noticed_at   timestamptz not null default now(),
+    row_id       uuid primary key default gen_random_uuid()
+);
+comment on table switchover is 'Promotions and server upgrades for which no gap was recorded.';
+
+-- Markers that an earlier server left behind.
+create table orphaned_marker (
+    name   text not null,
+    row_id uuid primary key default gen_random_uuid()
+);
+comment on table orphaned_marker is 'Session markers of servers whose shutdown this database did not record.';
