@@ -220,15 +220,9 @@ impl Ledger {
                  ), first as (
                     -- A request template may use the key, so that of an open row must not change.
                     update entry set key = $3 where id = $1 and settled_at is not null
-                 ), named as (
-                    update named_webhook_event w set body = redact_event_keys(body, $2, redacted.key)
-                    from redacted where w.notification_id = redacted.id
-                 ), waiting as (
-                    update webhook_event w set body = redact_event_keys(body, $2, redacted.key)
-                    from redacted where w.notification_id = redacted.id
                  )
-                 update refused_event r set body = redact_event_keys(body, $2, redacted.key)
-                 from redacted where r.notification_id = redacted.id",
+                 update queued_event q set body = redact_event_keys(body, $2, redacted.key)
+                 from redacted where q.notification_id = redacted.id",
                 message.message_id,
                 redacted,
                 first_key,

@@ -33,7 +33,7 @@ async fn an_operator_lists_retries_and_drops_events_that_the_webhook_rejects() {
     let sender = world.start_with_roles(&config, "events").await;
     wait_for_count(
         &world,
-        "select count(*) from webhook_event where tries > 0",
+        "select count(*) from queued_event where tries > 0",
         2,
     )
     .await;
@@ -45,10 +45,10 @@ async fn an_operator_lists_retries_and_drops_events_that_the_webhook_rejects() {
             .flatten()
             .all(|kind| kind == "sent")
     );
-    let postpone = "update webhook_event set due_at = now() + interval '1 day'";
+    let postpone = "update queued_event set due_at = now() + interval '1 day'";
     execute(&world, postpone).await;
 
-    let age = "update webhook_event set at = at - interval '2 minutes'";
+    let age = "update queued_event set at = at - interval '2 minutes'";
     execute(&world, age).await;
     let stuck = world.nuncio(&config, &["list", "--stuck", "--json"]).await;
     let stuck: Value = serde_json::from_str(&stuck.stdout).expect("JSON");
@@ -126,13 +126,13 @@ async fn a_full_queue_gets_bounded_retries_and_blocks_no_other_queue() {
         sent(&world, key).await;
         while healthy.next().await.key() != key {}
     }
-    wait_for_count(&world, "select count(*) from refused_event", 2).await;
+    wait_for_count(&world, "select count(*) from queued_event", 2).await;
     sender.stop().await;
 
     // One automatic retry is left for each.
-    execute(&world, "update refused_event set tries = 5, due_at = now()").await;
+    execute(&world, "update queued_event set tries = 5, due_at = now()").await;
     let sender = world.start_with_roles(&config, "events").await;
-    let held = "select count(*) from refused_event where due_at = 'infinity' and tries = 6";
+    let held = "select count(*) from queued_event where due_at is null and tries = 6";
     wait_for_count(&world, held, 2).await;
     let listed = events(&world, &config, "list", 0).await;
     assert_eq!(listed["backlog"][0]["waiting"], 2);

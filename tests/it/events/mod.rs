@@ -6,6 +6,7 @@ mod listener;
 mod named;
 mod prune;
 mod quarantined;
+mod queue;
 mod recording;
 mod webhook;
 mod window;
@@ -56,8 +57,7 @@ async fn count(world: &World, query: &'static str) -> i64 {
 async fn wait_until_drained(world: &World) {
     wait_until("no event is pending", async || {
         let waiting: i64 = sqlx::query_scalar(
-            "select (select count(*) from event) + (select count(*) from webhook_event)
-                + (select count(*) from named_webhook_event) + (select count(*) from refused_event)",
+            "select (select count(*) from event) + (select count(*) from queued_event)",
         )
         .fetch_one(&world.database.pool)
         .await
@@ -201,7 +201,7 @@ async fn an_event_that_is_repeated_after_a_crash_keeps_its_id() {
         .await
         .expect("unlocked");
 
-    execute(&world, "update event_sender set until = now()").await;
+    execute(&world, "update event_destination set until = now() where owner is not null").await;
     let next = world.start_with_roles(&config, "events").await;
     let repeated = listener.next().await;
     assert_eq!(first.event["id"], repeated.event["id"]);

@@ -75,7 +75,8 @@ async fn each_webhook_has_its_own_filter_and_backlog() {
     ));
     let mut sender = world.start_with_roles(&config, "events").await;
     sent(&world, "one").await;
-    let failed = "select count(*) from named_webhook_event where tries > 0";
+    let failed =
+        "select count(*) from queued_event where destination = 'webhook:is-down' and tries > 0";
     wait_for_count(&world, failed, 1).await;
     execute(
         &world,
@@ -132,15 +133,14 @@ async fn a_named_webhooks_events_are_pruned_or_dropped_only_once_nothing_sends_t
     for key in ["old", "new"] {
         sent(&world, key).await;
     }
-    let queued = "select count(*) from named_webhook_event";
+    let queued = "select count(*) from queued_event where destination = 'webhook:shop'";
     wait_for_count(&world, queued, 2).await;
     let drop_unused = ["migrate", "--drop-unused-events"];
     let refused = world.nuncio(&without, &drop_unused).await;
     assert!(refused.stderr.contains("still sends"), "{refused:?}");
     sender.stop().await;
 
-    let age =
-        "update named_webhook_event set at = at - interval '500 days' where body like '%\"old\"%'";
+    let age = "update queued_event set at = at - interval '500 days' where body like '%\"old\"%'";
     execute(&world, age).await;
     for (config, remaining) in [(&with, 2), (&without, 1)] {
         world.prune(config, &[]).await;
@@ -188,7 +188,8 @@ async fn a_key_conflict_is_reported_once_to_those_who_ask_and_can_be_erased() {
             "reason_text": "the key was already used for other recipients, and the original was sent. New recipients need a new key",
         })
     );
-    let failed = "select count(*) from named_webhook_event where tries > 0";
+    let failed =
+        "select count(*) from queued_event where destination = 'webhook:asking' and tries > 0";
     wait_for_count(&world, failed, 2).await;
     let forget = [
         "forget",

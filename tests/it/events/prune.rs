@@ -64,7 +64,11 @@ async fn events_for_an_abandoned_destination_do_not_block_pruning() {
         (&without, "infinity", 2),
         (&without, "-infinity", 1),
     ] {
-        execute(&world, format!("update event_sender set until = '{lease}'")).await;
+        execute(
+            &world,
+            format!("update event_destination set owner = gen_random_uuid(), until = '{lease}'"),
+        )
+        .await;
         let pruned = world.prune(config, &[]).await;
         assert_eq!(pruned.code, Some(0), "{pruned:?}");
         assert_eq!(count(&world, "select count(*) from entry").await, remaining);

@@ -105,7 +105,7 @@ async fn an_event_behind_500_rejected_ones_is_posted() {
     let sender = world.start_with_roles(&config, "events").await;
     receiver.receives("good").await;
     sender.stop().await;
-    let exchange = "select count(*) from event_sender where destination = 'exchange'";
+    let exchange = "select count(*) from event_destination where destination = 'exchange'";
     assert_eq!(count(&world, exchange).await, 0);
 }
 
@@ -179,7 +179,7 @@ async fn an_unavailable_webhook_is_only_probed_until_it_recovers() {
     // Only a probe reaches the newest event before those in between.
     receiver.receives("newest").await;
     assert!(receiver.by_key().len() < 100);
-    assert!(count(&world, "select count(*) from webhook_event where tries > 0").await < 100);
+    assert!(count(&world, "select count(*) from queued_event where tries > 0").await < 100);
     *status.lock().unwrap() = StatusCode::OK;
     wait_until_drained(&world).await;
     assert_eq!(receiver.by_key().len(), 301);

@@ -70,11 +70,12 @@ async fn the_poll_reports_the_destinations_with_new_or_due_events() {
     for (change, expected) in [
         ("select", &all[..0]),
         (
-            "insert into webhook_event (notification_id, event_id, at, body) values (gen_random_uuid(), '1', now(), '{}')",
+            "insert into queued_event (destination, notification_id, event_id, at, body)
+             values ('webhook', gen_random_uuid(), '1', now(), '{}')",
             &all[1..2],
         ),
         (
-            "insert into named_webhook_event (destination, notification_id, event_id, at, body)
+            "insert into queued_event (destination, notification_id, event_id, at, body)
              values ('webhook:shop', gen_random_uuid(), '1', now(), '{}')",
             &all[1..],
         ),
@@ -83,11 +84,11 @@ async fn the_poll_reports_the_destinations_with_new_or_due_events() {
             &all[..],
         ),
         (
-            "update named_webhook_event set due_at = now() + interval '1 hour'",
+            "update queued_event set due_at = now() + interval '1 hour' where destination = 'webhook:shop'",
             &all[..2],
         ),
         (
-            "update webhook_event set due_at = now() + interval '1 hour'",
+            "update queued_event set due_at = now() + interval '1 hour'",
             &all[..1],
         ),
     ] {

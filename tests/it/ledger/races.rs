@@ -121,14 +121,15 @@ async fn two_batches_with_the_same_quarantined_message_record_one_event() {
         let (one, two) = (open(&world, 1), open(&world, 1));
         execute(
             &world,
-            "insert into event_sender values ('webhook', gen_random_uuid(), '-infinity');
-             insert into event_subscription values ('webhook', 'key_conflict'), ('webhook', 'quarantine')",
+            "insert into event_destination (destination, is_enabled, topics)
+             values ('webhook', true, '{key_conflict,quarantine}')",
         )
         .await;
         let quarantined = [Quarantined {
             queue: "sms".into(),
             reason,
             detail: String::new(),
+            detail_without_hashes: None,
             person: None,
             message: StoredMessage::default(),
         }];

@@ -114,9 +114,8 @@ impl Receiver {
 
     /// Waits for the `count` events that the release could not deliver, and returns them.
     pub async fn refused_events(&self, world: &World, count: usize) -> Vec<Value> {
-        let retry = sqlx::raw_sql(
-            "update webhook_event set due_at = now(); update named_webhook_event set due_at = now()",
-        );
+        let retry =
+            sqlx::raw_sql("update queued_event set due_at = now() where destination <> 'exchange'");
         retry.execute(&world.database.pool).await.unwrap();
         wait_until("the events arrive", async || {
             let events = self.bodies("events");

@@ -1,7 +1,8 @@
 //! The queue of pending events, in order of change. [`triggers`] write it.
 //!
 //! A trigger records each event in the same transaction as the change, and nuncio deletes it only after the destination
-//! has accepted it.
+//! has accepted it. Events that are retried singly move to `queued_event` in encoded form: all those of a [`webhook`], and
+//! those that the exchange has [`refused`].
 
 pub mod failed;
 pub mod recipient;
@@ -110,12 +111,9 @@ impl Ledger {
         lease: Duration,
     ) -> Result<Option<Instant>, LedgerError> {
         let started = Instant::now();
-        // After a restore there may be two rows, which are always updated together.
         let query = sqlx::query!(
-            "update event_sender s set owner = $2, until = now() + make_interval(secs => $3)
-             where destination = $1 and (owner = $2 or until < now()) and not exists (
-                select from event_sender o
-                where o.destination = $1 and o.owner <> $2 and o.until >= now())",
+            "update event_destination set owner = $2, until = now() + make_interval(secs => $3)
+             where destination = $1 and is_enabled and (owner is null or owner = $2 or until < now())",
             destination.as_str(),
             owner,
             seconds(lease),
@@ -126,7 +124,7 @@ impl Ledger {
     /// Releases the lease, so that another process need not wait for it to expire.
     pub async fn release_event_lease(&self, owner: Uuid) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "update event_sender set until = '-infinity' where owner = $1",
+            "update event_destination set owner = null, until = null where owner = $1",
             owner
         );
         self.execute(query).await?;
@@ -251,8 +249,9 @@ impl Ledger {
     pub async fn event_retention_horizon(&self) -> Result<Option<Duration>, LedgerError> {
         let query = sqlx::query_scalar!(
             "select extract(epoch from now() - min(oldest.at))::float8
-             from event_sender s cross join lateral (
-                select at from event where destination = s.destination order by id limit 1) oldest"
+             from event_destination d cross join lateral (
+                select at from event where destination = d.destination order by id limit 1) oldest
+             where d.is_enabled"
         );
         Ok(self
             .fetch_one(query)
@@ -271,11 +270,7 @@ impl Ledger {
                 union all
                 select destination, count(*), min(at) from recipient_event group by destination
                 union all
-                select 'webhook', count(*), min(at) from webhook_event having count(*) > 0
-                union all
-                select destination, count(*), min(at) from named_webhook_event group by destination
-                union all
-                select 'exchange', count(*), min(at) from refused_event having count(*) > 0
+                select destination, count(*), min(at) from queued_event group by destination
              ) each group by destination"#
         );
         let rows = self.fetch_all(query).await?.into_iter();

@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
-use super::webhook::{NewWebhookEvent, queue_statement};
+use super::webhook::NewWebhookEvent;
 use crate::{Ledger, LedgerError};
 use nuncio_domain::event::Destination;
 
@@ -39,9 +39,8 @@ impl Ledger {
         topics: &[&str],
     ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "with others as (delete from event_subscription where destination = $1 and topic <> all($2::text[]))
-             insert into event_subscription select $1, wanted from unnest($2::text[]) wanted
-             where not exists (select from event_subscription where destination = $1 and topic = wanted)",
+            "insert into event_destination (destination, topics) values ($1, $2)
+             on conflict (destination) do update set topics = excluded.topics",
             destination.as_str(),
             topics as &[&str],
         );
@@ -100,17 +99,20 @@ impl Ledger {
         let of: Vec<i64> = ready.iter().map(|one| one.row).collect();
         let keys: Vec<Uuid> = ready.iter().map(|one| one.notification_id).collect();
         let bodies: Vec<&str> = ready.iter().map(|one| &*one.body).collect();
-        let query = queue_statement(
-            destination,
+        let query = sqlx::query!(
             "with taken as (
                 delete from recipient_event where destination = $1 and id = any($2) returning id, event_id, at
              )
-             insert into {queue} (notification_id, event_id, at, body{column})
-             select u.key, taken.event_id::text, taken.at, u.body{value}
+             insert into queued_event (destination, notification_id, event_id, at, body)
+             select $1, u.key, taken.event_id::text, taken.at, u.body
              from unnest($3::bigint[], $4::uuid[], $5::text[]) as u(id, key, body) join taken using (id)
              order by id",
-        )
-        .bind(rows).bind(of).bind(keys).bind(bodies);
+            destination.as_str(),
+            rows,
+            &of,
+            &keys,
+            &bodies as &[&str],
+        );
         self.execute(query).await?;
         Ok(())
     }
@@ -121,9 +123,7 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"select count(*) as "count!" from (
                 select data from recipient_event where recipient = $1
-                union all select body::jsonb -> 'data' from named_webhook_event where notification_id = $2
-                union all select body::jsonb -> 'data' from refused_event where notification_id = $2
-                union all select body::jsonb -> 'data' from webhook_event where notification_id = $2
+                union all select body::jsonb -> 'data' from queued_event where notification_id = $2
              ) events where data ?| '{to,from,text}'"#,
             &recipient[..],
             ordering_key(&recipient),
@@ -137,15 +137,8 @@ impl Ledger {
         let query = sqlx::query!(
             "with pending as (
                 update recipient_event set data = data - '{to,from,text}'::text[] where recipient = $1
-             ), named as (
-                update named_webhook_event
-                set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
-                where notification_id = $2
-             ), refused as (
-                update refused_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
-                where notification_id = $2
              )
-             update webhook_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
+             update queued_event set body = (body::jsonb #- '{data,to}' #- '{data,from}' #- '{data,text}')::text
              where notification_id = $2",
             &recipient[..],
             ordering_key(&recipient),

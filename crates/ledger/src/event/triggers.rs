@@ -10,7 +10,7 @@ use crate::{Ledger, LedgerError};
 use nuncio_domain::event::Destination;
 
 /// Creates the triggers for one destination.
-const CREATE_TRIGGERS: &str = include_str!("../../../../migrations/long/events.sql");
+const CREATE_TRIGGERS: &str = include_str!("create_triggers.sql");
 
 const DROP_TRIGGERS: &str = r#"
     set local lock_timeout = '2s';
@@ -19,8 +19,7 @@ const DROP_TRIGGERS: &str = r#"
     drop trigger if exists "events_for_DESTINATION" on acceptance;
     drop trigger if exists "new_events_for_DESTINATION" on entry;
     drop trigger if exists "events_for_DESTINATION" on entry;
-    delete from event_subscription where destination = 'DESTINATION';
-    delete from event_sender where destination = 'DESTINATION'"#;
+    delete from event_destination where destination = 'DESTINATION'"#;
 
 const DELETE_BATCH: i64 = 10_000;
 
@@ -32,8 +31,8 @@ impl Ledger {
     /// The destinations for which events are recorded.
     pub async fn enabled_destinations(&self) -> Result<Vec<Destination>, LedgerError> {
         let query = sqlx::query_scalar!(
-            "select distinct destination from event_sender
-             where (select count(*) from pg_trigger
+            "select destination from event_destination
+             where is_enabled and (select count(*) from pg_trigger
                 where tgrelid in ('entry'::regclass, 'acceptance'::regclass)
                     and tgname in ('events_for_' || destination, 'new_events_for_' || destination)) = 3"
         );
@@ -47,7 +46,7 @@ impl Ledger {
     /// Whether some process holds the lease to send to a destination.
     pub async fn has_event_sender(&self, destination: Destination) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
-            r#"select exists (select from event_sender where destination = $1 and until >= now()) as "exists!""#,
+            r#"select exists (select from event_destination where destination = $1 and until >= now()) as "exists!""#,
             destination.as_str(),
         );
         self.fetch_one(query).await
@@ -67,17 +66,8 @@ impl Ledger {
         if !self.may_enable_events().await? {
             return Ok(false);
         }
-        // The names of a named webhook's triggers need quotes, which the released file lacks.
-        let statements = CREATE_TRIGGERS
-            .replace(
-                "trigger events_for_DESTINATION",
-                r#"trigger "events_for_DESTINATION""#,
-            )
-            .replace(
-                "trigger new_events_for_DESTINATION",
-                r#"trigger "new_events_for_DESTINATION""#,
-            );
-        self.change_triggers(&statements, destination, tries).await
+        self.change_triggers(CREATE_TRIGGERS, destination, tries)
+            .await
     }
 
     /// Whether this user may create the triggers.
@@ -128,39 +118,24 @@ impl Ledger {
 
     /// Deletes one batch and returns its size.
     async fn delete_pending_events(&self, destination: Destination) -> Result<u64, LedgerError> {
-        self.run(async |connection| {
-            let recorded = sqlx::query!(
-                "delete from event where ctid = any(array(
-                    select ctid from event where destination = $1 limit $2))",
-                destination.as_str(),
-                DELETE_BATCH,
-            );
-            let recorded = recorded.execute(&mut *connection).await?.rows_affected();
-            let about_recipients = sqlx::query!(
-                "delete from recipient_event where ctid = any(array(
-                    select ctid from recipient_event where destination = $1 limit $2))",
-                destination.as_str(),
-                DELETE_BATCH,
-            );
-            let recorded = recorded + about_recipients.execute(&mut *connection).await?.rows_affected();
-            let ready = match destination {
-                Destination::Exchange => sqlx::query!(
-                    "delete from refused_event where ctid = any(array(select ctid from refused_event limit $1))",
-                    DELETE_BATCH,
-                ),
-                Destination::Webhook => sqlx::query!(
-                    "delete from webhook_event where ctid = any(array(select ctid from webhook_event limit $1))",
-                    DELETE_BATCH,
-                ),
-                Destination::Named(_) => sqlx::query!(
-                    "delete from named_webhook_event where ctid = any(array(
-                        select ctid from named_webhook_event where destination = $1 limit $2))",
-                    destination.as_str(),
-                    DELETE_BATCH,
-                ),
-            };
-            Ok(recorded + ready.execute(connection).await?.rows_affected())
-        })
-        .await
+        let query = sqlx::query_scalar!(
+            r#"with changes as (
+                delete from event where ctid = any(array(select ctid from event where destination = $1 limit $2))
+                returning 1
+             ), topical as (
+                delete from recipient_event where ctid = any(array(
+                    select ctid from recipient_event where destination = $1 limit $2))
+                returning 1
+             ), queued as (
+                delete from queued_event where ctid = any(array(
+                    select ctid from queued_event where destination = $1 limit $2))
+                returning 1
+             )
+             select (select count(*) from changes) + (select count(*) from topical)
+                + (select count(*) from queued) as "deleted!""#,
+            destination.as_str(),
+            DELETE_BATCH,
+        );
+        Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 }

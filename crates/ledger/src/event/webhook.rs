@@ -1,11 +1,9 @@
 //! The webhooks' queues. Each event is retried separately, and a notification's events stay in order.
 //!
-//! Events behind a failed one share its `due_at` and `error`, so that reads do not pass over them while they wait.
+//! Events behind a failed one share its `due_at`, `is_requested` and `error`, so that reads do not pass over them while
+//! they wait.
 
 use chrono::{DateTime, Utc};
-use sqlx::postgres::{PgArguments, PgRow};
-use sqlx::query::Query;
-use sqlx::{AssertSqlSafe, Postgres, Row as _};
 use uuid::Uuid;
 
 use crate::{Ledger, LedgerError, to_usize};
@@ -51,7 +49,7 @@ pub enum WebhookAttempt {
 /// Which due events to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pick {
-    /// Up to this many of those that have been due the longest.
+    /// Up to this many of those that have been due the longest. Retries that an operator has requested come first.
     Oldest(usize),
     /// The one that became due last.
     Newest,
@@ -86,31 +84,6 @@ pub struct WebhookResult {
     pub error: Option<String>,
 }
 
-/// A statement on one webhook's queue, with the destination bound to `$1`. Named webhooks share a table that earlier
-/// releases do not read. `{queue}` is the table, `{own}` selects the webhook's rows, and `{column}` and `{value}` end the
-/// lists of an insert.
-pub(super) fn queue_statement(
-    destination: Destination,
-    template: &str,
-) -> Query<'static, Postgres, PgArguments> {
-    let (queue, own, column, value) = if destination.is_named() {
-        (
-            "named_webhook_event",
-            "destination = $1",
-            ", destination",
-            ", $1",
-        )
-    } else {
-        ("webhook_event", "true", "", "")
-    };
-    let sql = template
-        .replace("{queue}", queue)
-        .replace("{own}", own)
-        .replace("{column}", column)
-        .replace("{value}", value);
-    sqlx::query(AssertSqlSafe(sql)).bind(destination.to_string())
-}
-
 impl Ledger {
     /// Replaces `rows` of the `event` table with entries in the webhook's queue. Idempotent.
     pub async fn enqueue_webhook_events(
@@ -124,28 +97,29 @@ impl Ledger {
         let event_ids: Vec<&str> = ready.iter().map(|one| &*one.event_id).collect();
         let timestamps: Vec<DateTime<Utc>> = ready.iter().map(|one| one.at).collect();
         let bodies: Vec<&str> = ready.iter().map(|one| &*one.body).collect();
-        let query = queue_statement(
-            destination,
-            r#"with taken as (
+        let query = sqlx::query!(
+            "with taken as (
                 delete from event where destination = $1 and id = any($2) returning id
              )
-             insert into {queue} (notification_id, event_id, at, body, due_at, error{column})
-             select u.notification_id, u.event_id, u.at,
-                -- What guard_erased_text() does for webhook_event. A trigger on a newer table would fail a restore.
-                case when $1 = 'webhook' or strpos(u.body, '"reason_text"') = 0 then u.body
-                    when (select is_erased(content) from entry where id = u.notification_id for key share)
-                        then without_reason_text(u.body)
-                    else u.body end,
-                coalesce(earlier.due_at, now()), earlier.error{value}
+             insert into queued_event (destination, notification_id, event_id, at, body, due_at, is_requested, error)
+             select $1, u.notification_id, u.event_id, u.at, without_erased_text(u.notification_id, u.body),
+                coalesce(earlier.due_at, now()), earlier.is_requested is true, earlier.error
              from unnest($3::bigint[], $4::uuid[], $5::text[], $6::timestamptz[], $7::text[])
                 with ordinality as u(id, notification_id, event_id, at, body, ordinal)
              left join lateral (
-                select due_at, error from {queue}
-                where {own} and notification_id = u.notification_id and error is not null limit 1) earlier on true
+                select due_at, is_requested, error from queued_event
+                where destination = $1 and notification_id = u.notification_id and error is not null
+                limit 1) earlier on true
              where u.id = any(array(select id from taken))
-             order by u.ordinal"#,
-        )
-        .bind(rows).bind(of).bind(ids).bind(event_ids).bind(timestamps).bind(bodies);
+             order by u.ordinal",
+            destination.as_str(),
+            rows,
+            &of,
+            &ids,
+            &event_ids as &[&str],
+            &timestamps,
+            &bodies as &[&str],
+        );
         self.execute(query).await?;
         Ok(())
     }
@@ -154,8 +128,9 @@ impl Ledger {
     pub async fn count_new_webhook_events(&self, limit: usize) -> Result<usize, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select count(*) as "count!" from (
-                select from webhook_event w where tries = 0 and error is null and id = (
-                    select min(id) from webhook_event o where o.notification_id = w.notification_id offset 0)
+                select from queued_event w where destination = 'webhook' and tries = 0 and error is null and id = (
+                    select min(id) from queued_event o
+                    where o.destination = 'webhook' and o.notification_id = w.notification_id offset 0)
                 limit $1) new"#,
             limit as i64,
         );
@@ -171,36 +146,44 @@ impl Ledger {
         busy: &[Uuid],
     ) -> Result<Vec<DueWebhookEvent>, LedgerError> {
         let (first, retries) = (first.limits(), retries.limits());
-        let query = queue_statement(
-            destination,
-            "with earliest as not materialized (
-                select *, tries = 0 and error is null as is_new from {queue} w
-                where {own} and notification_id not in (select unnest($2::uuid[])) and id = (
-                    select min(id) from {queue} o where {own} and o.notification_id = w.notification_id offset 0)
+        let query = sqlx::query!(
+            r#"with earliest as not materialized (
+                select *, tries = 0 and error is null as is_new from queued_event w
+                where destination = $1 and notification_id not in (select unnest($2::uuid[])) and id = (
+                    select min(id) from queued_event o
+                    where o.destination = $1 and o.notification_id = w.notification_id offset 0)
+             ), oldest_retries as (
+                (select * from earliest where not is_new and is_requested order by id limit $5)
+                union all
+                (select * from earliest where not is_new and not is_requested and due_at <= now()
+                    order by due_at limit $5)
              )
-             select notification_id, event_id, body, is_new
+             select notification_id as "notification_id!", event_id as "event_id!", body as "body!", is_new as "is_new!"
              from (
                 (select * from earliest where is_new order by id limit $3)
                 union all (select * from earliest where is_new order by id desc limit $4)
-                union all (select * from earliest where not is_new and due_at <= now() order by due_at limit $5)
+                union all (select * from oldest_retries order by is_requested desc, due_at limit $5)
                 union all (select * from earliest where not is_new and due_at <= now() order by due_at desc limit $6)
-             ) due",
-        )
-        .bind(busy).bind(first.0).bind(first.1).bind(retries.0).bind(retries.1);
-        let query = query.try_map(|row: PgRow| {
-            let is_new: bool = row.try_get("is_new")?;
-            Ok(DueWebhookEvent {
-                notification_id: row.try_get("notification_id")?,
-                event_id: row.try_get("event_id")?,
-                body: row.try_get("body")?,
-                attempt: if is_new {
-                    WebhookAttempt::First
-                } else {
-                    WebhookAttempt::Retry
-                },
-            })
+             ) due"#,
+            destination.as_str(),
+            busy,
+            first.0,
+            first.1,
+            retries.0,
+            retries.1,
+        );
+        let rows = self.fetch_all(query).await?;
+        let events = rows.into_iter().map(|row| DueWebhookEvent {
+            notification_id: row.notification_id,
+            event_id: row.event_id,
+            body: row.body,
+            attempt: if row.is_new {
+                WebhookAttempt::First
+            } else {
+                WebhookAttempt::Retry
+            },
         });
-        self.fetch_all(query).await
+        Ok(events.collect())
     }
 
     /// Deletes accepted events, and reschedules failed ones with exponential backoff. There is at most one result per
@@ -213,28 +196,30 @@ impl Ledger {
         let ids: Vec<Uuid> = results.iter().map(|one| one.notification_id).collect();
         let event_ids: Vec<&str> = results.iter().map(|one| &*one.event_id).collect();
         let errors: Vec<Option<&str>> = results.iter().map(|one| one.error.as_deref()).collect();
-        let query = queue_statement(
-            destination,
+        let query = sqlx::query!(
             "with results as materialized (
                 select u.id, u.error, found.rows, found.tries
                 from unnest($2::uuid[], $3::text[], $4::text[]) u(id, event_id, error), lateral (
-                    select array_agg(ctid) as rows, max(tries) as tries from {queue}
-                    where {own} and notification_id = u.id and event_id = u.event_id) found
+                    select array_agg(ctid) as rows, max(tries) as tries from queued_event
+                    where destination = $1 and notification_id = u.id and event_id = u.event_id) found
                 where found.rows is not null
              ), accepted as (
-                delete from {queue}
+                delete from queued_event
                 where ctid = any(array(select unnest(rows) from results where error is null))
              )
-             update {queue} w set
-                tries = w.tries + (w.ctid = any(r.rows))::int, error = r.error,
+             update queued_event w set
+                tries = w.tries + (w.ctid = any(r.rows))::int, error = r.error, is_requested = false,
                 due_at = now() + make_interval(secs => least(power(2, least(r.tries, 30)), $5))
              from results r
-             where {own} and r.error is not null and w.notification_id = r.id",
-        )
-        .bind(ids)
-        .bind(event_ids)
-        .bind(errors)
-        .bind(MAX_BACKOFF_SECS);
+             -- The array keeps a plan that was made for an empty queue from reading the whole backlog.
+             where destination = $1 and w.notification_id = r.id and r.error is not null
+                and w.notification_id = any(array(select id from results where error is not null))",
+            destination.as_str(),
+            &ids,
+            &event_ids as &[&str],
+            &errors as &[Option<&str>],
+            MAX_BACKOFF_SECS,
+        );
         self.execute(query).await?;
         Ok(())
     }

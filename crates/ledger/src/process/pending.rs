@@ -83,16 +83,11 @@ impl Ledger {
                             and now() - make_interval(secs => c.timer)
                         order by at limit 1)) as "has_resends!",
             (select true from receipt where look_at <= now() order by look_at limit 1) is true as "has_receipts!",
-            -- New events are in two shared tables. Each kind of destination has its own table for retries.
             array(select d.name from unnest((select arg.destinations)) d(name)
                 where (select true from event where destination = d.name order by id limit 1)
                     or (select true from recipient_event where destination = d.name order by id limit 1)
-                    or case d.name
-                        when 'exchange' then (select true from refused_event where due_at <= now() order by due_at limit 1)
-                        when 'webhook' then (select true from webhook_event where due_at <= now() order by due_at limit 1)
-                        else (select true from named_webhook_event where destination = d.name and due_at <= now()
-                            order by due_at limit 1)
-                    end) as "events!"
+                    or (select true from queued_event where destination = d.name and due_at <= now()
+                        order by due_at limit 1)) as "events!"
             "#
         );
         let row = self.fetch_one(query).await?;

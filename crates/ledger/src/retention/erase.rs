@@ -107,7 +107,8 @@ impl Ledger {
                 ),
                 -- Erase the texts of their history and receipts, and their links to the recipient.
                 redacted as (
-                    update history h set detail = arg.erased_detail from arg, erased where h.notification_id = erased.id
+                    update history h set detail = arg.erased_detail, code = null
+                    from arg, erased where h.notification_id = erased.id
                 ), unlinked as (
                     delete from recipient_message using arg
                     where recipient = any(arg.recipient_hashes) and (notification_id in (select id from erased)) is true
@@ -116,14 +117,8 @@ impl Ledger {
                 ),
                 -- Erase the personal data in their pending and refused events.
                 waiting as (
-                    update webhook_event w set body = erase_event_body(w.body, erased.key, erased.stream)
-                    from erased where w.notification_id = erased.id
-                ), named as (
-                    update named_webhook_event w set body = erase_event_body(w.body, erased.key, erased.stream)
-                    from erased where w.notification_id = erased.id
-                ), refused as (
-                    update refused_event r set body = erase_event_body(r.body, erased.key, erased.stream)
-                    from erased where r.notification_id = erased.id
+                    update queued_event q set body = erase_event_body(q.body, erased.key, erased.stream)
+                    from erased where q.notification_id = erased.id
                 ),
                 -- A stream that is named after the recipient loses its name, once nothing of it is open. Its position stays:
                 -- see resume_erased_stream().
@@ -189,9 +184,7 @@ impl Ledger {
     ) -> Result<(Vec<i64>, Option<i64>), LedgerError> {
         let query = sqlx::query!(
             r#"select id, concat_ws(' ', encode(body, 'escape'), message_id, event_source, event_id,
-                    (select string_agg(concat_ws(' ', routing_key, attributes, headers, recipients), ' ') from quarantined_event v
-                     where (v.queue, v.digest, v.reason) = (sized.queue, sized.digest, sized.reason)))
-                    ~* $1 as "has!"
+                    routing_key, attributes, headers, recipients) ~* $1 as "has!"
                from (
                     select *, sum(octet_length(body)) over (order by id) - octet_length(body) as before
                     from (select * from quarantine where id > $2 order by id limit $3) page
@@ -217,11 +210,9 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"with erased as (
                 update quarantine set state = case when state = 'held' then 'dropped' else state end,
-                    body = '', message_id = null, event_source = null, event_id = null
+                    body = '', message_id = null, event_source = null, event_id = null,
+                    routing_key = null, attributes = null, headers = null, recipients = null
                 where id = any($1) returning id, queue, digest, reason
-             ), events as (
-                delete from quarantined_event v using erased q
-                where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
              ), unlinked as (
                 delete from quarantined_key k using erased e
                 where (k.queue, k.digest, k.reason) = (e.queue, e.digest, e.reason)
@@ -229,14 +220,8 @@ impl Ledger {
              ), pending as (
                 delete from recipient_event where event_id = any(array(select event_id from unlinked))
              ), queued as (
-                delete from webhook_event w using unlinked u
-                where w.notification_id = u.notification_id and w.event_id = u.event_id::text
-             ), named as (
-                delete from named_webhook_event w using unlinked u
-                where w.notification_id = u.notification_id and w.event_id = u.event_id::text
-             ), refused as (
-                delete from refused_event r using unlinked u
-                where r.notification_id = u.notification_id and r.event_id = u.event_id::text
+                delete from queued_event q using unlinked u
+                where q.notification_id = u.notification_id and q.event_id = u.event_id::text
              ), logged as (
                 insert into quarantine_history (quarantine_id, actor, event, detail)
                 select id, $2, 'dropped', 'erased on request. Reason: ' || $3 from erased

@@ -1,7 +1,8 @@
 //! Removes what would reveal erased content: provider text, and unkeyed hashes.
 //!
-//! The SQL function `scrub_erased` does it, as part of each erasure, and triggers scrub what is written later. An erasure
-//! that finds a row locked adds it to a backlog. So did migration 125, for the rows that earlier releases left unscrubbed.
+//! The SQL function `scrub_erased` does it, as part of each erasure, and triggers scrub what is written later. For events,
+//! `without_erased_text` takes their place. An erasure that finds a row locked adds it to a backlog. So did migration 125,
+//! for the rows that earlier releases left unscrubbed.
 
 use std::time::Duration;
 

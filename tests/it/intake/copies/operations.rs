@@ -202,15 +202,15 @@ async fn forget_redacts_another_recipient_from_the_key_of_the_first_copy() {
     let message = invoice(json!({ "key": format!("invite/{BOB}") }));
     assert_eq!(intake.result(&message, &[]).await, "new");
     let finish = "update entry set phase = 'failed', due_at = null, settled_at = now();
-        insert into webhook_event (notification_id, event_id, at, body)
-        select id, id, now(), json_build_object('data', json_build_object('key', key, 'message_key', message_key))
+        insert into queued_event (destination, notification_id, event_id, at, body)
+        select 'webhook', id, id, now(), json_build_object('data', json_build_object('key', key, 'message_key', message_key))
         from entry join message_copy on notification_id = id";
     execute(&office.world, finish).await;
     office
         .run(&format!("forget {BOB} --reason asked --by joe --yes"), 0)
         .await;
     let stored = office
-        .texts("select key from entry union all select body from webhook_event")
+        .texts("select key from entry union all select body from queued_event")
         .await;
     assert_eq!(stored.len(), 6);
     assert!(stored.iter().all(|text| !text.contains(BOB)), "{stored:?}");

@@ -180,14 +180,9 @@ impl Scenario {
         wait_for(world, "not exists (select from event)").await;
         execute(
             world,
-            "insert into refused_event (notification_id, event_id, routing_key, at, body, due_at)
-             select notification_id, event_id, '', at, body, 'infinity' from webhook_event",
-        )
-        .await;
-        execute(
-            world,
-            "insert into named_webhook_event (destination, notification_id, event_id, at, body)
-             select 'webhook:shop', notification_id, event_id, at, body from webhook_event",
+            "insert into queued_event (destination, routing_key, notification_id, event_id, at, body, due_at)
+             select other.*, notification_id, event_id, at, body, null
+             from queued_event, (values ('exchange', ''), ('webhook:shop', null)) other",
         )
         .await;
         scenario
@@ -248,11 +243,9 @@ async fn assert_leaves_no_trace(erasure: Erasure) {
         "entry.content",
         "entry.last_text",
         "history.detail",
-        "named_webhook_event.body",
+        "queued_event.body",
         "receipt.said",
-        "refused_event.body",
         "unread_answer.body",
-        "webhook_event.body",
     ];
     assert_eq!(dumps[0].columns_with(SECRET), texts.into());
     let hashes = dumps[0].columns_with_hashes(&dumps[1], &dumps[2]);
@@ -272,6 +265,9 @@ async fn assert_leaves_no_trace(erasure: Erasure) {
     assert_eq!(hashes, BTreeSet::new());
 
     let Scenario { world, config, .. } = &scenarios[0];
+    let codes = sqlx::query_scalar("select exists (select from history where code is not null)");
+    let has_codes: bool = codes.fetch_one(&world.database.pool).await.unwrap();
+    assert_eq!(has_codes, !matches!(erasure, Erasure::Forget));
     for (before, after) in before.iter().zip(world.rows().await) {
         let mut kept = before.clone();
         (kept.request_hash, kept.last_text) = (Some(b"erased".into()), None);
@@ -334,9 +330,8 @@ async fn provider_text_arriving_after_erasure_is_dropped_but_codes_are_kept() {
     for late in [
         "insert into unread_answer (notification_id, provider, sends, repeated, older_doubt, status, headers, body)
          select id, provider, 1, false, false, 200, '', $1 from entry",
-        "insert into webhook_event (notification_id, event_id, at, body) select id, 'late', now(), $1 from entry",
-        "insert into refused_event (notification_id, event_id, routing_key, at, body, due_at)
-         select id, 'late', '', now(), $1, 'infinity' from entry",
+        "insert into queued_event (destination, notification_id, event_id, at, body)
+         select 'webhook', id, 'late', now(), without_erased_text(id, $1) from entry",
     ] {
         let body = json!({ "data": { "reason_text": SECRET } }).to_string();
         let insert = sqlx::query(late).bind(body);
@@ -366,8 +361,8 @@ async fn an_event_that_is_committed_during_the_erasure_is_scrubbed() {
     let mut session = scenario.world.database.session().await;
     let mut late = session.begin().await.unwrap();
     let insert = sqlx::query(
-        "insert into webhook_event (notification_id, event_id, at, body)
-         select id, 'late', now(), $1 from entry where key = 'refused'",
+        "insert into queued_event (destination, notification_id, event_id, at, body)
+         select 'webhook', id, 'late', now(), without_erased_text(id, $1) from entry where key = 'refused'",
     );
     let body = json!({ "data": { "reason_text": SECRET } }).to_string();
     insert.bind(body).execute(&mut *late).await.unwrap();
