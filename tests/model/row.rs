@@ -288,7 +288,7 @@ impl Row {
             && self.possible_duplicates > 0
             && change.checked
             && change.to == Phase::Sending;
-        self.is_routed = scenario.fails_over && change.checked && change.to == Phase::Queued;
+        self.is_routed = scenario.fails_over && change.routed;
         self.sends = self.sends.wrapping_sub(u8::from(change.uncounted));
         if change.requested {
             self.last_request = 0;
@@ -349,7 +349,7 @@ impl Row {
     /// The name of the first violated schema constraint.
     pub fn broken_constraint(&self) -> Option<&'static str> {
         use Phase::{
-            Cancelled, Expired, Failed, Parked, Sending, Sent, Superseded, Suppressed, Unconfirmed,
+            Cancelled, Expired, Failed, Parked, Sent, Superseded, Suppressed, Unconfirmed,
         };
         let doubt = self.doubt.is_some();
         let certain = matches!(
@@ -366,10 +366,6 @@ impl Row {
                 !matches!(self.phase, Parked | Unconfirmed) || doubt,
             ),
             ("certain_phases_are_not_in_doubt", !certain || !doubt),
-            (
-                "claimed_request_is_known",
-                self.phase != Sending || self.request.is_some() || self.attempt > 1,
-            ),
             ("counts_do_not_go_below_zero", self.sends < 100),
             (
                 "due_exactly_while_open",

@@ -42,8 +42,10 @@ pub struct Change {
     pub new_key: bool,
     /// The index of the next provider in the channel's list, if it changes.
     pub next_provider: Option<usize>,
-    /// Counts an inconclusive resolver pass. On a queued row, it records that a worker has chosen its provider.
+    /// Counts an inconclusive resolver pass.
     pub checked: bool,
+    /// A worker has chosen the provider of the row that it requeues.
+    pub routed: bool,
     /// Counts a lookup by recipient that found nothing after the settle time.
     pub empty_read: bool,
     /// It is sent again while in doubt.
@@ -65,6 +67,7 @@ impl Change {
             new_key: false,
             next_provider: None,
             checked: false,
+            routed: false,
             empty_read: false,
             possible_duplicate: false,
         }

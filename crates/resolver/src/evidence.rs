@@ -204,16 +204,19 @@ impl Resolver {
         provider: &Provider,
         since: Instant,
     ) -> Result<Option<Request>, LedgerError> {
-        let (generation, hash) = (row.generation, &row.request_hash[..]);
+        let (generation, hash) = (row.generation, row.request_hash.as_deref());
         let message = channel.message(notification, generation);
         let size = total_size(&notification.content.attachments);
         let present = run_blocking(size, || provider.request(&message).ok());
+        // Without a hash no request was made.
+        let Some(hash) = hash else {
+            return Ok(present);
+        };
         let is_unchanged = run_blocking(size, || {
             present.as_ref().is_some_and(|r| r.hash()[..] == *hash)
         });
         let dedupes = provider.adapter.capability().dedupe.window().is_some();
-        // Without a hash no request was made.
-        if is_unchanged || !dedupes || hash.is_empty() {
+        if is_unchanged || !dedupes {
             return Ok(present);
         }
         let earlier =
@@ -291,9 +294,9 @@ fn case(
         cancelled: false,
         paused: false,
         // A worker that is lost before it records the hash has made no request, so any bytes may use the key.
-        request_unchanged: match row.request_hash.is_empty() {
-            true => row.in_gap || request.is_some(),
-            false => request.is_some_and(|r| r.hash()[..] == row.request_hash[..]),
+        request_unchanged: match &row.request_hash {
+            None => row.in_gap || request.is_some(),
+            Some(hash) => request.is_some_and(|r| r.hash()[..] == hash[..]),
         },
         older_key_in_doubt: row.older_key_in_doubt,
         in_gap: row.in_gap,

@@ -367,7 +367,9 @@ async fn listed_headers_survive_the_quarantine_of_a_skip_rule_until_they_are_for
         "forget eve@example.org --yes --by anna --reason asked",
     )
     .await;
-    let stored = sqlx::query_scalar("select headers from quarantined_event order by 1");
+    let stored = sqlx::query_scalar(
+        "select headers from quarantine where routing_key is not null order by 1",
+    );
     let stored: Vec<String> = stored.fetch_all(&world.database.pool).await.unwrap();
     assert_eq!(stored, [r#"{"x-topic":"a"}"#, r#"{"x-topic":"b"}"#]);
 
@@ -437,7 +439,7 @@ async fn a_reworded_event_is_a_duplicate_and_a_reused_key_a_conflict_also_after_
     }
     assert_eq!(world.quarantine().await[0].state, "dropped");
     assert!(
-        sqlx::query("select from quarantined_event")
+        sqlx::query("select from quarantine where routing_key is not null")
             .fetch_all(&world.database.pool)
             .await
             .unwrap()

@@ -173,10 +173,6 @@ fn invalid_rows() -> Vec<(&'static str, Value)> {
             row("parked", json!({"doubt_cause": null})),
         ),
         (
-            "claimed_request_is_known",
-            row("sending", json!({"request_hash": null})),
-        ),
-        (
             "counts_do_not_go_below_zero",
             row("queued", json!({"attempt": -1, "token": null})),
         ),
@@ -317,6 +313,12 @@ async fn every_constraint_rejects_invalid_rows_on_both_sides() {
             "only_held_ones_keep_bytes",
             json!({"id": 2, "reason": "s", "state": "dropped", "body": "\\x00"}),
         ),
+        ("origin_is_whole", json!({"id": 2, "routing_key": "k"})),
+        ("origin_is_whole", json!({"id": 2, "headers": "{}"})),
+        (
+            "only_held_ones_keep_origin",
+            json!({"id": 2, "state": "released", "routing_key": "k", "attributes": "{}", "recipients": ""}),
+        ),
     ] {
         let refused = violated_constraint(&world, "quarantine", &message(changes)).await;
         assert_eq!(refused, constraint);
@@ -339,7 +341,7 @@ async fn every_constraint_rejects_invalid_rows_on_both_sides() {
     let receipt = |provider_id: Value| {
         json!({
             "id": 1, "provider": "p", "provider_id": provider_id, "delivery": "delivered",
-            "opted_out": false, "said": "", "received_at": NOW,
+            "opted_out": false, "said": "", "received_at": NOW, "blames_account": false,
         })
     };
     insert(&world, "receipt", &receipt(json!("id")))

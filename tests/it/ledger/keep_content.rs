@@ -229,6 +229,8 @@ async fn a_quarantined_code_is_erased_once_it_has_expired_unless_it_has_own_time
         (world.quarantine().await.len() == 6).then_some(())
     })
     .await;
+    let as_events = "update quarantine set routing_key = 'k', attributes = '{}', recipients = ''";
+    execute(&world, as_events).await;
     let age = "update quarantine set last_at = now() - interval '11 minutes' where body <> 'valid'";
     execute(&world, age).await;
     worker.trigger_tasks();
@@ -244,6 +246,12 @@ async fn a_quarantined_code_is_erased_once_it_has_expired_unless_it_has_own_time
         bodies,
         ["", "earlier", "order", "valid", lasting, scheduled].map(str::as_bytes)
     );
+    let without_origin = sqlx::query_scalar("select id from quarantine where routing_key is null");
+    let without_origin: Vec<i64> = without_origin
+        .fetch_all(&world.database.pool)
+        .await
+        .unwrap();
+    assert_eq!(without_origin, [erased]);
     let release = ["quarantine", "release", &erased.to_string(), "--yes"];
     let ended = world.nuncio(&config, &release).await;
     assert!(

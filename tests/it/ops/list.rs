@@ -272,8 +272,8 @@ async fn a_list_that_times_out_names_the_missing_index() {
     // Lists read this table.
     let time_out = "create index entry_key on entry (key);
         create function time_out() returns bool immutable language plpgsql as 'begin raise query_canceled; end';
-        alter table sent_again rename to hidden;
-        create view sent_again as select * from hidden where time_out()";
+        alter table message_copy rename to hidden;
+        create view message_copy as select * from hidden where time_out()";
     sqlx::raw_sql(time_out)
         .execute(&world.database.pool)
         .await

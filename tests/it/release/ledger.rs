@@ -202,7 +202,8 @@ async fn every_released_request_renders_to_the_same_bytes() {
                 // Erased, or cancelled before it arrived.
                 continue;
             }
-            let released: &[u8] = entry.get("request_hash");
+            let released: Option<&[u8]> = entry.get("request_hash");
+            let released = released.unwrap_or_default();
             if released.is_empty() {
                 // A copy is rendered when it is due.
                 continue;

@@ -112,7 +112,7 @@ async fn crash_before_the_requests(are_recorded: bool) {
     provider_proxy.set_flow(Flow::Pass);
     assert_eq!(world.sandbox.summary().await["requests"], 0);
     if !are_recorded {
-        let forget = sqlx::query("update entry set request_hash = unknown_request_hash()");
+        let forget = sqlx::query("update entry set request_hash = null");
         forget
             .execute(&world.database.pool)
             .await

@@ -172,7 +172,7 @@ impl Candidates<'_> {
         };
         let mut decided = settle(attempt, outcome, schedule, chance);
         decided.next_provider = decided.next_provider.map(|next| next + first);
-        decided.checked |= is_last_resort && decided.next_provider.is_some();
+        decided.routed |= is_last_resort && decided.next_provider.is_some();
         decided
     }
 

@@ -157,7 +157,7 @@ fn failover_uses_an_avoided_provider_only_after_a_refusal_or_if_it_passes_its_te
         let change = fail(providers, at, resend, cause);
         assert_eq!(change.next_provider, expected, "{providers:?} {cause:?}");
     }
-    assert!(fail(&[TRIAL, UP], 1, None, Unreachable).checked);
+    assert!(fail(&[TRIAL, UP], 1, None, Unreachable).routed);
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn a_resend_leaves_a_provider_that_certainly_fails_for_one_that_passes_its_tests
         let row = Binding {
             turn: change.next_provider.or(Some(1)),
             resend: Some(resend),
-            is_routed: change.checked,
+            is_routed: change.routed,
         };
         let chosen = claim(providers, row, false);
         assert_eq!(chosen, expected, "{providers:?} {resend:?} {cause:?}");

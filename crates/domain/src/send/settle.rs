@@ -153,7 +153,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
                     uncounted: !cause.uses_attempt(),
                     new_key: spare.is_some(),
                     next_provider: spare,
-                    checked: true,
+                    routed: true,
                     key_unused: !cause.reached_provider(),
                     doubt: DoubtAfter::Kept,
                     ..Change::to(Phase::Queued)
@@ -310,7 +310,7 @@ mod tests {
         let retry = Change {
             wait: Some(Duration::from_secs(7)),
             doubt: DoubtAfter::Kept,
-            checked: true,
+            routed: true,
             ..Change::to(Phase::Queued)
         };
         assert_eq!(change, retry);

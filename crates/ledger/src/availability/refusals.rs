@@ -173,10 +173,7 @@ impl Ledger {
                 routes as (delete from failing_route where last_at < now() - interval '1 day'),
                 -- A quiet route needs weeks to learn its profile.
                 profiles as (delete from route_profile where updated_at < now() - interval '90 days'),
-                providers as (delete from failing_provider where updated_at < now() - interval '1 day'),
-                pins as (delete from pinned_resend where not exists (
-                    select from entry where id = notification_id
-                        and (doubt_since is not null or phase in ('sending', 'sent')) offset 0))
+                providers as (delete from failing_provider where updated_at < now() - interval '1 day')
              delete from refusal where ctid = any(array(
                 select ctid from refusal where last_at < now() - interval '1 day' limit 10000))"
         );

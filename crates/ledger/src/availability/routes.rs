@@ -10,7 +10,6 @@ use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::send::attribution::RUN_LENGTH;
 use nuncio_domain::send::avoidance::{ProviderEvent, ProviderRecord};
 use nuncio_domain::send::route::{CountryRoute, ROUTE_WAIT};
-use nuncio_domain::stored_text;
 
 /// A provider's record, as of `now` by the database's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,11 +95,12 @@ impl Ledger {
     /// Safe to retry after an error.
     pub async fn pin_resends(&self, id: Uuid) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "with pin as (insert into pinned_resend values ($1) on conflict do nothing)
-             insert into history (notification_id, attempt, actor, event, detail)
-             select id, attempt, 'ledger', 'decision', $2 from entry where id = $1 and phase = 'sending'
-                and not exists (select from history where notification_id = $1 and detail = $2)",
-            id, stored_text::PINNED,
+            "with pin as (update entry set is_pinned = true where id = $1 and is_pinned is null)
+             insert into history (notification_id, attempt, actor, event, code, detail)
+             select id, attempt, 'ledger', 'decision', 'pinned', 'refused, so no other provider may resend it'
+             from entry where id = $1 and phase = 'sending'
+                and not exists (select from history where notification_id = $1 and code = 'pinned')",
+            id,
         );
         self.execute(query).await?;
         Ok(())

@@ -6,7 +6,7 @@ impl Ledger {
     /// Adds to the messages that a cancel has taken out of RabbitMQ. A retry after an error may count twice.
     pub async fn count_taken(&self, decision: i64, taken: usize) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "update decision_provider set taken_from_queue = taken_from_queue + $2 where decision_id = $1",
+            "update decision set taken_from_queue = taken_from_queue + $2 where id = $1",
             decision,
             i32::try_from(taken).unwrap_or(i32::MAX),
         );
@@ -17,7 +17,7 @@ impl Ledger {
     /// Adds to the ended notifications that a cancel has found. A retry after an error may count twice.
     pub async fn count_ended(&self, decision: i64, found: usize) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "update decision_provider set found_ended = found_ended + $2 where decision_id = $1",
+            "update decision set found_ended = found_ended + $2 where id = $1",
             decision,
             i32::try_from(found).unwrap_or(i32::MAX),
         );
@@ -28,7 +28,7 @@ impl Ledger {
     /// Records that a cancel has finished, and what may still be sent. Idempotent.
     pub async fn finish_cancel(&self, decision: i64, not_stopped: &str) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "update decision_provider set cancel_filter = null, not_stopped = $2 where decision_id = $1",
+            "update decision set cancel_filter = null, not_stopped = $2 where id = $1",
             decision,
             not_stopped,
         );
@@ -41,7 +41,7 @@ impl Ledger {
     pub async fn has_removed_messages(&self, about: &str) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select exists (
-                select from decision join decision_provider on decision_id = id
+                select from decision
                 where about = $1 and confirmed_at > now() - interval '1 day'
                     and (taken_from_queue > 0 or cardinality(quarantine_ids) > 0)) as "exists!""#,
             about,

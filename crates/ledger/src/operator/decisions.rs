@@ -12,7 +12,6 @@ use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, count, seconds};
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::send::outcome::codes;
-use nuncio_domain::stored_text;
 
 codes! {
     /// What an operator does with a notification. Its name is stored in the ledger.
@@ -142,7 +141,7 @@ impl BulkDecision {
     /// The reason followed by the decision's id. Every history line that the decision writes ends with this.
     #[must_use]
     pub fn tag(&self) -> String {
-        stored_text::decision_tag(&self.reason, self.id)
+        format!("{} (decision {})", self.reason, self.id)
     }
 }
 
@@ -188,8 +187,11 @@ impl Ledger {
             r#",
             -- Store the decision.
             written as (
-                insert into decision (actor, reason, about, total)
-                select arg.actor, arg.reason, arg.about, cardinality(arg.ids) from arg
+                insert into decision (
+                    actor, reason, about, total, provider, quarantine_ids, resend_search, cancel_filter, not_stopped)
+                select arg.actor, arg.reason, arg.about, cardinality(arg.ids), arg.provider, arg.quarantine_ids,
+                    arg.resend_search, arg.cancel_filter, arg.not_stopped
+                from arg
                 returning id
             ),
             -- Store its items in their order, each with the state in which the operator saw it.
@@ -203,15 +205,6 @@ impl Ledger {
                         arg.provider_ids, arg.request_times, arg.failures, arg.absence_times)
                     with ordinality as u(id, phase, attempt, sends, action, proof, provider_id, last_request_at, failure,
                         absent_at, place)
-            ),
-            -- Replace its optional details. A restored ledger can assign the same id again.
-            outdated as (
-                delete from decision_provider where decision_id = (select id from written)
-            ), attributed as (
-                insert into decision_provider (decision_id, provider, quarantine_ids, resend_search, cancel_filter, not_stopped)
-                select id, coalesce(arg.provider, ''), arg.quarantine_ids, arg.resend_search, arg.cancel_filter, arg.not_stopped
-                from arg, written
-                where num_nonnulls(arg.provider, arg.resend_search, arg.not_stopped) > 0 or cardinality(arg.quarantine_ids) > 0
             )
             select id from written"#
         );
@@ -227,7 +220,8 @@ impl Ledger {
         let failures = opt_outs.values().map(|it| serde_json::to_string(it).ok());
         let query = sqlx::query!(
             "insert into decided (decision_id, place, notification_id, phase, attempt, sends, action, outcome, logged_failure)
-             select $1, 0, id, '', 0, 0, 'opt_out', 'done', failure from unnest($2::uuid[], $3::text[]) as u(id, failure)",
+             select $1, 0, id, '', 0, 0, 'opt_out', 'done', failure from unnest($2::uuid[], $3::text[]) as u(id, failure)
+             on conflict (decision_id, place, notification_id) do nothing",
             id,
             &Vec::from_iter(opt_outs.keys().copied()),
             &Vec::from_iter(failures) as _,
@@ -259,19 +253,19 @@ impl Ledger {
     /// Adds the sent notifications that a cancel's search has found to its items. Only the first call has an effect.
     pub async fn finish_resend_search(&self, id: i64, found: &[Uuid]) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "with finished as (
-                update decision_provider set resend_search = null where decision_id = $1 and resend_search is not null
-                returning 1
+            "with searching as (
+                select total from decision where id = $1 and resend_search is not null for update
              ), added as (
                 -- A cancel compares neither the attempt nor the sends.
                 insert into decided (decision_id, place, notification_id, phase, attempt, sends, action)
-                select $1, (select total from decision where id = $1) + row_number() over (), id, 'sent', 0, 0, 'cancel'
-                from (select unnest($2::uuid[]) except select notification_id from decided where decision_id = $1) new(id)
-                where exists (table finished)
+                select $1, total + row_number() over (), id, 'sent', 0, 0, 'cancel'
+                from searching,
+                    (select unnest($2::uuid[]) except select notification_id from decided where decision_id = $1) new(id)
                 returning 1
              )
-             update decision set total = total + (select count(*) from added), ended_at = null
-             where id = $1 and exists (table added)",
+             update decision set resend_search = null, total = total + (select count(*) from added),
+                ended_at = case when not exists (table added) then ended_at end
+             where id = $1 and exists (table searching)",
             id,
             found,
         );
@@ -281,11 +275,8 @@ impl Ledger {
 
     /// The provider whose export a decision is based on.
     pub async fn decision_provider(&self, id: i64) -> Result<Option<String>, LedgerError> {
-        let query = sqlx::query_scalar!(
-            "select provider from decision_provider where decision_id = $1 limit 1",
-            id
-        );
-        self.fetch_optional(query).await
+        let query = sqlx::query_scalar!("select provider from decision where id = $1", id);
+        Ok(self.fetch_optional(query).await?.flatten())
     }
 
     /// Records the operator's confirmation. Idempotent.
@@ -324,11 +315,9 @@ impl Ledger {
     ) -> Result<Vec<BulkDecision>, LedgerError> {
         let query = sqlx::query!(
             r#"select id, at, actor, reason, about, total, done, moved, refused, confirmed_at, ended_at, now() as "now!",
-                    quarantine_ids as "quarantine_ids?", resend_search as "resend_search?",
-                    cancel_filter as "cancel_filter?", not_stopped as "not_stopped?",
-                    coalesce(taken_from_queue, 0) as "taken_from_queue!", coalesce(found_ended, 0) as "found_ended!",
+                    quarantine_ids, resend_search, cancel_filter, not_stopped, taken_from_queue, found_ended,
                     (select count(*)::int from quarantine q where q.id = any(quarantine_ids) and q.state = 'dropped') as "dropped!"
-               from decision left join decision_provider on decision_id = id
+               from decision
                where id = $1 or ($1 is null and confirmed_at is not null)
                order by id desc limit $2"#,
             id,
@@ -345,7 +334,7 @@ impl Ledger {
             done: count(row.done),
             moved: count(row.moved),
             refused: count(row.refused),
-            quarantine_ids: row.quarantine_ids.unwrap_or_default(),
+            quarantine_ids: row.quarantine_ids,
             dropped_from_quarantine: count(row.dropped),
             confirmed_at: row.confirmed_at,
             ended_at: row
@@ -445,13 +434,10 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             "select distinct notification_id from history
              where notification_id = any($1) and event = 'person' and actor = $2
-                and (exists (select from bulk_action a
-                        where a.id = $4 and history.id <@ a.history_ids and at between a.first_at and a.last_at)
-                    -- Fallback for the lines of released programs.
-                    or right(detail, length($3)) = $3)",
+                and exists (select from bulk_action a
+                    where a.id = $3 and history.id <@ a.history_ids and at between a.first_at and a.last_at)",
             ids,
             decision.by,
-            decision.tag(),
             BulkAction::from(decision).id,
         );
         let changed = self.fetch_all(query).await?;
@@ -493,9 +479,6 @@ impl Ledger {
                 delete from decided where ctid = any(array(
                     select ctid from decided where decision_id = any(array(select id from old)) limit $2))
                 returning 1
-             ), providers as (
-                delete from decision_provider p
-                where not exists (select from decision d where d.id = p.decision_id and d.id not in (table old))
              ), empty as (
                 delete from decision d using old
                 where d.id = old.id and not exists (select from decided where decision_id = d.id)

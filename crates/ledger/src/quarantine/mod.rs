@@ -30,6 +30,8 @@ pub struct Quarantined {
     pub reason: &'static str,
     /// The explanation. It never quotes the content.
     pub detail: String,
+    /// For a key conflict, the explanation that events and a console with hidden content show.
+    pub detail_without_hashes: Option<String>,
     /// A short fingerprint of the recipient who misses it, if anybody does.
     pub person: Option<u16>,
     pub message: StoredMessage,
@@ -148,6 +150,7 @@ struct QuarantineColumns {
     queues: Vec<String>,
     reasons: Vec<String>,
     details: Vec<String>,
+    details_without_hashes: Vec<Option<String>>,
     bodies: Vec<Vec<u8>>,
     sizes: Vec<i64>,
     hashes: Vec<Vec<u8>>,
@@ -189,17 +192,23 @@ impl QuarantineColumns {
         let message = &one.message;
         let is_within_quota = *digest != OVERFLOW_DIGEST;
         let body = if is_within_quota { &*message.body } else { &[] };
-        let (size, detail) = match is_within_quota {
-            true => (large.size, storable(&one.detail)),
-            // Never 0, or the empty body would count as complete.
-            false => (large.size.max(1), only_counted(&storable(&one.detail))),
+        // Never 0 over the quota, or the empty body would count as complete.
+        let size = large.size.max(usize::from(!is_within_quota));
+        let describe = |detail: &str| {
+            if is_within_quota {
+                storable(detail)
+            } else {
+                only_counted(&storable(detail))
+            }
         };
         let event = message.cloud_event.as_ref();
         let event = event.map(|(source, id)| (storable(source), storable(id)));
         let (source, event_id) = event.unzip();
         self.queues.push(queue.to_owned());
         self.reasons.push(reason.to_owned());
-        self.details.push(detail);
+        self.details.push(describe(&one.detail));
+        self.details_without_hashes
+            .push(one.detail_without_hashes.as_deref().map(describe));
         self.people.push(one.person.map(i32::from));
         self.bodies.push(body.to_vec());
         self.sizes.push(i64::try_from(size).unwrap_or(i64::MAX));
@@ -279,6 +288,7 @@ impl Ledger {
                 "queues": "text[]" = &rows.queues,
                 "reasons": "text[]" = &rows.reasons,
                 "details": "text[]" = &rows.details,
+                "details_without_hashes": "text[]" = &rows.details_without_hashes as &[Option<String>],
                 "bodies": "bytea[]" = &rows.bodies,
                 "sizes": "bigint[]" = &rows.sizes,
                 "hashes": "bytea[]" = &rows.hashes,
@@ -299,31 +309,25 @@ impl Ledger {
             ",
              -- Store each message, or count a repeat and hold it again.
              kept as (
-                insert into quarantine (queue, reason, detail, body, body_size, body_sha256, message_id,
-                    content_type, event_source, event_id, digest, occurred_at, seen, person)
-                select u.* from arg, unnest(arg.queues, arg.reasons, arg.details, arg.bodies, arg.sizes, arg.hashes,
+                insert into quarantine (queue, reason, detail, detail_without_hashes,
+                    body, body_size, body_sha256, message_id,
+                    content_type, event_source, event_id, digest, occurred_at, seen, person, routing_key, attributes,
+                    headers, recipients)
+                select u.* from arg, unnest(arg.queues, arg.reasons, arg.details, arg.details_without_hashes,
+                    arg.bodies, arg.sizes, arg.hashes,
                     arg.message_ids, arg.content_types, arg.sources, arg.event_ids, arg.digests, arg.occurrence_times,
-                    arg.seen, arg.people) u
+                    arg.seen, arg.people, arg.routing_keys, arg.attributes, arg.headers, arg.recipients) u
                 on conflict (queue, digest, reason) do update set
                     seen = quarantine.seen + excluded.seen, last_at = now(), detail = excluded.detail,
+                    detail_without_hashes = excluded.detail_without_hashes,
                     body = excluded.body, state = 'held', occurred_at = excluded.occurred_at, person = excluded.person,
-                    is_erasable = true,
+                    is_erasable = true, routing_key = excluded.routing_key, attributes = excluded.attributes,
+                    headers = excluded.headers, recipients = excluded.recipients,
                     -- These differ only in the row that counts messages over the quota.
                     body_size = excluded.body_size, body_sha256 = excluded.body_sha256,
                     message_id = excluded.message_id, content_type = excluded.content_type,
                     event_source = excluded.event_source, event_id = excluded.event_id
                 returning queue, reason, digest, octet_length(body) + 500 as bytes, xmax = 0 as is_new
-             ),
-
-             -- Replace what a channel's rules need to read an event again.
-             replaced as (
-                delete from quarantined_event e using kept k
-                where (e.queue, e.digest, e.reason) = (k.queue, k.digest, k.reason)
-             ), events as (
-                insert into quarantined_event (queue, digest, reason, routing_key, attributes, recipients, headers)
-                select u.* from arg, unnest(arg.queues, arg.digests, arg.reasons, arg.routing_keys, arg.attributes,
-                    arg.recipients, arg.headers) u(queue, digest, reason, routing_key, attributes, recipients, headers)
-                where u.routing_key is not null
              ),
 
              -- Charge the new messages to the quota.

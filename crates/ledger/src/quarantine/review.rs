@@ -8,7 +8,6 @@ use crate::operator::bulk_action::BulkAction;
 use crate::query::filter::{Filter, moment_params};
 use crate::{Ledger, LedgerError};
 use nuncio_config::visibility::ContentSource;
-use nuncio_domain::stored_text::without_conflict_hashes;
 
 /// A quarantined message, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +18,7 @@ pub struct QuarantinedRow {
     /// The reason code.
     pub reason: String,
     pub detail: String,
+    detail_without_hashes: Option<String>,
     /// Size of the body in bytes.
     pub body_size: i64,
     /// Empty if the handle hides the content.
@@ -154,7 +154,7 @@ impl Ledger {
                 "max_rows": "bigint" = limit.map(i64::from),
             },
             r#"select page.* from arg, lateral (
-                select id, queue, reason, detail, body_size, body_sha256, message_id, seen,
+                select id, queue, reason, detail, detail_without_hashes, body_size, body_sha256, message_id, seen,
                     first_at, last_at, state, octet_length(body) = body_size as "kept!", now() as "now!"
                 from quarantine
                 where (arg.only_ids is null or id = any(arg.only_ids))
@@ -171,7 +171,9 @@ impl Ledger {
             // A short code can be found by hashing every possible one.
             if self.hides_content(row.source()) {
                 row.body_sha256.clear();
-                row.detail = without_conflict_hashes(&row.detail).to_owned();
+                if let Some(detail) = row.detail_without_hashes.take() {
+                    row.detail = detail;
+                }
             }
         }
         Ok(rows)
@@ -183,9 +185,8 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select body, message_id, content_type, event_source, event_id, seen,
                 coalesce(occurred_at, first_at) as occurred_at,
-                e.routing_key as "routing_key?", e.attributes as "attributes?", e.recipients as "recipients?", e.headers
-             from quarantine left join quarantined_event e using (queue, digest, reason)
-             where id = $1 and state = 'held' and octet_length(body) = body_size limit 1"#,
+                routing_key, attributes, headers, recipients
+             from quarantine where id = $1 and state = 'held' and octet_length(body) = body_size"#,
             id,
         );
         let row = self.fetch_optional(query).await?;
@@ -214,10 +215,9 @@ impl Ledger {
         ids: &[i64],
     ) -> Result<Vec<(i64, StoredMessage)>, LedgerError> {
         let query = sqlx::query!(
-            r#"select distinct on (id) id, body, message_id, content_type, event_source, event_id, occurred_at,
-                e.routing_key as "routing_key?", e.attributes as "attributes?", e.recipients as "recipients?", e.headers
-             from quarantine left join quarantined_event e using (queue, digest, reason)
-             where id = any($1)"#,
+            r#"select id, body, message_id, content_type, event_source, event_id, occurred_at,
+                routing_key, attributes, headers, recipients
+             from quarantine where id = any($1)"#,
             ids,
         );
         let rows = self.fetch_all(query).await?;
@@ -273,12 +273,10 @@ impl Ledger {
     ) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"with released as (
-                update quarantine set state = 'released', body = ''
+                update quarantine set state = 'released', body = '',
+                    routing_key = null, attributes = null, headers = null, recipients = null
                 where id = $1 and seen = $2 and state = 'held'
-                returning id, queue, digest, reason
-             ), events as (
-                delete from quarantined_event v using released q
-                where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
+                returning id
              ), logged as (
                 insert into quarantine_history (quarantine_id, actor, event, detail)
                 select id, $3, 'released', $4 from released
@@ -305,12 +303,10 @@ impl Ledger {
     ) -> Result<u64, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"with dropped as (
-                update quarantine set state = 'dropped', body = ''
+                update quarantine set state = 'dropped', body = '',
+                    routing_key = null, attributes = null, headers = null, recipients = null
                 where id = any($1) and state = 'held'
-                returning id, queue, digest, reason
-             ), events as (
-                delete from quarantined_event v using dropped q
-                where (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
+                returning id
              ), logged as (
                 insert into quarantine_history (quarantine_id, actor, event, detail)
                 select id, $2, 'dropped', $3 from dropped

@@ -129,7 +129,7 @@ macro_rules! matching {
                     and greatest(accepted_at, send_at) < now() - interval '15 minutes'
                 when 'resolving' then doubt_since is not null or lease_end(due_at, last_request_at) <= now()
                 when 'resent' then possible_duplicates > 0
-                    or generation > 1 and (select true from sent_again a where a.notification_id = n.id)
+                    or generation > 1 and (select resent_generation from entry where id = n.id) is not null
                 when 'sent_twice' then (possible_duplicates > 0 or generation > 1) and (
                     select count(*) > 1 from notification_requests(n.id) r
                     where r.outcome = 'accepted' and coalesce(r.delivery, '') not in ('undelivered', 'bounced'))
@@ -139,7 +139,7 @@ macro_rules! matching {
                     and coalesce(expires_at > now(), true) and recipient <> no_recipient()
                     and n.channel = any(array(select c.channel from resending_channel c
                         where coalesce(undelivered_since, late_since) is not null))
-                    and (select true from pinned_resend p where p.notification_id = n.id) is null
+                    and (select is_pinned from entry where id = n.id) is null
                     and (select r.outcome in ('pending', 'unknown') from provider_request r
                         where r.notification_id = n.id and r.sends = 0) is not false
                 when 'refused' then error.reason <> 'attempts_exhausted' and (phase = 'failed' or error.reason = 'refused')

@@ -12,7 +12,9 @@ use crate::claim::content::{metadata_patterns, read_content, read_metadata};
 use crate::{Ledger, LedgerError, count};
 use nuncio_config::visibility::ContentSource;
 use nuncio_domain::evidence::receipt::Delivery;
+use nuncio_domain::gate::WINDOW_CLOSED;
 use nuncio_domain::health::balance;
+use nuncio_domain::history::HistoryCode;
 use nuncio_domain::message::notification::Content;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::sanitize::redact;
@@ -46,12 +48,16 @@ impl Ledger {
                 n.stream, n.seq, send_at, expires_at, accepted_at as "accepted_at!",
                 phase as "phase!: Phase", attempt as "attempt!", sends as "sends!",
                 generation as "generation!", n.provider as "provider!",
-                case when generation > 1 then (select true from sent_again a where a.notification_id = n.id) end
-                    is true as "was_resent!",
+                case when generation > 1 then (select resent_generation from entry where id = n.id) end
+                    is not null as "was_resent!",
                 case when phase = 'sending' then lease_end(due_at, last_request_at) else due_at end as due_at,
                 first_request_at, last_request_at, doubt_since, doubt_cause, checks as "checks!",
                 possible_duplicates as "possible_duplicates!", provider_id, settled_by, settled_at,
                 last_text, waits_since, delivery as "delivery: Delivery", delivery_at,
+                -- A receipt may have replaced the text.
+                case when last_text is not null and delivery is null
+                    then (select wait_reason = 'outside_send_window' from entry e where e.id = n.id) end
+                    is true as "met_closed_window!",
                 case when phase in ('parked', 'unconfirmed') then coalesce(error.reason, doubt_cause)
                     else error.reason end as reason,
                 error.code, coalesce(error.is_recorded or error.reason in ('failed', 'suppressed'), false)
@@ -82,8 +88,7 @@ impl Ledger {
         let mut rows = self.fetch_all(query).await?;
         for row in &mut rows {
             if self.hides_content(ContentSource::Channel(&row.channel)) {
-                row.last_text
-                    .take_if(|text| !stored_text::is_window_closed(text));
+                row.last_text = row.met_closed_window.then(|| WINDOW_CLOSED.to_owned());
             }
         }
         Ok(rows
@@ -131,6 +136,7 @@ impl Ledger {
                 settled_by: row.settled_by,
                 settled_at: row.settled_at,
                 last_text: row.last_text,
+                met_closed_window: row.met_closed_window,
                 delivery: row.delivery,
                 delivery_at: row.delivery_at,
                 now: row.now,
@@ -212,12 +218,10 @@ impl Ledger {
     /// The history of one notification, oldest line first.
     pub async fn history(&self, id: Uuid) -> Result<Vec<HistoryEntry>, LedgerError> {
         let query = sqlx::query!(
-            r#"select at, attempt, actor, event, detail, coalesce(r.times, 1) as "times!",
-                r.last_at as "last_at?", without_provider_text(event, detail) as "own_detail!",
+            r#"select at, attempt, actor, event, code, detail, times, last_at,
+                without_provider_text(event, detail) as "own_detail!",
                 coalesce((select channel from entry where id = $1), '') as "channel!"
-             from history h left join history_repeat r
-                on r.notification_id = h.notification_id and r.history_id = h.id
-             where h.notification_id = $1 order by h.id"#,
+             from history where notification_id = $1 order by id"#,
             id,
         );
         let lines = self.fetch_all(query).await?;
@@ -228,6 +232,7 @@ impl Ledger {
                 attempt: count(line.attempt),
                 actor: line.actor,
                 event: line.event,
+                code: line.code.as_deref().and_then(HistoryCode::from_name),
                 detail: if self.hides_content(ContentSource::Channel(&line.channel))
                     && line.own_detail != line.detail
                 {
@@ -279,12 +284,11 @@ impl Ledger {
                     select id, attempt, content from entry where id = $1
                  ), logged as (
                     insert into history (notification_id, attempt, actor, event, detail)
-                    select id, attempt, $2, 'person', $3::text || $2 from shown
+                    select id, attempt, $2, 'person', 'content shown to ' || $2 from shown
                  )
                  select content from shown",
                 id,
                 by,
-                stored_text::CONTENT_SHOWN,
             )
             .fetch_optional(connection)
             .await?;

@@ -269,7 +269,7 @@ pub(crate) async fn write_deliveries(
                 (select failures from arg), (select generations from arg))
                 as u(id, provider, provider_id, delivery, at, code, failure, generation)
             where arg.are_matched or (select true from provider_request where notification_id = u.id limit 1) is null
-                and (select true from sent_again where notification_id = u.id) is null
+                and (select resent_generation from entry where id = u.id) is null
         ),
         -- Claim the record in the provider's log, in case no response names it.
         named as (
@@ -278,6 +278,7 @@ pub(crate) async fn write_deliveries(
             where u.provider_id is not null
                 and n.provider_id is null and (n.provider = u.provider or n.doubt_generation = gap_generation())
                 and (arg.are_matched or n.possible_duplicates = 0)
+            on conflict do nothing
         ),
         -- Write each delivery state that is new, with its time, text, provider and the provider's id.
         updated as (

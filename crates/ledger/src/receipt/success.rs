@@ -38,10 +38,10 @@ impl Ledger {
                 from unnest((select $1::uuid[]), (select $2::text[]), (select $3::text[]), (select $4::delivery[]),
                         (select $5::timestamptz[])) as u(id, provider, provider_id, delivery, at),
                     lateral (select id, phase, provider, provider_id from notification where id = u.id
-                        and (select true from provider_request where notification_id = u.id limit 1) is null
-                        and (select true from sent_again where notification_id = u.id) is null offset 0) o
-                -- Unlike the conditions above, this one sees a resend that commits meanwhile.
-                where n.id = o.id and n.possible_duplicates = 0 and n.doubt_generation is distinct from gap_generation()
+                        and (select true from provider_request where notification_id = u.id limit 1) is null offset 0) o
+                -- Unlike the condition above, these see a resend that commits meanwhile.
+                where n.id = o.id and n.possible_duplicates = 0 and n.resent_generation is null
+                    and n.doubt_generation is distinct from gap_generation()
                 returning n.id, n.channel, n.recipient, n.attempt, n.provider, n.provider_id, u.provider as reporter,
                     case when o.provider_id is null and o.provider = u.provider then u.provider_id end as new_id,
                     case when is_batch_claim(n.phase, n.due_at) then o.phase else n.phase end as phase,
@@ -52,6 +52,7 @@ impl Ledger {
                 -- Claims the record in the provider's log, in case no response names it.
                 insert into provider_message (provider_id, notification_id, at)
                 select new_id, id, now() from updated where new_id is not null
+                on conflict do nothing
             )
             select id as "id!", channel as "channel!", recipient as "recipient!", attempt as "attempt!",
                 provider as "provider!", provider_id, phase as "phase!: Phase", in_doubt as "in_doubt!", held as "held!",

@@ -40,7 +40,11 @@ impl Ledger {
         let texts: Vec<&str> = each().map(|of| &*of.receipt.text).collect();
         let codes: Vec<Option<&str>> = each().map(|of| of.receipt.error_code.as_deref()).collect();
         let causes: Vec<Option<&str>> = each()
-            .map(|of| of.receipt.cause.map(FailureCause::as_str))
+            .map(|of| {
+                let is_undelivered = of.receipt.delivery == Delivery::Undelivered;
+                let cause = of.receipt.cause.filter(|_| is_undelivered);
+                cause.map(FailureCause::as_str)
+            })
             .collect();
         let blames_account: Vec<bool> = each()
             .map(|of| of.receipt.beyond == ReceiptScope::Account)
@@ -59,26 +63,11 @@ impl Ledger {
                 "causes": "text[]" = &causes as &[Option<&str>],
                 "account_faults": "bool[]" = &blames_account,
             },
-            ",
-            -- Keep each error code, under nuncio's id of the message or else the provider's.
-            explained as (
-                insert into receipt_error (provider, message, delivery, code)
-                select provider, coalesce(id::text, provider_id), delivery, code
-                from arg, unnest(arg.ids, arg.providers, arg.provider_ids, arg.deliveries, arg.codes)
-                    as u(id, provider, provider_id, delivery, code)
-                where code is not null
-            ),
-            -- Keep the cause of each failed delivery in the same way.
-            caused as (
-                insert into receipt_cause (provider, message, cause, blames_account)
-                select provider, coalesce(id::text, provider_id), cause, blames_account
-                from arg, unnest(arg.ids, arg.providers, arg.provider_ids, arg.deliveries, arg.causes, arg.account_faults)
-                    as u(id, provider, provider_id, delivery, cause, blames_account)
-                where cause is not null and delivery = 'undelivered'
-            )
-            insert into receipt (notification_id, provider, provider_id, delivery, opted_out, at, said)
+            "
+            insert into receipt (
+                notification_id, provider, provider_id, delivery, opted_out, at, said, error_code, cause, blames_account)
             select u.* from arg, unnest(arg.ids, arg.providers, arg.provider_ids, arg.deliveries, arg.opted_out,
-                arg.timestamps, arg.texts) u"
+                arg.timestamps, arg.texts, arg.codes, arg.causes, arg.account_faults) u"
         );
         self.execute(query).await?;
         Ok(())
@@ -104,17 +93,13 @@ impl Ledger {
                 said = case when r.received_at > now() - make_interval(secs => $2) then r.said else '' end
             from ready where r.id = ready.id
             returning r.id, r.notification_id, r.provider, r.provider_id,
-                r.delivery as "delivery: Delivery", r.opted_out, r.at, ready.said as "said!", (
-                    select min(code) from receipt_error e
-                    where message = coalesce(r.notification_id::text, r.provider_id)
-                        and e.provider = r.provider and e.delivery = r.delivery::text) as code, (
-                    -- The causes that forbid a resend sort first.
-                    select min(cause) from receipt_cause c
-                    where message = coalesce(r.notification_id::text, r.provider_id)
-                        and c.provider = r.provider) as "cause: FailureCause", (
-                    select bool_or(blames_account) from receipt_cause c
-                    where message = coalesce(r.notification_id::text, r.provider_id)
-                        and c.provider = r.provider) is true as "blames_account!"
+                r.delivery as "delivery: Delivery", r.opted_out, r.at, ready.said as "said!", r.error_code,
+                r.blames_account, (
+                    -- If any receipt for the message forbids a resend, all do. Those causes sort first.
+                    select min(cause) from receipt other
+                    where coalesce(other.notification_id::text, other.provider_id)
+                            = coalesce(r.notification_id::text, r.provider_id)
+                        and other.provider = r.provider and other.cause is not null) as "cause: FailureCause"
             "#,
             i64::from(limit),
             seconds(max_age),
@@ -128,7 +113,7 @@ impl Ledger {
                 opted_out: row.opted_out,
                 at: row.at,
                 text: row.said,
-                error_code: row.code,
+                error_code: row.error_code,
                 cause: FailureCause::of(row.delivery, row.cause),
                 beyond: if row.blames_account {
                     ReceiptScope::Account
@@ -152,11 +137,7 @@ impl Ledger {
         age: Duration,
     ) -> Result<Option<(Delivery, Option<String>)>, LedgerError> {
         let query = sqlx::query!(
-            r#"select delivery as "delivery: Delivery", (
-                   select min(code) from receipt_error e
-                   where message = coalesce(r.notification_id::text, r.provider_id)
-                       and e.provider = r.provider and e.delivery = r.delivery::text) as code
-               from receipt r
+            r#"select delivery as "delivery: Delivery", error_code as code from receipt
                where provider = $1 and (notification_id = $2 or provider_id = $3)
                    and received_at > now() - make_interval(secs => $4)"#,
             provider,
@@ -182,12 +163,7 @@ impl Ledger {
         limit: u32,
     ) -> Result<u64, LedgerError> {
         let query = sqlx::query!(
-            "with codes as (
-                delete from receipt_error where received_at < now() - make_interval(secs => $1)
-             ), causes as (
-                delete from receipt_cause where received_at < now() - make_interval(secs => $1)
-             )
-             delete from receipt where id in (
+            "delete from receipt where id in (
                 select id from receipt where received_at < now() - make_interval(secs => $1)
                 limit $2 for update skip locked)",
             seconds(age),

@@ -16,7 +16,6 @@ use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::mailbox::sender_key;
 use nuncio_domain::request::ProviderRequest;
 use nuncio_domain::send::error_code;
-use nuncio_domain::stored_text::RESENT_ON_ABSENCE;
 
 /// The most notifications, and the most records, in a page. It bounds the memory of a run.
 const PAGE: i64 = 5000;
@@ -272,10 +271,8 @@ impl Ledger {
                 is_rejected, reference, owner, recipient,
                 content, sender, at, delivery::delivery as "delivery?: Delivery", delivery_at, error_code,
                 opted_out_at, segments, cost_micros, currency,
-                -- The causes that forbid a resend sort first.
-                case when delivery = 'undelivered' then (select min(cause) from reconcile_cause c
-                    where c.run = r.run and c.identity = r.identity) end as "cause?: FailureCause"
-               from reconcile_record r where run = $1 and position >= $2 and position < $3 order by at"#,
+                case when delivery = 'undelivered' then cause end as "cause?: FailureCause"
+               from reconcile_record where run = $1 and position >= $2 and position < $3 order by at"#,
             claim.id,
             positions.start,
             positions.end,
@@ -317,11 +314,11 @@ impl Ledger {
                     is_content_erased(n.content) as "content_erased!",
                     n.phase as "phase!: Phase", n.attempt as "attempt!", n.sends as "sends!",
                     n.generation as "generation!", counted_resends(n.id, n.possible_duplicates) as "possible_duplicates!",
-                    coalesce((select generation from sent_again where notification_id = n.id), 1) as "first_generation!",
+                    coalesce((select resent_generation from entry where id = n.id and n.generation > 1), 1) as "first_generation!",
                     n.provider as "provider!", n.provider_id as "provider_id?", n.delivery as "delivery?: Delivery",
                     array(select provider_id from resent_message where notification_id = n.id) as "earlier_ids!",
                     case when n.sends > 1 then (select count(*) > 0 from history
-                        where notification_id = n.id and event = 'decision' and strpos(detail, $5) > 0)
+                        where notification_id = n.id and code = 'resent_on_absence')
                         else false end as "resent_on_absence!",
                     n.send_at as "send_at?",
                     (select last_request_at from gap_row where notification_id = n.id and scheduled) as "after_gap?",
@@ -345,7 +342,6 @@ impl Ledger {
                 positions.start,
                 positions.end,
                 ids,
-                RESENT_ON_ABSENCE,
             )
             .map(|row| (row.content.as_deref().and_then(|it| read_content(it).ok()).unwrap_or_default(), row))
             .map(|(content, row)| ComparedRow {

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::{Ledger, LedgerError};
 use nuncio_domain::evidence::matching::Period;
-use nuncio_domain::stored_text::{IN_DOUBT, code_pattern};
+use nuncio_domain::stored_text::code_pattern;
 
 /// Requests of one notification whose responses had the same error code.
 #[derive(Clone, Debug)]
@@ -46,11 +46,10 @@ impl Ledger {
         let patterns: Vec<String> = codes.iter().map(|code| code_pattern(code)).collect();
         let query = sqlx::query!(
             r#"select h.notification_id as "id!", c.code as "code!", h.at as "first!",
-                coalesce(r.last_at, h.at) as "last!", coalesce(r.times, 1)::bigint as "requests!"
+                coalesce(h.last_at, h.at) as "last!", h.times::bigint as "requests!"
                from history h
-               left join history_repeat r on r.notification_id = h.notification_id and r.history_id = h.id
                cross join unnest($2::text[], $3::text[]) c(code, pattern)
-               where h.notification_id = any($1) and h.actor = 'worker' and not starts_with(h.detail, $4)
+               where h.notification_id = any($1) and h.actor = 'worker' and h.code is distinct from 'in_doubt'
                 and (h.detail ~ c.pattern or h.event = 'outcome' and exists (select from error_detail d
                     where d.notification_id = h.notification_id and d.attempt = h.attempt and d.code = c.code
                         and d.status in ('failed', 'suppressed')))
@@ -58,7 +57,6 @@ impl Ledger {
             ids,
             codes as &[&str],
             &patterns,
-            IN_DOUBT,
         );
         let refusals = self
             .fetch_all(query)

@@ -258,9 +258,7 @@ impl Ledger {
             ), of_log as (
                 delete from reconcile_record where ctid = any(array(
                     select ctid from reconcile_record where run = (select id from over) order by position limit $2))
-                returning run, identity
-            ), causes as (
-                delete from reconcile_cause where (run, identity) in (table of_log)
+                returning 1
             ), emptied as (
                 delete from reconcile_run where id = (select id from over)
                     and (select count(*) from of_ledger) < $2 and (select count(*) from of_log) < $2

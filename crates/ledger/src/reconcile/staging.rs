@@ -240,18 +240,15 @@ impl Ledger {
                 insert into reconcile_row (run, notification_id, position)
                 select $1, owner, position from linked where owner is not null
                 on conflict do nothing
-            ), caused as (
-                insert into reconcile_cause (run, identity, cause)
-                select $1, staged_identity, cause from linked where cause is not null and delivery = 'undelivered'
-                on conflict do nothing
             ), staged as (
                 insert into reconcile_record as r (run, identity, position, has_id, is_rejected, reference, owner,
                     recipient, content, sender, at, delivery, delivery_at, error_code, opted_out_at, segments,
-                    cost_micros, currency)
+                    cost_micros, currency, cause)
                 select $1, staged_identity, position, has_id, is_rejected, reference, owner,
                     case when not is_withheld and (owner is null or is_relayed) then recipient end,
                     case when not is_withheld and (owner is null and recipient is not null or is_relayed) then content end,
-                    sender, at, delivery, at, error_code, case when opted_out then at end, segments, cost_micros, currency
+                    sender, at, delivery, at, error_code, case when opted_out then at end, segments, cost_micros, currency,
+                    case when delivery = 'undelivered' then cause end
                 from linked
                 on conflict (identity, run) do update set
                     position = case when r.owner is null and (excluded.owner is not null
@@ -275,7 +272,9 @@ impl Ledger {
                     opted_out_at = greatest(r.opted_out_at, excluded.opted_out_at),
                     segments = coalesce(excluded.segments, r.segments),
                     cost_micros = coalesce(excluded.cost_micros, r.cost_micros),
-                    currency = coalesce(excluded.currency, r.currency)
+                    currency = coalesce(excluded.currency, r.currency),
+                    -- The causes that forbid a resend sort first.
+                    cause = least(r.cause, excluded.cause)
             )
             select staged_identity as "identity!", ordinality - 1 as "index!" from linked where is_withheld
             "#,

@@ -56,20 +56,17 @@ impl Ledger {
         channels: &[ResendingChannel<'_>],
     ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "with wanted as (
-                select * from unnest($1::text[], $2::bool[], $3::bool[], $4::bool[]) w(channel, undelivered, late, has_spare)
-             ), changed as (
-                update resending_channel c set
-                    undelivered_since = case when undelivered then coalesce(undelivered_since, now()) end,
-                    late_since = case when late then coalesce(late_since, now()) end,
-                    has_spare = w.has_spare
-                from wanted w where w.channel = c.channel
-                    and (undelivered, late, w.has_spare)
-                        is distinct from (undelivered_since is not null, late_since is not null, c.has_spare)
-             )
-             insert into resending_channel (channel, undelivered_since, late_since, has_spare)
-             select channel, case when undelivered then now() end, case when late then now() end, has_spare from wanted w
-             where (undelivered or late) and not exists (select from resending_channel where channel = w.channel)",
+            "insert into resending_channel as c (channel, undelivered_since, late_since, has_spare)
+             select channel, case when undelivered then now() end, case when late then now() end, w.has_spare
+             from unnest($1::text[], $2::bool[], $3::bool[], $4::bool[]) w(channel, undelivered, late, has_spare)
+             left join resending_channel stored using (channel)
+             where (undelivered or late or stored.channel is not null) and (undelivered, late, w.has_spare)
+                is distinct from (undelivered_since is not null, late_since is not null, stored.has_spare)
+             order by channel
+             on conflict (channel) do update set
+                undelivered_since = case when excluded.undelivered_since is not null then coalesce(c.undelivered_since, now()) end,
+                late_since = case when excluded.late_since is not null then coalesce(c.late_since, now()) end,
+                has_spare = excluded.has_spare",
             &channels.iter().map(|it| it.name).collect::<Vec<_>>() as &[&str],
             &channels.iter().map(|it| it.undelivered).collect::<Vec<_>>(),
             &channels.iter().map(|it| it.late).collect::<Vec<_>>(),
@@ -92,8 +89,7 @@ impl Ledger {
     /// For each provider whose receipts nuncio can take now: since when it could without an interruption.
     pub async fn receipt_uptimes(&self) -> Result<HashMap<String, DateTime<Utc>>, LedgerError> {
         let query = sqlx::query!(
-            r#"select provider, max(since) as "since!" from receipt_uptime
-             where until > now() - make_interval(secs => $1) group by provider"#,
+            "select provider, since from receipt_uptime where until > now() - make_interval(secs => $1)",
             seconds(MAX_UPTIME_GAP),
         );
         let rows = self.fetch_all(query).await?.into_iter();
@@ -110,8 +106,8 @@ impl Ledger {
     ) -> Result<OverduePage, LedgerError> {
         let query = sqlx::query!(
             r#"with uptime as materialized (
-                select provider, max(since) as since, max(until) - make_interval(secs => $2) as until
-                from receipt_uptime where until > now() - make_interval(secs => $6) group by provider
+                select provider, since, until - make_interval(secs => $2) as until
+                from receipt_uptime where until > now() - make_interval(secs => $6)
              ), page as materialized (
                 select min(at) as first, max(at) as last, count(*) = $5 as has_more from (
                     select at from provider_message
@@ -265,7 +261,7 @@ impl Ledger {
                 -- The lock orders this with a claim.
                 order by id for update
              ), pinned as (
-                insert into pinned_resend select id from open on conflict do nothing
+                update entry set is_pinned = true where id = any(array(select id from open)) and is_pinned is null
              )
              select id as "id!" from open"#,
             ids,

@@ -24,7 +24,6 @@ use nuncio_domain::request::{
     ProviderRequest, RequestOutcome, RequestOwner, Requests, ResendReason,
 };
 use nuncio_domain::send::settle::Source;
-use nuncio_domain::stored_text::OPERATOR_RESEND_PATTERN;
 
 impl Ledger {
     /// The requests of these notifications, oldest first.
@@ -77,10 +76,9 @@ impl LockedRequests {
                 provider as "provider!", provider_id, settled_by, delivery as "delivery: Delivery", expires_at,
                 counted_resends(n.id, possible_duplicates) as "possible_duplicates!", now() as "now!",
                 recipient = no_recipient() or is_erased(content) as "is_erased!",
-                (select true from pinned_resend where notification_id = n.id) is true as "is_pinned!",
-                (select generation from sent_again where notification_id = n.id) as resent_generation,
+                is_pinned is true as "is_pinned!", resent_generation,
                 (select true from history where notification_id = n.id
-                    and (event = 'person' and detail ~ $2) is true limit 1) is true as "follows_operator!",
+                    and code = 'resent_by_operator' limit 1) is true as "follows_operator!",
                 array(select r.provider from refusal r where notification_id = n.id
                     and (not names_account or strikes > 0)) as "refused_by!",
                 (select max(noticed_at) from gap) as gap_noticed_at, undelivered_since, late_since,
@@ -88,12 +86,12 @@ impl LockedRequests {
                 (select probe is distinct from n.id from account_refusal a where a.provider = n.provider) is true
                     as "awaits_credit!"
              from notification n cross join lateral (
+                select is_pinned, resent_generation from entry where id = n.id offset 0) flags cross join lateral (
                 select max(undelivered_since) as undelivered_since, max(late_since) as late_since,
                     bool_or(has_spare) as has_spare
                 from resending_channel where channel = n.channel) settings
              where n.id = any((select $1::uuid[])::uuid[])"#,
             &ids,
-            OPERATOR_RESEND_PATTERN,
         )
         .fetch_all(connection)
         .await?;

@@ -149,7 +149,6 @@ impl Ledger {
                     attempt = n.attempt + case when was_due or n.attempt > 0 then $5 else 0 end,
                     sends = n.sends + was_due::int,
                     token = case when was_due or n.attempt > 0 then gen_random_uuid() end,
-                    request_hash = coalesce(n.request_hash, unknown_request_hash()),
                     empty_reads = 0,
                     -- A resend that was decided before its time may have been made in this gap.
                     possible_duplicates = n.possible_duplicates

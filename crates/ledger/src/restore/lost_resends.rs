@@ -57,7 +57,7 @@ impl Ledger {
                     provider_id = null,
                     delivery = coalesce(n.delivery, 'accepted'),
                     delivery_at = coalesce(n.delivery_at, now()),
-                    request_hash = unknown_request_hash(),
+                    request_hash = null,
                     first_request_at = lost.since,
                     last_request_at = lost.sends_end,
                     doubt_since = now(),

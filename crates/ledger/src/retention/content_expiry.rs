@@ -73,15 +73,13 @@ impl Ledger {
                 where queue = $1 and is_erasable and octet_length(body) > 0
                     and last_at < now() - make_interval(secs => $2)
                 limit $3 for update skip locked
-             ), examined as (
-                update quarantine q set is_erasable = has_expired, body = case when has_expired then '' else body end
-                from due where q.id = due.id
-                returning queue, digest, reason, has_expired
-             ), events as (
-                delete from quarantined_event v using examined q
-                where has_expired and (v.queue, v.digest, v.reason) = (q.queue, q.digest, q.reason)
+             ), erased as (
+                update quarantine set body = '', routing_key = null, attributes = null, headers = null, recipients = null
+                where id = any(array(select id from due where has_expired))
+             ), spared as (
+                update quarantine set is_erasable = false where id = any(array(select id from due where not has_expired))
              )
-             select count(*) as "examined!" from examined"#,
+             select count(*) as "examined!" from due"#,
             queue,
             seconds(age),
             i64::from(limit),

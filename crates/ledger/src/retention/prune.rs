@@ -188,11 +188,7 @@ impl Ledger {
         })
         .await?;
         let resends = sqlx::query!(
-            "with again as (
-                delete from sent_again s where at < $1 and not exists (select from entry where id = s.notification_id)
-             )
-             delete from resent_message r where not exists (select from entry where id = r.notification_id)",
-            cutoff,
+            "delete from resent_message r where not exists (select from entry where id = r.notification_id)"
         );
         self.execute(resends).await?;
         Ok(())
@@ -231,8 +227,8 @@ impl Ledger {
                     limit $2))
                 returning 1
             ), counted as (
-                delete from stats_resend where ctid = any(array(
-                    select ctid from stats_resend r where not exists (select from entry where id = r.notification_id)
+                delete from stats_resend where notification_id = any(array(
+                    select notification_id from stats_resend r where not exists (select from entry where id = r.notification_id)
                     limit $2))
                 returning 1
             ), codes as (
@@ -294,8 +290,6 @@ impl Ledger {
                     order by id limit $2 for update skip locked)
                 and last_at < now() - make_interval(secs => $1)
                 returning queue, digest, reason
-             ), events as (
-                delete from quarantined_event where (queue, digest, reason) in (select * from deleted)
              ), unlinked as (
                 delete from quarantined_key k using deleted d
                 where (k.queue, k.digest, k.reason) = (d.queue, d.digest, d.reason)

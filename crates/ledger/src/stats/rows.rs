@@ -110,8 +110,7 @@ impl Ledger {
                     limit 1) as destination,
                 case when is_batch_claim(phase, due_at) then token end as claim,
                 error.reason, error.code, send_at, last_request_at, settled_at,
-                (possible_duplicates > 0 or generation > 1 and (select true from sent_again where notification_id = e.id))
-                    is true as "is_resent!", null::text as counted_requests,
+                possible_duplicates > 0 or resent_generation is not null as "is_resent!", null::text as counted_requests,
                 case when not is_batch_claim(phase, due_at) then (select diverted_to from recipient_message
                     where notification_id = e.id and diverted_to is not null limit 1) end as diverted_to,
                 -- Up to 70 bytes of text are one segment.
@@ -156,7 +155,7 @@ impl Ledger {
                     where name = phone_prefix and since <= accepted_at and until > accepted_at limit 1) as destination,
                 error.reason, error.code, send_at, last_request_at, settled_at, null::bytea as content, false as "is_resent!",
                 null::text as diverted_to,
-                (select accepted_requests from stats_resend r where r.notification_id = changed.id limit 1) as counted_requests,
+                (select accepted_requests from stats_resend r where r.notification_id = changed.id) as counted_requests,
                 changes as "changes!"
             from (
                 select notification_id as id, array_agg(position) as changes from stats_change

@@ -187,14 +187,12 @@ impl Ledger {
             dequeued as (
                 update entry n set
                     waits_since = null,
-                    (phase, attempt, sends, token, request_hash, due_at,
+                    (phase, attempt, sends, token, due_at,
                         doubt_since, doubt_cause, doubt_generation) = (
                         select case when in_gap then arg.to_sending else n.phase end,
                             n.attempt + case when in_gap then arg.fence else 0 end,
                             n.sends + in_gap::int,
                             case when in_gap then gen_random_uuid() else n.token end,
-                            case when in_gap and n.request_hash is null then unknown_request_hash()
-                                else n.request_hash end,
                             case when in_gap then now()
                                 when n.phase = 'queued' then greatest(n.send_at, now()) end,
                             case when in_gap then now() else n.doubt_since end,
@@ -235,14 +233,12 @@ impl Ledger {
              update entry n set
                 waits_since = null,
                 -- Its turn may have come during a gap: see mark_page.
-                (phase, attempt, sends, token, request_hash, due_at,
+                (phase, attempt, sends, token, due_at,
                     doubt_since, doubt_cause, doubt_generation) = (
                     select case when in_gap then $4 else n.phase end,
                         n.attempt + case when in_gap then $3 else 0 end,
                         n.sends + in_gap::int,
                         case when in_gap then gen_random_uuid() else n.token end,
-                        case when in_gap and n.request_hash is null then unknown_request_hash()
-                            else n.request_hash end,
                         case when in_gap then now()
                             when n.phase = 'queued' then greatest(n.send_at, now()) end,
                         case when in_gap then now() else n.doubt_since end,

@@ -9,10 +9,10 @@ requested_moves as (
         id uuid, attempt int, was phase, becomes phase, wait float8,
         keeps_doubt bool, cause text, proof text,
         provider text, provider_id text, last_text text, reason text, error_code text,
-        failure_cause text, uncounted bool, requested bool, new_key bool, checked bool, empty_read bool,
+        failure_cause text, uncounted bool, requested bool, new_key bool, checked bool, routed bool, empty_read bool,
         possible_duplicate bool, unless_expired bool, has_send_key_reference bool,
         is_failed_resend bool, has_retry_after bool, without_form bool, resets_window bool,
-        actor text, event text, detail text)
+        wait_reason text, actor text, event text, detail text, code text)
 ),
 
 -- The compare-and-set. No later step writes anything for a move that it skips.
@@ -42,12 +42,21 @@ moved as (
             then n.first_request_at end,
         request_hash = case when u.new_key is not true then n.request_hash end,
         checks = case when u.checked then n.checks + 1 else 0 end,
+        is_routed = u.routed,
+        is_pinned = case
+            -- `unconfirmed` promised that it is not sent again, which late proof does not change.
+            when u.was = 'unconfirmed' then true
+            -- An operator's resend of a message that was certainly not sent may use every provider.
+            when u.was in ('failed', 'suppressed') then null
+            else n.is_pinned end,
         -- A new request invalidates earlier empty lookups.
         empty_reads = case when u.becomes = 'queued' then 0
             else n.empty_reads + (u.empty_read is true)::int end,
         possible_duplicates = case when u.becomes = 'unconfirmed'
             then requested_duplicates(n.possible_duplicates, n.sends + replaced_texts(n.id), n.doubt_generation)
             else n.possible_duplicates + (u.possible_duplicate is true)::int end,
+        wait_reason = case when u.becomes = 'sent' then null
+            when u.last_text is null then n.wait_reason else u.wait_reason end,
         -- A failed delivery keeps its receipt's text, and an erased row gets none.
         last_text = case when n.delivery in ('undelivered', 'bounced', 'complained') then n.last_text
             when n.recipient <> no_recipient() then coalesce(u.last_text, n.last_text) end
@@ -109,16 +118,12 @@ redated_request as (
         and absent_at is not null and r.sends = (select sends from entry where id = notification_id)
 ),
 
--- Forbid a delivery resend: `unconfirmed` promised that it is not sent again, which late proof does not change.
-pinned as (
-    insert into pinned_resend select id from done where was = 'unconfirmed' on conflict do nothing
-),
-
 -- Index the provider's id, unless its receipts carry the send key.
 indexed_provider_id as (
     insert into provider_message (provider_id, notification_id, at)
     select provider_id, id, now() from done
     where provider_id is not null and has_send_key_reference is not true
+    on conflict do nothing
 ),
 
 -- Record why a row has ended or is parked.
@@ -181,17 +186,15 @@ lines as (
 
 -- Count the repeats.
 repeated_lines as (
-    insert into history_repeat as r (notification_id, history_id)
-    select id, repeated_id from lines where repeated_id is not null
-    on conflict (notification_id, history_id) do update set
-        times = r.times + 1, last_at = clock_timestamp()
+    update history set times = times + 1, last_at = clock_timestamp()
+    where id = any(array(select repeated_id from lines where repeated_id is not null))
 ),
 
 -- Write the other lines.
 new_lines as (
-    insert into history (notification_id, attempt, actor, event, detail)
+    insert into history (notification_id, attempt, actor, event, code, detail)
     -- A provider may name a recipient that was erased.
-    select id, attempt, actor, event,
+    select id, attempt, actor, event, code,
         case when is_erased and event = 'receipt' then 'erased' else detail end
     from lines where repeated_id is null
     returning id

@@ -38,7 +38,7 @@ pub struct DueRow {
     pub expires: Option<Instant>,
     /// The age of its send key, if an earlier request may have used it.
     pub key_age: Option<Duration>,
-    /// A worker has chosen its provider: see [`Change::checked`](nuncio_domain::change::Change::checked).
+    /// A worker has chosen its provider: see [`Change::routed`](nuncio_domain::change::Change::routed).
     pub is_routed: bool,
     /// The providers that have refused this message rather than the account.
     pub refused_by: Vec<String>,
@@ -137,7 +137,7 @@ struct DueRecord {
     sends: i32,
     generation: i32,
     provider: String,
-    request_hash: Vec<u8>,
+    request_hash: Option<Vec<u8>>,
     doubt_cause: Option<String>,
     starts_window: bool,
     key_age: Option<f64>,
@@ -205,7 +205,7 @@ impl DueRecord {
             },
             generation: count(self.generation),
             provider: self.provider,
-            request_hash: Some(self.request_hash).filter(|hash| !hash.is_empty()),
+            request_hash: self.request_hash,
             expires: to_deadline(started, self.expires_in),
         }
     }
@@ -323,8 +323,6 @@ impl Ledger {
                         then requested_duplicates(n.possible_duplicates, n.sends + replaced_texts(n.id), n.doubt_generation)
                         else n.possible_duplicates end,
                     token = arg.token,
-                    -- A row without a hash is given one before its request.
-                    request_hash = coalesce(n.request_hash, unknown_request_hash()),
                     -- The provider's last response is not the reason for a suppression.
                     last_text = case when decided.becomes <> 'suppressed' then n.last_text end,
                     due_at = case when decided.becomes = 'sending'
@@ -352,10 +350,9 @@ impl Ledger {
             select id as "id!", phase as "phase!: Phase", key as "key!", recipient as "recipient!",
                 content as "content!", stream, seq, send_at, expires_at, attempt as "attempt!",
                 sends as "sends!", generation as "generation!", provider as "provider!",
-                request_hash as "request_hash!", doubt_cause,
-                counted_resends(id, possible_duplicates) as "possible_duplicates!", checks > 0 as "is_routed!",
-                doubt_since is not null and (select true from pinned_resend where notification_id = id) is true
-                    as "is_pinned!",
+                request_hash, doubt_cause,
+                counted_resends(id, possible_duplicates) as "possible_duplicates!", is_routed is true as "is_routed!",
+                doubt_since is not null and is_pinned is true as "is_pinned!",
                 array(select r.provider from refusal r where attempt > 1 and notification_id = id
                     and (not names_account or strikes > 0)) as "refused_by!",
                 extract(epoch from now() - first_request_at)::float8 as key_age,

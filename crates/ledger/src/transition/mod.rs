@@ -27,10 +27,11 @@ use super::seconds;
 use nuncio_domain::change::Change;
 pub use nuncio_domain::change::DoubtAfter;
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause, Receipt, ReceiptScope};
+use nuncio_domain::history::HistoryCode;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::phase::{IllegalTransition, Phase};
 use nuncio_domain::send::failure::Failure;
-use nuncio_domain::send::outcome::Outcome;
+use nuncio_domain::send::outcome::{NotSent, Outcome};
 use nuncio_domain::send::settle::Source;
 
 /// A line of a notification's history.
@@ -42,6 +43,8 @@ pub struct HistoryNote {
     pub event: &'static str,
     /// What was tried or decided, and why.
     pub detail: String,
+    /// Set if nuncio later acts on the line.
+    pub code: Option<HistoryCode>,
 }
 
 /// A legal phase change, fenced by the attempt and phase that it was decided for.
@@ -71,6 +74,8 @@ pub struct Move {
     /// The provider has asked for the wait.
     has_retry_after: bool,
     text: Option<String>,
+    /// Set if `text` describes a wait instead of a response.
+    wait_reason: Option<NotSent>,
     failure: Option<Failure>,
     note: Option<HistoryNote>,
 }
@@ -107,6 +112,7 @@ impl Move {
             sent_nothing: false,
             has_retry_after: false,
             text: None,
+            wait_reason: None,
             failure: None,
             note: None,
         })
@@ -261,6 +267,12 @@ impl Move {
         );
         self.has_retry_after =
             matches!(outcome, Some(Outcome::NotSent { retry_after, .. }) if retry_after.is_some());
+        self.wait_reason = match outcome {
+            Some(Outcome::NotSent { cause, .. }) if *cause == NotSent::OutsideWindow => {
+                Some(*cause)
+            }
+            Some(_) | None => None,
+        };
         match outcome {
             Some(Outcome::Refused { text, .. }) if self.failure.is_some() => self.text(text),
             Some(_) | None => self,
@@ -293,7 +305,17 @@ impl Move {
             actor: actor.to_owned(),
             event,
             detail,
+            code: None,
         });
+        self
+    }
+
+    /// Sets the code of the history line that [`Move::note`] has added.
+    #[must_use]
+    pub fn with_code(mut self, code: Option<HistoryCode>) -> Self {
+        if let Some(note) = &mut self.note {
+            note.code = code;
+        }
         self
     }
 
@@ -382,6 +404,7 @@ impl Move {
             provider: self.provider.as_deref(),
             provider_id: self.provider_id.as_deref(),
             last_text: self.text.as_deref(),
+            wait_reason: self.wait_reason.map(NotSent::as_str),
             reason: self.failure.as_ref().map(|failure| failure.reason),
             error_code: self
                 .failure
@@ -396,6 +419,7 @@ impl Move {
             resets_window: change.key_unused && self.started_window,
             new_key: change.new_key,
             checked: change.checked,
+            routed: change.routed,
             empty_read: change.empty_read,
             possible_duplicate: change.possible_duplicate,
             is_failed_resend: self.sent_nothing
@@ -408,6 +432,7 @@ impl Move {
             actor: note.map(|note| &*note.actor),
             event: note.map(|note| note.event),
             detail: note.map(|note| &*note.detail),
+            code: note.and_then(|note| note.code).map(HistoryCode::as_str),
         }
     }
 
@@ -446,6 +471,8 @@ pub(super) struct MoveRow<'m> {
     #[serde(skip_serializing_if = "Option::is_none")]
     last_text: Option<&'m str>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    wait_reason: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error_code: Option<&'m str>,
@@ -461,6 +488,8 @@ pub(super) struct MoveRow<'m> {
     new_key: bool,
     #[serde(skip_serializing_if = "is_false")]
     checked: bool,
+    #[serde(skip_serializing_if = "is_false")]
+    routed: bool,
     #[serde(skip_serializing_if = "is_false")]
     empty_read: bool,
     #[serde(skip_serializing_if = "is_false")]
@@ -481,6 +510,8 @@ pub(super) struct MoveRow<'m> {
     event: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     detail: Option<&'m str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<&'static str>,
 }
 
 #[expect(

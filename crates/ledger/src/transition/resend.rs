@@ -51,6 +51,7 @@ impl Ledger {
                     settled_at = null,
                     settled_by = null,
                     generation = e.generation + 1,
+                    resent_generation = e.generation + 1,
                     first_request_at = null,
                     request_hash = null,
                     provider = coalesce(u.provider, e.provider),
@@ -67,7 +68,7 @@ impl Ledger {
                         from provider_request r where r.notification_id = e.id))
                     and coalesce(e.expires_at > now(), true)
                     and e.recipient <> no_recipient() and not is_content_erased(e.content)
-                returning e.id, e.attempt, e.generation, n.provider_id as was
+                returning e.id, e.attempt, n.provider_id as was
              ), recorded as (
                 -- The function sees the request as it was before this statement.
                 insert into provider_request (notification_id, sends, provider, send_key, requested_at, ended_at,
@@ -85,14 +86,9 @@ impl Ledger {
                 insert into resent_message (notification_id, provider_id)
                 select id, was from again where was is not null
                 on conflict do nothing
-             ), counted as (
-                insert into sent_again (notification_id, generation)
-                select id, generation from again
-                on conflict (notification_id) do update
-                    set generation = excluded.generation, at = excluded.at
              ), logged as (
-                insert into history (notification_id, attempt, actor, event, detail)
-                select id, attempt, $4, 'person', $5 from again
+                insert into history (notification_id, attempt, actor, event, detail, code)
+                select id, attempt, $4, 'person', $5, 'resent_by_operator' from again
                 returning id
              )
              select id from again, record_bulk_lines($7, 'history', array(select id from logged))",
@@ -127,14 +123,12 @@ impl Ledger {
         ids: &[Uuid],
     ) -> Result<HashMap<Uuid, u32>, LedgerError> {
         let query = sqlx::query!(
-            "select notification_id, generation from sent_again
-             where notification_id = any((select $1::uuid[])::uuid[])",
+            r#"select id, resent_generation as "generation!" from entry
+               where id = any((select $1::uuid[])::uuid[]) and resent_generation is not null"#,
             ids,
         );
         let rows = self.fetch_all(query).await?;
         let rows = rows.into_iter();
-        Ok(rows
-            .map(|row| (row.notification_id, count(row.generation)))
-            .collect())
+        Ok(rows.map(|row| (row.id, count(row.generation))).collect())
     }
 }

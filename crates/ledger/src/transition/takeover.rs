@@ -33,7 +33,8 @@ pub struct StaleRow {
     pub generation: u32,
     /// The provider of the last attempt.
     pub provider: String,
-    pub request_hash: Vec<u8>,
+    /// The hash of the request under this send key, if one was rendered.
+    pub request_hash: Option<Vec<u8>>,
     /// Why it is in doubt.
     pub cause: Doubt,
     /// The doubt began under an earlier send key.
@@ -192,7 +193,7 @@ impl Ledger {
         let query = sqlx::query!(
             "with announced as (
                 update entry set last_request_at = due_at,
-                    request_hash = coalesce(nullif(request_hash, unknown_request_hash()), $3)
+                    request_hash = coalesce(request_hash, $3)
                 where id = $1 and attempt = $2 and phase = 'sending'
                 returning id
              ), replayed as (
@@ -312,7 +313,7 @@ async fn take(
             phase = arg.to_sending,
             attempt = n.attempt + 1,
             token = arg.token,
-            request_hash = coalesce(n.request_hash, unknown_request_hash()),
+            intake_token = coalesce(n.intake_token, n.token),
             doubt_since = coalesce(n.doubt_since, n.due_at),
             -- An unclassified response is stored before the cause is written, and its worker may have died
             -- in between.
@@ -345,7 +346,7 @@ async fn take(
                     and a.sends = n.sends)
                 as "replay_exhausted!",
             n.empty_reads, n.delivery as "delivery: Delivery",
-            n.request_hash as "request_hash!", n.doubt_cause as "cause!",
+            n.request_hash, n.doubt_cause as "cause!",
             n.doubt_generation < n.generation as "older_key_in_doubt!",
             n.doubt_generation = gap_generation() as "in_gap!",
             n.doubt_generation = gap_generation() and is_scheduled_after_short_gaps(n.id, n.last_request_at)
@@ -364,7 +365,7 @@ async fn take(
                 (select scope from scoped where notification_id = n.id),
                 (select scope from request_scope r where r.notification_id = n.id and r.generation = n.generation)
             ) as scope,
-            (select true from pinned_resend where notification_id = n.id) is true as "is_pinned!",
+            n.is_pinned is true as "is_pinned!",
             array(select r.provider from refusal r
                 where notification_id = n.id and (not names_account or strikes > 0)) as "refused_by!",
             array(select a.provider from last_acceptance a where requested_at > n.last_request_at

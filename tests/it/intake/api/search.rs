@@ -108,7 +108,7 @@ async fn a_slow_search_delays_no_post_and_its_timeout_names_the_missing_index() 
     let shop = Application::connect(&mut worker, "secret").await;
     let mut session = world.database.session().await;
     // Lists read this table, and intake does not.
-    let lock = "create index entry_key on entry (key); commit; begin; lock sent_again";
+    let lock = "create index entry_key on entry (key); commit; begin; lock resending_channel";
     sqlx::raw_sql(lock).execute(&mut session).await.unwrap();
 
     let searching = tokio::spawn(search(&shop, &json!({ "to": ANN, "key_prefix": "order/" })));

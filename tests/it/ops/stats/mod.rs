@@ -97,7 +97,7 @@ const DIRECT: &str = "
         select *, least(settled_at, last_request_at), coalesce(delivery::text, 'without_receipt')
         from n where phase = 'sent' and coalesce(delivery not in ('accepted', 'forwarded'), true)
     ), resent as (
-        select * from n where settled_at is not null and id in (select notification_id from sent_again)
+        select * from n where settled_at is not null and id in (select id from entry where resent_generation is not null)
     ), with_requests as (
         select at, channel, provider, country, error, name from counted
         union all

@@ -324,8 +324,7 @@ async fn a_bulk_cancel_stops_queued_messages_before_a_search_for_resends_that_ca
         .json(&format!("decisions --continue {}", decision["id"]))
         .await;
     assert!(resumed[0]["ended_at"].is_string(), "{resumed}");
-    let pinned =
-        sqlx::query_scalar("select key from entry join pinned_resend on notification_id = id");
+    let pinned = sqlx::query_scalar("select key from entry where is_pinned");
     let pinned: Vec<String> = pinned.fetch_all(&shop.world.database.pool).await.unwrap();
     assert_eq!(pinned, ["sent/0"]);
 

@@ -152,8 +152,8 @@ async fn a_pinned_resend_stays_with_a_spare_that_refuses_it_for_its_account_or_r
             .wait_for_row("is in doubt", "codes", "k", |row| row.doubt_cause.is_some())
             .await;
         // As after a refusal, once the resolver has decided on another resend.
-        let pin = "with pin as (insert into pinned_resend select id from entry)
-            update entry set phase = 'queued', due_at = now(), provider = 'p1', possible_duplicates = 1";
+        let pin = "update entry set is_pinned = true,
+            phase = 'queued', due_at = now(), provider = 'p1', possible_duplicates = 1";
         execute(&world, pin).await;
 
         // A claimed row is `sending` too, so only the recorded request shows that it has gone to the resolver.
