@@ -150,6 +150,9 @@ drop table made;
     from history where event = 'receipt';
 \endif
 
+insert into receipt_code (notification_id, provider, delivery, opted_out, result, at)
+select notification_id, 'gateway', split_part(detail, ': ', 2), false, 'recorded', at from history where event = 'receipt';
+
 select statement from later order by refers, statement \gexec
 vacuum analyze;
 select relname, pg_size_pretty(pg_total_relation_size(oid)) from pg_class

@@ -14,6 +14,7 @@ pub mod event;
 pub mod evidence;
 pub mod gate;
 pub mod health;
+pub mod history;
 pub mod limit;
 pub mod message;
 pub mod ordering;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use nuncio_config::ConfiguredNames;
+use nuncio_domain::history::HistoryCode;
 use nuncio_domain::phase::{IllegalTransition, Phase};
 use nuncio_domain::send::outcome::Doubt;
 use nuncio_domain::send::settle::Source;
-use nuncio_domain::stored_text;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::transition::{DoubtAfter, Move};
@@ -272,20 +272,23 @@ fn transition(
             .note(
                 by,
                 "person",
-                note(match row.phase == Phase::Failed {
-                    true => stored_text::RESENT_FAILED,
-                    false => stored_text::RESENT_SUPPRESSED,
+                note(if row.phase == Phase::Failed {
+                    "resent under a new send key after it had failed"
+                } else {
+                    "resent under a new send key after it had been suppressed"
                 }),
-            ),
+            )
+            .with_code(Some(HistoryCode::ResentByOperator)),
         Decision::Resend => {
             // With the old key the provider would only repeat its response.
             let new_key = matches!(
                 row.cause(),
                 Some(Doubt::ReplayedFailure | Doubt::KeyMismatch)
             );
-            let event = match new_key {
-                true => stored_text::RESENT_IN_DOUBT_NEW_KEY,
-                false => stored_text::RESENT_IN_DOUBT,
+            let event = if new_key {
+                "sent again while in doubt, under a new send key: a possible duplicate"
+            } else {
+                "sent again while in doubt: a possible duplicate"
             };
             to(Phase::Queued)?
                 .wait(Duration::ZERO)
@@ -294,6 +297,7 @@ fn transition(
                 .possible_duplicate()
                 .unless_expired()
                 .note(by, "person", note(event))
+                .with_code(Some(HistoryCode::ResentByOperator))
         }
         Decision::Close => to(Phase::Unconfirmed)?.doubt(DoubtAfter::Kept).note(
             by,
@@ -319,7 +323,7 @@ fn transition(
 
 /// The history text for a resend after a failed delivery.
 pub(super) fn not_delivered(reason: &str) -> String {
-    format!("{}. Reason: {reason}", stored_text::RESENT_UNDELIVERED)
+    format!("sent again under a new send key, since it was not delivered. Reason: {reason}")
 }
 
 pub(super) fn expired(row: &Row) -> Declined {

@@ -10,7 +10,6 @@ use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::failure::ATTEMPTS_EXHAUSTED;
 use nuncio_domain::send::outcome::{NotSent, describe_doubt};
-use nuncio_domain::stored_text;
 use nuncio_ledger::query::row::Row;
 use nuncio_output::format;
 use nuncio_output::rich_text::RichText;
@@ -78,7 +77,7 @@ impl OutcomeSummary {
         let mut parts = vec![reason.to_owned()];
         // A claim keeps the text of the attempt before it, and `describe_wait` covers the send window.
         let is_outdated =
-            row.phase == Phase::Sending || row.phase == Phase::Queued && met_closed_window(row);
+            row.phase == Phase::Sending || row.phase == Phase::Queued && row.met_closed_window;
         let mut is_verbatim = row.error_code.as_ref().is_some_and(|it| it.contains('`'));
         if row.in_doubt_since().is_none() && !is_outdated {
             let cause = describe_cause(row);
@@ -125,15 +124,9 @@ impl OutcomeSummary {
 
 /// Whether the send gate has postponed the row because the window was closed.
 pub(crate) fn waits_for_window(row: &Row) -> bool {
-    met_closed_window(row)
+    row.met_closed_window
         && row.phase == Phase::Queued
         && row.due_at.is_some_and(|due| due > row.now)
-}
-
-fn met_closed_window(row: &Row) -> bool {
-    row.last_text
-        .as_deref()
-        .is_some_and(stored_text::is_window_closed)
 }
 
 /// A stored reason, which is all that remains once `keep_content` has erased the provider's or the gate's message.

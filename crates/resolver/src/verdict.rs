@@ -8,6 +8,7 @@ use nuncio_domain::evidence::controls::{AbsenceTrust, ControlResult};
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::evidence::resolve::{Case, Evidence, Verdict};
 use nuncio_domain::gate::{CANCELLED, OVERTAKEN};
+use nuncio_domain::history::HistoryCode;
 use nuncio_domain::phase::{IllegalTransition, Phase};
 use nuncio_domain::policy::Policy;
 use nuncio_domain::send::outcome::{
@@ -15,7 +16,7 @@ use nuncio_domain::send::outcome::{
 };
 use nuncio_domain::send::resends::ResendReason;
 use nuncio_domain::send::settle::Source;
-use nuncio_domain::stored_text::{self, RESENT_ON_ABSENCE};
+use nuncio_domain::stored_text;
 use nuncio_ledger::reconcile::pages::StagedRecord;
 use nuncio_ledger::transition::Move;
 use nuncio_ledger::transition::takeover::StaleRow;
@@ -124,14 +125,19 @@ pub(super) fn as_move(
         | Verdict::Replay
         | Verdict::LookUp => change,
     };
+    let code = matches!(verdict, Verdict::Requeue { .. }).then_some(HistoryCode::ResentOnAbsence);
     if let Evidence::LookUp(LookupResult::Refused(record)) = &case.evidence {
         let change = change.refused_in_log(&(**record).clone().into());
-        return Ok(change.note("resolver", "decision", description.to_owned()));
+        return Ok(change
+            .note("resolver", "decision", description.to_owned())
+            .with_code(code));
     }
     // Findings count what the ledger closes as closed on purpose, as after a producer's cancellation.
     let is_closed = (case.cancelled || case.overtaken) && *verdict == Verdict::Unconfirmed;
     let actor = if is_closed { "ledger" } else { "resolver" };
-    Ok(change.note(actor, "decision", description.to_owned()))
+    Ok(change
+        .note(actor, "decision", description.to_owned())
+        .with_code(code))
 }
 
 /// The history message: the evidence and the decision.
@@ -277,8 +283,8 @@ fn describe_decision(row: &StaleRow, case: &Case, verdict: &Verdict) -> String {
             "proved not sent, and the suppression list or a setting of the channel blocks it".into()
         }
         Verdict::Cancelled => format!("proved not sent, and {CANCELLED}"),
-        Verdict::Requeue { new_key: false } => RESENT_ON_ABSENCE.into(),
-        Verdict::Requeue { new_key: true } => format!("{RESENT_ON_ABSENCE} under a new key"),
+        Verdict::Requeue { new_key: false } => "proved not sent, sent again".into(),
+        Verdict::Requeue { new_key: true } => "proved not sent, sent again under a new key".into(),
         Verdict::SendAgain { .. } if reason == Some(ResendReason::Released) => format!(
             "not settled, and the provider's API responds again, so {} sends it again: a possible duplicate",
             case.policy

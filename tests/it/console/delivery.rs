@@ -23,8 +23,8 @@ const TEXTS: &str = "
         from generate_series(1, 150) n, (select now() - interval '5 minutes' as at) time
         returning id, delivery, delivery_at
     ), receipts as (
-        insert into history (notification_id, attempt, actor, event, detail)
-        select id, 1, 'provider', 'receipt', 'sms reports: undelivered' from sent where delivery = 'undelivered')
+        insert into receipt_code (notification_id, provider, delivery, opted_out, result)
+        select id, 'sms', delivery, false, 'recorded' from sent where delivery = 'undelivered')
     insert into error_detail (notification_id, attempt, status, at, reason, code)
     select id, 1, 'undelivered', delivery_at, 'undelivered', '30007' from sent where delivery = 'undelivered'";
 

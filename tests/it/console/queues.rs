@@ -19,6 +19,7 @@ async fn a_quarantined_message_goes_back_to_its_queue_and_is_sent() {
         queue: config.queue("sms"),
         reason: "unknown_version",
         detail: "version 1; this program knows up to 0".to_owned(),
+        detail_without_hashes: None,
         person: None,
         message: StoredMessage {
             body: body("sms", "order-1").to_string().into_bytes(),

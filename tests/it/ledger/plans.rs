@@ -151,7 +151,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
         "failed_request_pkey",
         "refusal_pkey",
         "resent_message_id",
-        "acceptance_token",
+        "acceptance_pkey",
         "provider_request_id",
         "provider_request_pkey",
     ]);
@@ -193,8 +193,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
                 "finding superseded rows among {rows}, {mode}"
             );
             let found = indexes(&mut session, &status, rows).await;
-            let by_key_and_claim =
-                &by_key | &set(&["acceptance_token", "message_copy_of_notification"]);
+            let by_key_and_claim = &by_key | &set(&["acceptance_pkey", "message_copy_pkey"]);
             assert_eq!(found, by_key_and_claim, "reading {rows} rows, {mode}");
         }
         assert_eq!(
@@ -223,7 +222,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
         assert_eq!(
             indexes(&mut session, &streams, 20).await,
             set(&[
-                "acceptance_token",
+                "acceptance_pkey",
                 "entry_line",
                 "entry_pkey",
                 "stream_look",
@@ -540,13 +539,13 @@ async fn every_list_filter_uses_an_index() {
     let mut found = BTreeSet::new();
     collect_scans(&plan.await, &mut found);
     assert_eq!(found, BTreeSet::from(["entry_metadata".to_owned()]));
-    let receipts = statement("where event = 'receipt'");
+    let receipts = statement("with coded as");
     let plan = plan_for(&mut session, &receipts, |_| {
-        "null, 86400, 50, '{bounced}', '{%bounced%}'".to_owned()
+        "null, 86400, 50, '{bounced}'".to_owned()
     });
     let mut found = BTreeSet::new();
     collect_scans(&plan.await, &mut found);
-    assert!(found.contains("history_receipt"), "{found:?}");
+    assert!(found.contains("receipt_code_delivery"), "{found:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use nuncio::domain::gate::WINDOW_CLOSED;
 use nuncio::domain::phase::Phase::{Queued, Sending};
 use nuncio::domain::send::outcome::{NotSent, Outcome};
-use nuncio::domain::stored_text::WINDOW_CLOSED;
 use nuncio::ledger::transition::Move;
 
 use crate::harness::ledger::fresh::on_a_fresh_ledger;

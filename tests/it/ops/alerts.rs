@@ -155,8 +155,9 @@ async fn a_finding_is_logged_posted_and_remembered_once_for_all_processes() {
     .ago(20)
     .insert(&h)
     .await;
-    let receipts = "insert into history (notification_id, attempt, actor, event, detail)
-        select id, attempt, 'receipts', 'receipt', 'undelivered' from entry";
+    let receipts =
+        "insert into receipt_code (notification_id, provider, delivery, opted_out, result)
+        select id, provider, delivery, false, 'recorded' from entry where delivery = 'undelivered'";
     sqlx::query(receipts).execute(&h.pool).await.unwrap();
     collect(&h).await;
     let (mut first, health) = evaluate(&world, &config).await;

@@ -22,7 +22,7 @@ async fn close_two(h: &Harness) -> [uuid::Uuid; 2] {
     ids
 }
 
-/// Writes a history line as earlier releases do.
+/// Writes the history line of a single decision.
 async fn write_line(h: &Harness, key: &str, actor: &str, reason: &str) -> uuid::Uuid {
     let id = h.parked(key, Doubt::WorkerLost).await;
     sqlx::query(
@@ -44,38 +44,23 @@ fn a_reason_that_cites_a_bulk_decision_is_not_part_of_it() {
         let bulk = h.parked("bulk", Doubt::Timeout).await;
         let (code, output) = h.resolve(&["--close", "--yes", "--expect", "1"]).await;
         assert_eq!(code, 0, "{output}");
-        let released = write_line(&h, "released", "anna", "ticket 7 (decision 1)").await;
-        let mut ids = vec![bulk, released];
-        for (key, actor, reason) in [
-            ("unknown decision", "anna", "ticket 7 (decision 12)"),
-            ("other reason", "anna", "missed earlier (decision 1)"),
-            ("other operator", "ben", "ticket 7 (decision 1)"),
-            (
-                "huge number",
-                "anna",
-                "x (decision 123456789012345678901234)",
-            ),
-        ] {
-            ids.push(write_line(&h, key, actor, reason).await);
-        }
+        let cited = write_line(&h, "cited", "anna", "ticket 7 (decision 1)").await;
         let log = h.ledger.audit_log(None, None, 10).await.unwrap();
         let log = serde_json::to_value(log).unwrap();
         let entries = log.as_array().unwrap().iter();
         let keys: Vec<_> = entries
             .map(|entry| entry["notification"]["key"].as_str())
             .collect();
-        let single = [
-            "huge number",
-            "other operator",
-            "other reason",
-            "unknown decision",
-        ];
-        assert_eq!(keys, [&single.map(Some)[..], &[None]].concat());
-        assert_eq!(log[4]["decision"], 1);
+        assert_eq!(keys, [Some("cited"), None]);
+        assert_eq!(log[1]["decision"], 1);
 
         let decision = h.ledger.decisions(Some(1), 1).await.unwrap().remove(0);
-        let changed = h.ledger.changed_by(&decision, &ids).await.unwrap();
-        assert_eq!(changed, [bulk, released].into());
+        let changed = h
+            .ledger
+            .changed_by(&decision, &[bulk, cited])
+            .await
+            .unwrap();
+        assert_eq!(changed, [bulk].into());
     });
 }
 

@@ -1,10 +1,10 @@
 //! `nuncio explain`.
 
 use nuncio::domain::evidence::receipt::Delivery;
+use nuncio::domain::gate::WINDOW_CLOSED;
 use nuncio::domain::message::identity::{notification_id, send_key};
 use nuncio::domain::phase::Phase;
-use nuncio::domain::send::outcome::Doubt;
-use nuncio::domain::stored_text::WINDOW_CLOSED;
+use nuncio::domain::send::outcome::{Doubt, NotSent, Outcome};
 use nuncio::ledger::operator::pauses::PauseTarget;
 use nuncio::ledger::transition::{DoubtAfter, Move};
 use std::time::Duration;
@@ -331,6 +331,11 @@ fn a_text_that_waits_for_its_send_window_is_not_called_a_retry() {
     on_a_fresh_ledger(async |h| {
         let id = h.sending("k").await;
         let postponed = Move::new(id, 1, Phase::Sending, Phase::Queued).unwrap();
+        let postponed = postponed.caused_by(Some(&Outcome::NotSent {
+            cause: NotSent::OutsideWindow,
+            retry_after: None,
+            text: WINDOW_CLOSED.into(),
+        }));
         h.apply(postponed.wait(Duration::from_hours(1)).text(WINDOW_CLOSED))
             .await;
         insta::assert_snapshot!(status_section(&h.explain(&["k"]).await.1), @r"

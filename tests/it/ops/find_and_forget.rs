@@ -233,6 +233,7 @@ fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
             queue: "nuncio.sms".to_owned(),
             reason: "not_json",
             detail: "is not JSON".to_owned(),
+            detail_without_hashes: None,
             person: None,
             message: StoredMessage {
                 body: b"to: 0171 23 45 67, code 918273".to_vec(),
@@ -243,6 +244,7 @@ fn forget_leaves_only_hashes_that_recognize_a_duplicate() {
             queue: "nuncio.sms".to_owned(),
             reason: "taken_out",
             detail: "a test".to_owned(),
+            detail_without_hashes: None,
             person: None,
             message: StoredMessage {
                 body: br#"{"key":"k","to":"+442079460018","text":"Your driver: +49 171 234 567"}"#

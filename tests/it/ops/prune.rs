@@ -108,6 +108,7 @@ fn quarantined_messages_are_pruned_only_on_request() {
                 queue: "q".to_owned(),
                 reason: "r",
                 detail: String::new(),
+                detail_without_hashes: None,
                 person: None,
                 message: StoredMessage {
                     body: vec![n],

@@ -69,15 +69,15 @@ fn suppressed_notifications_are_resent_only_for_the_named_cause() {
             ("expired", "expires_at = now()"),
             ("erased", "recipient = no_recipient()"),
             ("behind", "stream = 's', seq = 1"),
-            (
-                "old copy",
-                "last_text = 'the recipient was sent the same text under the key'",
-            ),
         ] {
             let id = suppressed(&h, key, TO).await;
             h.set(id, change).await;
             others.push(id);
         }
+        others.push(suppressed(&h, "copy", TO).await);
+        let copy = "insert into error_detail (notification_id, attempt, status, at, reason)
+            select id, attempt, 'suppressed', settled_at, 'same_text' from entry where key = 'copy'";
+        sqlx::query(copy).execute(&h.pool).await.unwrap();
         let newer = "insert into stream (channel, name, seq, taken_by) values ('sms', 's', 2, gen_random_uuid())";
         sqlx::query(newer).execute(&h.pool).await.unwrap();
         unsuppress(&h, TO).await;

@@ -1,4 +1,4 @@
-//! Receipts are deduplicated and found by their codes, or by their text if an earlier release wrote none.
+//! Receipts are deduplicated and found by their codes, however their lines are worded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,25 +62,39 @@ fn a_repeated_receipt_is_recognized_by_its_codes_or_its_text() {
 }
 
 #[test]
-fn failed_deliveries_are_found_by_their_codes_or_their_text() {
-    for change in [REWORD, DELETE_CODES] {
-        on_a_fresh_ledger(async |h| {
-            let sent = h.sent("sent").await;
-            let settled = h.parked("settled by its receipt", Doubt::Timeout).await;
-            h.sent("without a receipt").await;
-            for id in [sent, settled] {
-                bounce(&h, id, "").await;
-            }
-            execute(&h, change).await;
-            let bounced = Filter {
-                deliveries: vec![Delivery::Bounced],
-                ..Filter::default()
-            };
-            let rows = h.ledger.rows(&bounced, 10).await.unwrap();
-            let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
-            assert_eq!(ids, [settled, sent], "{change}");
-        });
-    }
+fn failed_deliveries_are_found_by_their_codes() {
+    on_a_fresh_ledger(async |h| {
+        let sent = h.sent("sent").await;
+        let settled = h.parked("settled by its receipt", Doubt::Timeout).await;
+        h.sent("without a receipt").await;
+        for id in [sent, settled] {
+            bounce(&h, id, "").await;
+        }
+        execute(&h, REWORD).await;
+        let bounced = Filter {
+            deliveries: vec![Delivery::Bounced],
+            ..Filter::default()
+        };
+        let rows = h.ledger.rows(&bounced, 10).await.unwrap();
+        let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
+        assert_eq!(ids, [settled, sent]);
+    });
+}
+
+#[test]
+fn a_receipt_is_dated_afresh_only_after_a_later_request() {
+    const REDATED: &str = "update receipt_code set at = at where at > now() - interval '1 day'";
+    on_a_fresh_ledger(async |h| {
+        let id = h.sent("k").await;
+        bounce(&h, id, "").await;
+        execute(&h, "update receipt_code set at = now() - interval '2 days'").await;
+        for (age, expected) in [("3 days", 0), ("1 day", 1)] {
+            h.set(id, &format!("first_request_at = now() - interval '{age}'"))
+                .await;
+            bounce(&h, id, "").await;
+            assert_eq!(execute(&h, REDATED).await, expected, "{age}");
+        }
+    });
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Stored sentences are written and read as the releases do, because their ledgers have them.
+//! Fixed values and providers' texts are stored and found as the releases do, because their ledgers have them.
 
 use nuncio::domain::evidence::receipt::{Delivery, Receipt, ReceiptEffect, ReceiptScope};
 use nuncio::domain::phase::Phase;
@@ -24,78 +24,40 @@ fn bounce_line() -> String {
 }
 
 #[test]
-fn every_sentence_is_written_as_released() {
-    let written = [
-        text::RESENT_FAILED,
-        text::RESENT_SUPPRESSED,
-        text::RESENT_IN_DOUBT,
-        text::RESENT_IN_DOUBT_NEW_KEY,
-        text::RESENT_UNDELIVERED,
-        text::REFUSED,
-        text::REFUSED_OPTED_OUT,
-        text::PINNED,
-        &text::with_provider_text(
-            text::REFUSED,
-            &text::response("HTTP", 400, "21608 Unverified"),
-        ),
+fn fixed_values_are_written_as_released() {
+    let released = SEVENTH.read("stored_text.txt");
+    for written in [
         text::RUN_DETAIL,
         text::RECEIPT_DETAIL,
-        // Migration 125 deletes the rows that have it.
-        "paused",
         text::ERASED_DETAIL,
         text::NO_SCOPE,
         text::UNKNOWN_SCOPE,
-        text::WINDOW_CLOSED,
-        &format!("{}ann", text::CONTENT_SHOWN),
         &format!("{}7", text::LINE_IDENTITY),
-        &text::decision_tag("outage", 12),
-        &text::same_text("k", false),
-        &text::same_text("k", true),
-        &text::empty_lookup("mail", Uuid::nil(), text::RESENT_ON_ABSENCE),
+        &text::with_provider_text("refused", &text::response("HTTP", 400, "21608 Unverified")),
+        &text::empty_lookup("mail", Uuid::nil(), "proved not sent, sent again"),
         &bounce_line(),
-    ];
-    assert_eq!(
-        Vec::from_iter(SEVENTH.read("stored_text.txt").lines()),
-        written
-    );
+    ] {
+        assert!(released.lines().any(|line| line == written), "{written}");
+    }
 }
 
 #[tokio::test]
-async fn each_pattern_finds_its_released_sentences_and_no_others() {
+async fn a_providers_code_is_found_in_a_released_line() {
     let world = World::new().await;
     let released = SEVENTH.read("stored_text.txt");
-    let lines = Vec::from_iter(released.lines());
-    let tag = "format($2, 'outage', 12) = line";
-    for (condition, pattern, expected) in [
-        ("line ~ $2", text::OPERATOR_RESEND_PATTERN, 0..5),
-        ("line ~ $2", &text::code_pattern("21608"), 8..9),
-        (tag, text::DECISION_TAG_FORMAT, 18..19),
-        (
-            "substring(line from $2) = '12'",
-            text::DECISION_ID_PATTERN,
-            18..19,
-        ),
-        (
-            "line like $2",
-            &text::receipt_patterns(&[Delivery::Bounced])[0],
-            22..23,
-        ),
-    ] {
-        let query = format!("select line from unnest($1::text[]) line where {condition}");
-        let found = sqlx::query_scalar(sqlx::AssertSqlSafe(query))
-            .bind(&lines)
-            .bind(pattern);
-        let found: Vec<String> = found.fetch_all(&world.database.pool).await.unwrap();
-        assert_eq!(found, lines[expected], "{pattern}");
-    }
+    let found = sqlx::query_scalar("select line from unnest($1::text[]) line where line ~ $2")
+        .bind(Vec::from_iter(released.lines()))
+        .bind(text::code_pattern("21608"));
+    let found: Vec<String> = found.fetch_all(&world.database.pool).await.unwrap();
+    assert_eq!(found, ["refused: HTTP 400: 21608 Unverified"]);
 }
 
 #[tokio::test]
 async fn erasure_removes_the_providers_text_from_each_kind_of_line() {
     let world = World::new().await;
     let receipt = bounce_line();
-    let refusal = text::with_provider_text(text::REFUSED, "code 4711");
-    let lookup = text::empty_lookup("mail", Uuid::nil(), text::RESENT_ON_ABSENCE);
+    let refusal = text::with_provider_text("refused", "code 4711");
+    let lookup = text::empty_lookup("mail", Uuid::nil(), "proved not sent");
     for (event, line, expected) in [
         ("receipt", &receipt, "mail reports: bounced"),
         ("decision", &refusal, "refused: erased"),

@@ -77,7 +77,6 @@ use super::phase::Phase;
 use crate::evidence::absence_hold::HoldReason;
 use crate::recipient::regions::RegionFault;
 use crate::send::outcome::{NotSent, Outcome};
-use crate::stored_text::{self, WINDOW_CLOSED};
 
 /// How a notification comes to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +109,9 @@ pub const NOT_IN_ONLY_TO: &str = "`only_to` of this channel does not name the re
 
 /// Why `latest_only` blocks a request.
 pub const OVERTAKEN: &str = "the recipient has a newer message on this channel (`latest_only`)";
+
+/// Why `send_window` delays a notification.
+pub const WINDOW_CLOSED: &str = "`send_window` is closed";
 
 /// Why a cancellation blocks a request.
 pub const CANCELLED: &str = "its key was cancelled";
@@ -181,7 +183,14 @@ pub const GUARDS: &[Guard] = &[
         ends_as: Some(Phase::Suppressed),
         blocks: |facts| {
             let key = facts.same_text_sent?;
-            Some(stored_text::same_text(key, facts.same_text_in_doubt))
+            let was = if facts.same_text_in_doubt {
+                "may have been"
+            } else {
+                "was"
+            };
+            Some(format!(
+                "the recipient {was} sent the same text under the key {key:?} (`same_text_within`)"
+            ))
         },
     },
     Guard {

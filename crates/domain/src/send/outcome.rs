@@ -382,11 +382,11 @@ pub fn describe(outcome: &Outcome) -> (&str, String) {
             opted_out: true,
             text,
             ..
-        } => (text, join(stored_text::REFUSED_OPTED_OUT, text)),
-        Outcome::Refused { text, .. } => (text, join(stored_text::REFUSED, text)),
+        } => (text, join("refused, the recipient opted out", text)),
+        Outcome::Refused { text, .. } => (text, join("refused", text)),
         Outcome::NotSent { cause, text, .. } => (text, join(describe_not_sent(*cause), text)),
         Outcome::Unknown { cause, text, .. } => {
-            let description = format!("{}{}", stored_text::IN_DOUBT, describe_doubt(*cause));
+            let description = format!("in doubt, {}", describe_doubt(*cause));
             (text, join(&description, text))
         }
     }

@@ -29,7 +29,6 @@ use nuncio_domain::gate::Path;
 use nuncio_domain::message::copies::DroppedRecipient;
 use nuncio_domain::message::notification::Notification;
 use nuncio_domain::ordering::stream::Ordering;
-use nuncio_domain::stored_text::CONFLICT_HASHES;
 use nuncio_ledger::claim::batch::OwnClaim;
 use nuncio_ledger::claim::{Claim, ClaimTerms, NewClaim};
 use nuncio_ledger::{Ledger, LedgerError};
@@ -122,14 +121,16 @@ impl Ingested {
                 received,
                 has_other_recipients,
                 phase,
-            } => Some(Rejection::new(
-                "key_conflict",
-                format!(
-                    "{}{CONFLICT_HASHES}{}, stored hash {existing}, received hash {received}",
-                    conflict::describe(*has_other_recipients, *phase),
-                    self.notification.id
-                ),
-            )),
+            } => {
+                let cause = conflict::describe(*has_other_recipients, *phase);
+                let id = self.notification.id;
+                let detail =
+                    format!("{cause}. Id {id}, stored hash {existing}, received hash {received}");
+                Some(Rejection {
+                    detail_without_hashes: Some(cause.into()),
+                    ..Rejection::new("key_conflict", detail)
+                })
+            }
             Claim::TooLate => Some(withdrawn()),
             Claim::Claimed { .. }
             | Claim::InDoubt

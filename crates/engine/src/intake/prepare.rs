@@ -244,6 +244,7 @@ pub fn quarantined(channel: &Channel, message: &RawMessage, rejection: Rejection
         queue: channel.queue.clone(),
         reason: rejection.reason,
         detail: rejection.detail,
+        detail_without_hashes: rejection.detail_without_hashes.map(String::from),
         person: rejection
             .person
             .fingerprint_or(super::refusals::fingerprint(&body)),

@@ -69,6 +69,7 @@ mod tests {
             queue: "queue".into(),
             reason: "wrong_shape",
             detail: String::new(),
+            detail_without_hashes: None,
             person: None,
             message: StoredMessage {
                 body: body.into(),

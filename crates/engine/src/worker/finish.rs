@@ -9,6 +9,7 @@ use super::request::{AttemptResult, report_unclassified, suppression_reason};
 use super::settler::{RefusedRecipient, Settled};
 use nuncio_domain::change::Change;
 use nuncio_domain::evidence::capability::ReceiptSupport;
+use nuncio_domain::history::HistoryCode;
 use nuncio_domain::message::notification::{Kind, Notification};
 use nuncio_domain::message::segments::segments;
 use nuncio_domain::phase::{IllegalTransition, Phase};
@@ -212,6 +213,7 @@ fn as_move(
         let (text, history) = describe(&outcome);
         (text.to_owned(), history)
     });
+    let code = HistoryCode::of_outcome(&outcome);
     let change = match outcome {
         Outcome::Accepted { provider_id, .. } => {
             let text = notification.content.text.as_deref();
@@ -246,20 +248,19 @@ fn as_move(
         return Ok(change);
     };
     let change = change.text(&text);
-    Ok(
-        match decided.next_provider.map(|index| &providers[index].name) {
-            None => change.note("worker", "outcome", history),
-            Some(next) => {
-                let history = format!(
-                    "{}: {history}; next provider: {next}, under a new key",
-                    provider.name
-                );
-                change
-                    .with(next.clone())
-                    .note("worker", "decision", history)
-            }
-        },
-    )
+    let change = match decided.next_provider.map(|index| &providers[index].name) {
+        None => change.note("worker", "outcome", history),
+        Some(next) => {
+            let history = format!(
+                "{}: {history}; next provider: {next}, under a new key",
+                provider.name
+            );
+            change
+                .with(next.clone())
+                .note("worker", "decision", history)
+        }
+    };
+    Ok(change.with_code(code))
 }
 
 #[cfg(test)]

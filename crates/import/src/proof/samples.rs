@@ -49,6 +49,7 @@ pub(super) fn row(n: u32) -> Row {
         settled_by: None,
         settled_at: None,
         last_text: None,
+        met_closed_window: false,
         delivery: None,
         delivery_at: None,
         reason: None,

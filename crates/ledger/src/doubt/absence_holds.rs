@@ -11,7 +11,6 @@ use uuid::Uuid;
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError};
 use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
-use nuncio_domain::stored_text::OPERATOR_RESEND_PATTERN;
 
 /// Entries that one statement searches for replacements, well within its timeout. Recipients have no index.
 const SEARCH_PAGE: i64 = 100_000;
@@ -77,9 +76,8 @@ impl Ledger {
             r#"select exists (select from provider_request r where notification_id = $1 and resent_absent_at is not null
                 -- An operator's later resend is deliberate.
                 and not exists (select from history h where h.notification_id = $1 and h.at > r.resent_absent_at
-                    and event = 'person' and detail ~ $2)) as "is_automatic!""#,
+                    and code = 'resent_by_operator')) as "is_automatic!""#,
             id,
-            OPERATOR_RESEND_PATTERN,
         );
         Ok(self.fetch_one(query).await? && !self.hold_replaced(&[id]).await?.is_empty())
     }

@@ -10,7 +10,6 @@ use uuid::Uuid;
 use super::blocks;
 use super::bulk_action::BulkKind;
 use crate::{Ledger, LedgerError};
-use nuncio_domain::stored_text::{DECISION_ID_PATTERN, DECISION_TAG_FORMAT};
 
 /// How many history lines are searched while the index `history_person` is missing.
 const MAX_UNINDEXED_LINES: i64 = 100_000;
@@ -124,16 +123,7 @@ impl Ledger {
                 from history
                 where event = 'person' and ($1::text is null or actor = $1)
                     and ($4::timestamptz is null or (at, id * 8) < ($4, $5::bigint))
-                    and case when id <@ (select history_ids from bulk) and at <@ (select periods from bulk)
-                        then false
-                        -- Fallback for released programs, which only end a decision's lines with its
-                        -- `BulkDecision::tag`. An operator can type "(decision 12)" too, so id, actor and reason
-                        -- must all match. The map is built once: a join would run for each line.
-                        else starts_with(reverse(detail),
-                            (select jsonb_object_agg(id || ' ' || actor,
-                                reverse(format($7::text, reason, id))) from decision)
-                            ->> (substring(right(detail, 21) from $8::text) || ' ' || actor)) is not true
-                        end
+                    and not (id <@ (select history_ids from bulk) and at <@ (select periods from bulk))
                     and id > (select case when exists (select from pg_index
                             where indexrelid = to_regclass('history_person') and indisvalid)
                         then 0 else coalesce(max(id), 0) - $3 end from history)
@@ -194,8 +184,6 @@ impl Ledger {
             before.map(|cursor| cursor.at),
             before.map(|cursor| cursor.tiebreak),
             ORDER_MARGIN,
-            DECISION_TAG_FORMAT,
-            DECISION_ID_PATTERN,
         );
         let rows = self.fetch_all(query).await?;
         let entries = rows.into_iter().map(|row| AuditEntry {

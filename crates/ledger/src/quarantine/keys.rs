@@ -13,12 +13,10 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::{BodyDigest, Quarantined, digest};
-use crate::advisory_locks::{self, begin_locked};
 use crate::{Ledger, LedgerError};
 use nuncio_domain::event::{Destination, KEY_CONFLICT_EVENT, QUARANTINE_EVENT};
 use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::phase::Phase;
-use nuncio_domain::stored_text::without_conflict_hashes;
 
 /// A quarantined message whose key is known. No field contains NUL.
 #[derive(Clone, Debug)]
@@ -68,7 +66,7 @@ impl Ledger {
                 let original = std::mem::replace(&mut id, event_id);
                 json!({
                     "original_id": original, "channel": channel, "key": message.key,
-                    "reason_text": without_conflict_hashes(&detail),
+                    "reason_text": one.detail_without_hashes.as_ref().unwrap_or(&detail),
                 })
             } else {
                 json!({
@@ -96,16 +94,17 @@ impl Ledger {
                         where (q.queue, q.digest, q.reason) = (u.queue, u.digest, u.reason))
                     and not exists (select from entry e where e.id = u.id)
                     and (u.reason <> 'key_conflict' or exists (select from subscribed_destinations('key_conflict')))
-                    and not exists (select from quarantined_key k
-                        where k.digest = u.digest and k.event_id = u.event_id)
              ), linked as (
                 insert into quarantined_key (notification_id, channel, queue, digest, reason, event_id)
-                select id, $1, queue, digest, reason, event_id from new
+                select id, $1, queue, digest, reason, event_id from new order by event_id
+                on conflict (digest, event_id) do nothing
+                returning event_id
              )
              -- The notification id takes the recipient's place as the key that orders events.
              insert into recipient_event (destination, event_id, type, recipient, data)
              select destination, event_id, case when is_conflict then $9::text else $8::text end, uuid_send(id), data::jsonb
-             from new, subscribed_destinations(case when is_conflict then 'key_conflict' else 'quarantine' end) destination",
+             from new join linked using (event_id),
+                subscribed_destinations(case when is_conflict then 'key_conflict' else 'quarantine' end) destination",
             channel,
             &ids,
             &event_ids,
@@ -116,13 +115,8 @@ impl Ledger {
             QUARANTINE_EVENT,
             KEY_CONFLICT_EVENT,
         );
-        let lock = advisory_locks::per_channel(advisory_locks::QUARANTINE_LINKS, channel);
-        self.run(async |connection| {
-            let (mut transaction, _) = begin_locked(connection, lock).await?;
-            query.execute(&mut *transaction).await?;
-            transaction.commit().await
-        })
-        .await
+        self.execute(query).await?;
+        Ok(())
     }
 
     /// The held or dropped message that would have been this notification. A released one is in its queue again.

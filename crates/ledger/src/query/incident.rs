@@ -21,7 +21,6 @@ use nuncio_domain::health::incident::effect::{AffectedMessage, Effect};
 use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::destination;
-use nuncio_domain::stored_text::WINDOW_CLOSED;
 
 /// Each index yields at most this many candidates, which is also the limit of a bulk decision. For a route, the
 /// provider's messages to other destinations use it up too.
@@ -111,7 +110,6 @@ impl Ledger {
                 "only_failures": "bool" = search == Search::Failures,
                 "max_rows": "bigint" = MAX_AFFECTED as i64,
                 "max_scanned": "bigint" = MAX_SCANNED,
-                "window_closed": "text" = WINDOW_CLOSED,
             },
             r#",
             -- The messages that waited in RabbitMQ are those that each channel accepted next.
@@ -220,7 +218,8 @@ impl Ledger {
                 and (arg.only_failures and expires_at <= now()) is not true
                 -- Neither a first request in flight nor a closed send window is an incident's effect.
                 and (phase <> 'sending' or doubt_since is not null or attempt > 1)
-                and (phase = 'queued' and strpos(last_text, arg.window_closed) > 0) is not true"#
+                and (phase = 'queued' and last_text is not null
+                    and (select wait_reason = 'outside_send_window' from entry e where e.id = n.id)) is not true"#
         );
         let messages = self
             .fetch_all(query)

@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use crate::claim::submission::NO_RECIPIENT;
 use nuncio_domain::evidence::receipt::Delivery;
+use nuncio_domain::history::HistoryCode;
 use nuncio_domain::message::identity;
 use nuncio_domain::message::notification::RenderedBy;
 use nuncio_domain::message::simplify::Simplification;
@@ -12,7 +13,6 @@ use nuncio_domain::phase::Phase;
 use nuncio_domain::send::failure::DEFERRED;
 use nuncio_domain::send::outcome::{Doubt, NotSent};
 use nuncio_domain::send::settle::Source;
-use nuncio_domain::stored_text;
 
 /// The parts of a notification's content that any operator may see.
 pub struct ContentOrigin {
@@ -87,6 +87,8 @@ pub struct Row {
     pub settled_at: Option<DateTime<Utc>>,
     /// The provider's last response text.
     pub last_text: Option<String>,
+    /// That text is no response, but says that the send window was closed.
+    pub met_closed_window: bool,
     /// The delivery status according to receipts.
     pub delivery: Option<Delivery>,
     /// When, by the provider's clock.
@@ -216,13 +218,11 @@ impl Row {
             .saturating_sub(u32::from(self.resend.is_counted_unsent))
     }
 
-    /// `same_text_within` has suppressed it. Older versions recorded only the guard's text.
+    /// `same_text_within` has suppressed it.
     #[must_use]
     pub fn is_same_text_copy(&self) -> bool {
-        let text = self.last_text.as_deref().unwrap_or_default();
         self.phase == Phase::Suppressed
-            && (self.reason.as_deref() == Some(NotSent::SameText.as_str())
-                || stored_text::is_same_text(text))
+            && self.reason.as_deref() == Some(NotSent::SameText.as_str())
     }
 
     /// `expires_at` has passed.
@@ -256,6 +256,8 @@ pub struct HistoryEntry {
     pub actor: String,
     /// What kind of thing happened.
     pub event: String,
+    /// Set if nuncio acts on the line.
+    pub code: Option<HistoryCode>,
     /// What was tried or decided, and why.
     pub detail: String,
     /// How often it occurred in a row.

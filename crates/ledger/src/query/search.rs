@@ -10,12 +10,11 @@ use super::row::Row;
 use super::stuck::MAX_DETAIL_MATCHES;
 use super::time_ranges::{TimeRange, TimeRangeCursor};
 use crate::claim::content::metadata_probes;
-use crate::schema::indexes::{BY_END, BY_KEY, BY_METADATA, BY_RECEIPT, BY_RECIPIENT, BY_STREAM};
+use crate::schema::indexes::{BY_END, BY_KEY, BY_METADATA, BY_RECIPIENT, BY_STREAM};
 use crate::{Ledger, LedgerError};
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::Doubt;
-use nuncio_domain::stored_text;
 
 /// With more index matches than this, scanning the newest rows is faster than fetching each match.
 const MAX_INDEX_MATCHES: u32 = 50_000;
@@ -388,8 +387,7 @@ impl Ledger {
 
     /// Candidates from the receipt index, if the filter asks only for failed deliveries and there are few.
     async fn with_bad_receipts(&self, filter: &Filter) -> Result<Option<Vec<Uuid>>, LedgerError> {
-        if !filter.has_only_bad_deliveries() || self.valid_indexes(&[BY_RECEIPT]).await?.is_empty()
-        {
+        if !filter.has_only_bad_deliveries() {
             return Ok(None);
         }
         let since = match filter.ended_since {
@@ -397,28 +395,23 @@ impl Ledger {
             None => filter.since,
         };
         let (since, since_ago) = moment_params(since);
-        // Earlier releases write only a line, which names the status unless it was erased. Both only narrow the
-        // candidates, because reading each notification takes ten times as long: `entry.delivery` decides.
-        let patterns = stored_text::receipt_patterns(&filter.deliveries);
+        // The codes only narrow the candidates, because reading each notification takes ten times as long:
+        // `entry.delivery` decides.
         let query = sqlx::query!(
             r#"with coded as (
                 select notification_id from receipt_code
                 where delivery = any($4::delivery[]::text[]) and in_period(at, $1, $2, null, null) limit $3
-             ), described as (
-                select notification_id from history
-                where event = 'receipt' and in_period(at, $1, $2, null, null) and detail like any($5) limit $3
              )
-             select greatest((select count(*) from coded), (select count(*) from described)) as "lines!",
-                array_agg(e.id) filter (where e.delivery = any($4)) as ids
-             from (table coded union table described) found join entry e on e.id = found.notification_id"#,
+             select (select count(*) from coded) as "receipts!",
+                array_agg(distinct e.id) filter (where e.delivery = any($4)) as ids
+             from coded join entry e on e.id = coded.notification_id"#,
             since,
             since_ago,
             i64::from(MAX_INDEX_MATCHES),
             &filter.deliveries as &[Delivery],
-            &patterns,
         );
         let found = self.fetch_one(query).await?;
-        let are_all = found.lines < i64::from(MAX_INDEX_MATCHES);
+        let are_all = found.receipts < i64::from(MAX_INDEX_MATCHES);
         Ok(are_all.then(|| found.ids.unwrap_or_default()))
     }
 }

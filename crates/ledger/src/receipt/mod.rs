@@ -101,8 +101,8 @@ impl Ledger {
     }
 
     /// Records the entries' codes, and adds the lines of those that are not repeats. A repeat has the same codes, and
-    /// the history already quotes its provider's text and id. Earlier releases wrote no codes, so a line with the same
-    /// text counts too.
+    /// the history already quotes its provider's text and id. An erased history quotes neither, so no line is added
+    /// twice either.
     ///
     /// A repeat that reaches another process at the same moment may add a second line. No decision counts these lines,
     /// so that is cheaper than a lock on every batch.
@@ -121,7 +121,7 @@ impl Ledger {
         let details: Vec<Option<&str>> = entries.iter().map(|e| e.detail.as_deref()).collect();
         let query = sqlx::query!(
             "with received as (
-                select distinct u.*, n.attempt,
+                select distinct u.*, n.attempt, n.first_request_at,
                     -- A provider's text may name the recipient, or quote the content.
                     case when n.recipient = no_recipient() then $9
                         when is_content_erased(n.content) then without_provider_text('receipt', u.detail)
@@ -133,9 +133,17 @@ impl Ledger {
                             $7::text[], $8::text[])
                     as u(id, provider, delivery, opted_out, result, text, second_id, detail)
                 join entry n on n.id = u.id
+             ), redated as (
+                -- An operator's resend has failed in the same way, and searches by time must find that.
+                update receipt_code c set at = now() from received r
+                where c.notification_id = any(array(select id from received where is_known))
+                    and (c.notification_id, c.provider, c.delivery, c.opted_out, c.result)
+                        = (r.id, r.provider, r.delivery::text, r.opted_out, r.result)
+                    and c.at < r.first_request_at
              ), coded as (
                 insert into receipt_code (notification_id, provider, delivery, opted_out, result)
                 select distinct id, provider, delivery::text, opted_out, result from received where not is_known
+                order by 1, 2, 3, 4, 5 on conflict (notification_id, provider, delivery, opted_out, result) do nothing
              )
              insert into history (notification_id, attempt, actor, event, detail)
              select distinct id, attempt, 'receipts', 'receipt', line from received r

@@ -20,7 +20,7 @@ struct ConcurrentIndex {
     statement: &'static str,
 }
 
-static INDEXES: [ConcurrentIndex; 7] = [
+static INDEXES: [ConcurrentIndex; 6] = [
     ConcurrentIndex {
         name: "entry_tried",
         statement: include_str!("../../../../migrations/long/entry_tried.sql"),
@@ -32,10 +32,6 @@ static INDEXES: [ConcurrentIndex; 7] = [
     ConcurrentIndex {
         name: "history_person",
         statement: include_str!("../../../../migrations/long/history_person.sql"),
-    },
-    ConcurrentIndex {
-        name: BY_RECEIPT,
-        statement: include_str!("../../../../migrations/long/history_receipt.sql"),
     },
     ConcurrentIndex {
         name: BY_OWN_SENDER,
@@ -60,9 +56,6 @@ pub(crate) const BY_STREAM: &str = "entry_stream";
 pub(crate) const BY_KEY: &str = "entry_key";
 /// See [`BY_RECIPIENT`].
 pub(crate) const BY_METADATA: &str = "entry_metadata";
-
-/// Finds notifications that did not arrive, or were complained about.
-pub(crate) const BY_RECEIPT: &str = "history_receipt";
 
 /// Finds unsent notifications by the time at which they ended.
 pub(crate) const BY_END: &str = "entry_unsent";

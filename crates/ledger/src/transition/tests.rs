@@ -89,7 +89,7 @@ fn the_scan_rejects_each_way_around_the_table() {
 }
 
 #[test]
-fn queries_take_the_wording_of_stored_text_as_a_parameter() {
+fn no_query_matches_a_sentence() {
     let literal = r"\b(detail|last_text)\b.{0,8} (~\*?|i?like|from) '|(starts_with|strpos)\((\w+\.)?(detail|last_text), '";
     let literal = Regex::new(literal).expect("a valid pattern");
     assert!(
@@ -99,6 +99,9 @@ fn queries_take_the_wording_of_stored_text_as_a_parameter() {
         let found = literal
             .find(read(&path))
             .filter(|_| !path.ends_with("/tests.rs"));
-        assert_eq!(found, None, "{path}: move it to `stored_text`");
+        assert_eq!(
+            found, None,
+            "{path}: give the fact a column or a `HistoryCode`"
+        );
     }
 }

@@ -6,7 +6,6 @@ use crate::named_query::named_query;
 use crate::{Ledger, LedgerError};
 use nuncio_domain::gate::send_window::SendWindow;
 use nuncio_domain::send::outcome::NotSent;
-use nuncio_domain::stored_text::WINDOW_CLOSED;
 
 /// A whole campaign may wait for a window, and one statement for all of it would time out.
 const PAGE_SIZE: usize = 5_000;
@@ -53,13 +52,13 @@ impl Ledger {
             {
                 "channel": "text" = channel,
                 "refused_reason": "text" = NotSent::Unattributed.as_str(),
-                "window_closed": "text" = with_window.then_some(WINDOW_CLOSED),
+                "window_reason": "text" = with_window.then_some(NotSent::OutsideWindow.as_str()),
             },
             r#"select id, due_at as "due_at!" from arg, entry e
             -- `is true` leaves the planner only the index of rows that were tried.
             where e.channel = arg.channel and due_at > now() and attempt > 0 and (phase = 'queued') is true
                 and doubt_since is null and coalesce(send_at <= now(), true)
-                and (strpos(last_text, arg.window_closed) > 0
+                and (wait_reason = arg.window_reason and last_text is not null
                     or (select reason = arg.refused_reason and backoff_until = e.due_at from failed_request
                         where notification_id = e.id))"#
         );

@@ -31,7 +31,7 @@ use nuncio_domain::health::failing_channel::{
 };
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::NotSent;
-use nuncio_domain::stored_text::{WINDOW_CLOSED, response_code};
+use nuncio_domain::stored_text::response_code;
 
 /// Each source yields at most this many messages for a half-minute, so a flood costs little and hides no period.
 const MAX_PER_PERIOD: i64 = 100;
@@ -150,7 +150,6 @@ impl Ledger {
                 "waited_since": "timestamptz" = until - MAX_WAIT,
                 "period_seconds": "int" = PERIOD_SECONDS,
                 "max_per_period": "bigint" = MAX_PER_PERIOD,
-                "window_closed": "text" = format!("%{WINDOW_CLOSED}%"),
             },
             r#", scope as materialized (
                 select name, queue, since, make_interval(secs => arg.period_seconds) as period
@@ -182,9 +181,14 @@ impl Ledger {
                 select id from arg, scope, lateral (
                     select id, row_number() over (
                         partition by date_bin(period, greatest(accepted_at, send_at), since)) as position
-                    from open_notification
-                    where attempt > 0 and channel = name and coalesce(send_at <= now(), true)
-                        and coalesce(last_text not like arg.window_closed, true)) e
+                    from (
+                        select id, accepted_at, send_at from entry
+                        where channel = name and due_at is not null and attempt > 0
+                            and (wait_reason is null or last_text is null)
+                        union all
+                        select id, accepted_at, send_at from open_notification
+                        where channel = name and due_at is null and attempt > 0) attempted
+                    where coalesce(send_at <= now(), true)) e
                 where position <= arg.max_per_period
              ),
 
@@ -197,13 +201,14 @@ impl Ledger {
                 left join lateral notification_error(
                     n.id, n.attempt, n.phase::text, n.settled_at, n.delivery::text, n.delivery_at) error on true,
                 lateral (
-                    select min(at) filter (where event = 'outcome' and detail not like arg.window_closed) as failed_at,
+                    select min(at) filter (where event = 'outcome' and code is distinct from 'window_closed') as failed_at,
                         bool_or(event = 'cancel' or event = 'person' and at >= n.settled_at) as is_closed
                     from history where notification_id = n.id) h,
                 -- The history's time is a moment after `settled_at`, and an incident must not begin after its first failure.
                 lateral (select coalesce(least(h.failed_at, n.doubt_since, n.settled_at), n.due_at) as at) began
                 where n.phase <> 'sent' and n.recipient <> no_recipient() and h.is_closed is not true
-                    and coalesce(n.last_text not like arg.window_closed or n.due_at <= now(), true)
+                    and (n.due_at > now() and n.last_text is not null
+                        and (select wait_reason is not null from entry where id = n.id)) is not true
                     -- A throttled channel makes a message wait before its first request too.
                     and (n.settled_at is not null or began.at <= arg.waited_since
                         or h.failed_at is not null and greatest(n.accepted_at, n.send_at) <= arg.waited_since)

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::requests::RequestList;
 use nuncio_domain::evidence::receipt::Delivery;
-use nuncio_domain::stored_text::{REPLACE_EVENT, is_window_closed};
+use nuncio_domain::stored_text::REPLACE_EVENT;
 use nuncio_ledger::query::row::{HistoryEntry, Row};
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
@@ -49,7 +49,7 @@ pub fn details(
         );
         fields.push(("error code", code.into()));
     }
-    if let Some(response) = row.current_text().filter(|text| !is_window_closed(text)) {
+    if let Some(response) = row.current_text().filter(|_| !row.met_closed_window) {
         let response = format::text(response, &row.recipient);
         fields.push(("last response", format!("\"{response}\"").into()));
     }
@@ -213,6 +213,7 @@ mod tests {
                 attempt: 1,
                 actor: actor.into(),
                 event: "decision".into(),
+                code: None,
                 detail: detail.into(),
                 times,
                 last_at: (times > 1).then(|| at(minute + 100)),

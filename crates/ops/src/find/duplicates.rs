@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::FoundNotification;
+use nuncio_domain::history::HistoryCode;
 use nuncio_domain::phase::Phase;
-use nuncio_domain::stored_text::{REPLACE_EVENT, is_resent_on_absence};
+use nuncio_domain::stored_text::REPLACE_EVENT;
 use nuncio_output::rich_text::{RichText, text};
 use nuncio_output::{format, plural};
 
@@ -96,7 +97,7 @@ fn describe_resend(one: &FoundNotification) -> Option<RichText> {
     let was_absent = one
         .history
         .iter()
-        .any(|line| is_resent_on_absence(&line.detail));
+        .any(|line| line.code == Some(HistoryCode::ResentOnAbsence));
     let reason = if row.possible_duplicates > 0 && one.requests.absence(row).is_some() {
         "while in doubt, but no provider's log has any copy".to_owned()
     } else if let count @ 1.. = row.duplicates_maybe_sent() {

@@ -10,7 +10,6 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
 use nuncio_domain::message::identity::notification_id;
-use nuncio_domain::stored_text::is_window_closed;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::format;
@@ -90,9 +89,9 @@ impl Example {
         let rows = ledger.rows_by_id(ids).await?;
         Ok(rows.iter().find_map(|row| {
             let cause = cause.filter(|it| row.reason.as_deref() != Some(it));
-            let (text, code) = (row.last_text.as_deref(), row.error_code.as_deref());
+            let text = row.last_text.as_deref().filter(|_| !row.met_closed_window);
             Some(Self {
-                text: describe(text, code, &row.recipient, cause)?,
+                text: describe(text, row.error_code.as_deref(), &row.recipient, cause)?,
                 command: explain_command(row.id),
             })
         }))
@@ -110,7 +109,6 @@ fn describe(
     recipient: &str,
     wanted_code: Option<&str>,
 ) -> Option<String> {
-    let text = text.filter(|it| !is_window_closed(it));
     let text = text.map(|it| format::text(it, recipient));
     let description = match (text, code.map(format::name)) {
         (Some(text), Some(code)) if !text.contains(&code) => format!("{text} (error {code})"),

@@ -154,9 +154,10 @@ pub async fn a_list_bounces(system: &System) {
         .insert(&system.ledger)
         .await;
     Sent::new(12, Some("bounced")).insert(&system.ledger).await;
-    let history = "insert into history (notification_id, attempt, actor, event, detail)
-        select id, attempt, 'receipts', 'receipt', 'bounced' from entry where delivery = 'bounced'";
-    execute(&system.ledger, history).await;
+    let receipts =
+        "insert into receipt_code (notification_id, provider, delivery, opted_out, result)
+        select id, provider, delivery, false, 'recorded' from entry where delivery = 'bounced'";
+    execute(&system.ledger, receipts).await;
     collect(&system.ledger).await;
 }
 

@@ -103,11 +103,11 @@ pub async fn prepare(task: &str, system: &mut System) {
                     .set(id, "delivery = 'undelivered', delivery_at = now()")
                     .await;
             }
-            // The history entry that a receipt would have written.
+            // The code that a receipt would have written.
             execute(
                 ledger,
-                "insert into history (notification_id, attempt, actor, event, detail)
-                 select id, attempt, 'receipts', 'receipt', 'undelivered' from entry",
+                "insert into receipt_code (notification_id, provider, delivery, opted_out, result)
+                 select id, provider, delivery, false, 'recorded' from entry where delivery = 'undelivered'",
             )
             .await;
         }
@@ -328,6 +328,7 @@ async fn fill_quarantine(system: &mut System) {
             queue: system.config.queue("sms"),
             reason,
             detail: "what is wrong with it".to_owned(),
+            detail_without_hashes: None,
             person: None,
             message: StoredMessage {
                 body: body.to_string().into_bytes(),

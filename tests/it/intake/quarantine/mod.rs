@@ -43,6 +43,7 @@ async fn insert_held(world: &World, config: &Config, messages: Vec<StoredMessage
             queue: config.queue("sms"),
             reason: "unknown_version",
             detail: "version 1; this program knows up to 0".to_owned(),
+            detail_without_hashes: None,
             person: None,
             message,
         };

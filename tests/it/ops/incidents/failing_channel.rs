@@ -239,8 +239,8 @@ async fn waiting_counts_unless_a_schedule_a_window_or_a_pause_explains_it() {
         .channel(Channel::new("sms", AtLeastOnce, Supports::Nothing));
     let h = harness(&world);
     h.ledger.migrate().await.unwrap();
-    let window = "update entry set due_at = now() + interval '8 h', attempt = 1, token = id, last_text = '`send_window` is closed'";
-    let throttled = "update entry set last_text = 'HTTP 429: 20429 Too many requests';
+    let window = "update entry set due_at = now() + interval '8 h', attempt = 1, token = id, last_text = 'closed', wait_reason = 'outside_send_window'";
+    let throttled = "update entry set last_text = 'HTTP 429: 20429 Too many requests', wait_reason = null;
         insert into history (notification_id, at, attempt, actor, event, detail) select id, accepted_at, 1, 'worker', 'outcome', '' from entry";
     let requested_late = "update history set at = now() where id = (select max(id) from history)";
     let pause = "insert into pause (part, name, since, paused_by, reason) values ('channel', 'sms', now() - interval '20 min', 'ann', 'test')";

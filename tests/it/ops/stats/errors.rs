@@ -118,7 +118,8 @@ fn the_error_filter_also_matches_rows_written_by_earlier_releases() {
             h.set(id, "delivery = 'undelivered', delivery_at = now()")
                 .await;
             let line = format!(
-                "insert into history (notification_id, attempt, actor, event, detail)
+                "with coded as (insert into receipt_code values ('{id}', 'gateway', 'undelivered', false, 'recorded'))
+                 insert into history (notification_id, attempt, actor, event, detail)
                  values ('{id}', 1, 'receipts', 'receipt', 'gateway reports: undelivered ({text})')"
             );
             execute(&h.pool, &line).await;

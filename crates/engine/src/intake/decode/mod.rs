@@ -51,6 +51,8 @@ pub struct Rejection {
     pub field: Option<String>,
     /// An explanation. Never quotes content.
     pub detail: String,
+    /// Only a key conflict has hashes in its explanation.
+    pub detail_without_hashes: Option<Box<str>>,
     /// See [`Rejection::cancelled_key`].
     pub cancelled_key: Option<Box<str>>,
     /// Set once the message has passed through a batch.
@@ -83,6 +85,7 @@ impl Rejection {
             reason,
             field: None,
             detail: detail.into(),
+            detail_without_hashes: None,
             cancelled_key: None,
             person: AffectedPerson::Unknown,
         }
