@@ -122,11 +122,12 @@ impl<'a> Writer<'a> {
     ) -> Option<Result<Vec<Vec<CopyClaim>>, LedgerError>> {
         let copies: Vec<NewClaim> = messages.iter().flat_map(|it| it.copies.clone()).collect();
         let (began, may_have_committed) = (Instant::now(), AtomicBool::new(false));
+        let token = self.ledger.token();
         let claim = || async {
             let ledger = self.ledger.pin().await?;
             ledger.store_attachments(&copies).await?;
             let claimed = ledger
-                .claim_copies(terms, messages, key, &may_have_committed)
+                .claim_copies(terms, messages, key, token, &may_have_committed)
                 .await?;
             self.count_repeats(&ledger, &copies).await?;
             Ok(claimed)
@@ -195,13 +196,17 @@ impl<'a> Writer<'a> {
         let is_in_doubt = |claim: &NewClaim| {
             ledger.may_have_lost(claim) && !(is_strict && claim.notification.stream.is_some())
         };
-        let (old, new): (Vec<usize>, Vec<usize>) =
+        let (mut old, mut new): (Vec<usize>, Vec<usize>) =
             (0..claims.len()).partition(|&index| is_in_doubt(&claims[index]));
         if old.is_empty() {
             let results = claim_new(&ledger, lane, terms, claims, token).await?;
             self.count_repeats(&ledger, claims).await?;
             return Ok(results);
         }
+        // Both statements have the same token, so the second would take a row of the first for its own.
+        let id = |index: &usize| claims[*index].notification.id;
+        let old_ids: HashSet<Uuid> = old.iter().map(id).collect();
+        old.extend(new.extract_if(.., |index| old_ids.contains(&id(index))));
         let select = |indexes: &[usize]| -> Vec<NewClaim> {
             indexes.iter().map(|&index| claims[index].clone()).collect()
         };

@@ -34,7 +34,7 @@ impl Ledger {
         token: Uuid,
     ) -> Result<Vec<Claim>, LedgerError> {
         let new = ClaimColumns::of(batch);
-        let inserted = self.insert_deferred(terms, batch, &new, Deferral::Strict);
+        let inserted = self.insert_deferred(terms, batch, &new, Deferral::Strict, token);
         let queued = Inserted {
             phase: Phase::Queued,
             expires: None,
@@ -57,7 +57,8 @@ impl Ledger {
         latest: bool,
     ) -> Result<Vec<Claim>, LedgerError> {
         let new = ClaimColumns::of(batch);
-        let inserted = self.insert_deferred(terms, batch, &new, Deferral::InDoubt { latest });
+        let inserted =
+            self.insert_deferred(terms, batch, &new, Deferral::InDoubt { latest }, token);
         let mut inserted: HashSet<Uuid> = inserted.await?.into_iter().collect();
         let none = InsertedBatch::default();
         let mut results = self.claim_results(terms, batch, &new, &none, token).await?;
@@ -76,14 +77,19 @@ impl Ledger {
         batch: &[NewClaim],
         new: &ClaimColumns<'_>,
         deferral: Deferral,
+        token: Uuid,
     ) -> Result<Vec<Uuid>, LedgerError> {
         let known = self.verified().await?;
         let recipients = RecipientColumns::of(terms, new, &*self.list_key().await?);
-        let insert = self.deferred_insert(&known, terms, batch, new, &recipients, deferral);
+        let insert = self.deferred_insert(&known, terms, batch, new, &recipients, deferral, token);
         self.fetch_all(insert).await
     }
 
     /// The statement of [`Ledger::insert_deferred`].
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "they are the parameters of one statement"
+    )]
     pub(super) fn deferred_insert(
         &self,
         known: &VerifiedLedger,
@@ -92,6 +98,7 @@ impl Ledger {
         new: &ClaimColumns<'_>,
         recipients: &RecipientColumns,
         deferral: Deferral,
+        token: Uuid,
     ) -> impl Rows<Uuid> + use<> {
         let (since, sends_end) = known.when_sent(batch);
         let is_strict = deferral == Deferral::Strict;
@@ -104,6 +111,7 @@ impl Ledger {
             "claim later",
             (new, terms, recipients),
             {
+                "token": "uuid" = token,
                 "ledger": "text" = known.heartbeat.identity,
                 "occurrence_times": "timestamptz[]" = &new.occurrence_times as _,
                 "is_strict": "bool" = is_strict,
@@ -118,13 +126,13 @@ impl Ledger {
             inserted as (
                 insert into entry (
                     id, channel, key, recipient, content, stream, seq, send_at, expires_at, provider, request_hash,
-                    phase, attempt, sends, token, due_at, waits_since,
+                    phase, attempt, sends, token, intake_token, due_at, waits_since,
                     first_request_at, last_request_at, doubt_since, doubt_cause, doubt_generation)
                 select u.id, arg.channel, u.key, u.recipient, u.content, u.stream, u.seq, u.send_at,
                     u.expires_at, arg.provider, u.request_hash,
                     case when to_resolver then 'sending' else 'queued' end::phase,
                     case when to_resolver then arg.fence + 1 else 0 end, to_resolver::int,
-                    case when to_resolver then gen_random_uuid() end,
+                    case when to_resolver then gen_random_uuid() end, arg.token,
                     case when not waits then greatest(u.send_at, now()) end,
                     case when waits then now() end,
                     case when in_gap then arg.sends_start end,

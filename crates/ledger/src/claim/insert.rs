@@ -263,10 +263,11 @@ impl Ledger {
             inserted as (
                 insert into entry (
                     id, channel, key, recipient, content, stream, seq, send_at, expires_at, provider, request_hash,
-                    phase, attempt, sends, token, due_at, first_request_at, last_request_at, settled_at)
+                    phase, attempt, sends, token, intake_token, due_at, first_request_at, last_request_at, settled_at)
                 select id, arg.channel, key, recipient, content, stream, seq, send_at, expires_at, arg.provider, request_hash,
                     phase, (phase = 'sending')::int as attempt, (phase = 'sending')::int as sends,
                     case when phase = 'sending' then arg.token end as token,
+                    case when phase <> 'sending' then arg.token end as intake_token,
                     case when phase = 'queued' then greatest(send_at, now()) end as due_at,
                     case when phase = 'sending' then now() end as first_request_at,
                     case when phase = 'sending' then now() + make_interval(secs => arg.lease) end as last_request_at,

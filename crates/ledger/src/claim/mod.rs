@@ -94,8 +94,8 @@ impl Claim {
 impl Ledger {
     /// Claims a batch, usually in one statement. The results are in the batch's order.
     ///
-    /// After an error, retry with the same `token`: rows from an unconfirmed commit are then recognized and returned
-    /// as [`Claim::Claimed`].
+    /// After an error, retry with the same `token`: rows from an unconfirmed commit are then recognized, and are
+    /// not duplicates.
     pub async fn claim(
         &self,
         terms: &ClaimTerms,
@@ -169,10 +169,13 @@ impl Ledger {
             claim_results[i] = match (inserted, existing.get(&this.id)) {
                 (Some(row), _) if is_first => claim_result(*row, at),
                 (Some(row), _) => compare(&original.to, &original.content, this, row.phase),
-                (None, Some(row)) if is_first && row.is_ours(token) => Claim::Claimed {
+                (None, Some(row)) if is_first && row.is_claimed_by(token) => Claim::Claimed {
                     expires: row.expires,
                     at,
                 },
+                (None, Some(row)) if is_first && row.inserted_by == Some(token) => {
+                    recovered_result(row.phase, row.is_in_doubt)
+                }
                 (None, Some(row)) if row.is_of_list => other_recipients(this),
                 (None, Some(row)) => match (&row.erased, &key) {
                     (Some(erased), Some(key)) => compare_erased(erased, key, this, row.phase),
@@ -207,6 +210,8 @@ impl Ledger {
             let started = Instant::now();
             let rows = sqlx::query!(
                 r#"select id as "id!", phase as "phase!: Phase", attempt as "attempt!", owner,
+                       (select coalesce(intake_token, token) from entry where id = n.id) as inserted_by,
+                       doubt_since is not null as "is_in_doubt!",
                        recipient as "recipient!", content as "content!",
                        extract(epoch from expires_at - now())::float8 as expires_in,
                        (select recipients is not null from message_copy where notification_id = n.id limit 1)
@@ -223,6 +228,8 @@ impl Ledger {
                         phase: row.phase,
                         attempt: row.attempt,
                         owner: row.owner,
+                        inserted_by: row.inserted_by,
+                        is_in_doubt: row.is_in_doubt,
                         erased: Tombstone::read(&row.content),
                         is_of_list: row.is_of_list,
                         recipient: row.recipient,
@@ -243,6 +250,9 @@ struct ExistingRow {
     phase: Phase,
     attempt: i32,
     owner: Option<Uuid>,
+    /// The token of its insert.
+    inserted_by: Option<Uuid>,
+    is_in_doubt: bool,
     recipient: String,
     content: Content,
     /// The hashes that replace erased content.
@@ -253,8 +263,8 @@ struct ExistingRow {
 }
 
 impl ExistingRow {
-    /// Whether an earlier try of this claim inserted it, without the commit being confirmed.
-    fn is_ours(&self, token: Uuid) -> bool {
+    /// Whether an earlier try of this claim claimed it without the commit being confirmed, and still holds it.
+    fn is_claimed_by(&self, token: Uuid) -> bool {
         self.owner == Some(token) && self.attempt == 1 && self.phase == Phase::Sending
     }
 }
@@ -274,6 +284,20 @@ fn claim_result(row: Inserted, at: Option<DateTime<Utc>>) -> Claim {
             expires: row.expires,
             at,
         },
+    }
+}
+
+/// The result for a row that an earlier try inserted, and that the caller does not hold. Another worker may have sent it since.
+fn recovered_result(phase: Phase, is_in_doubt: bool) -> Claim {
+    match phase {
+        Phase::Expired => Claim::Expired,
+        Phase::Superseded => Claim::Superseded,
+        Phase::Suppressed => Claim::Suppressed,
+        Phase::Cancelled | Phase::Unconfirmed => Claim::Cancelled,
+        Phase::Sending | Phase::Parked if is_in_doubt => Claim::InDoubt,
+        Phase::Queued | Phase::Sending | Phase::Parked | Phase::Sent | Phase::Failed => {
+            Claim::Queued
+        }
     }
 }
 

@@ -46,6 +46,7 @@ impl Ledger {
                 "update entry e set
                     attempt = attempt + 1,
                     token = $4,
+                    intake_token = coalesce(intake_token, token),
                     doubt_since = coalesce(doubt_since, due_at),
                     doubt_cause = coalesce(doubt_cause, 'worker_lost'),
                     doubt_generation = coalesce(doubt_generation, generation),

@@ -5,6 +5,7 @@ mod copies;
 mod generated_client;
 mod hosting;
 mod listener;
+mod lost_connection;
 mod search;
 mod wait;
 

@@ -131,13 +131,14 @@ async fn a_lost_connection_leaves_all_copies_or_none() {
     let proxy = Proxy::for_postgres(&office.world.database.url).await;
     office.config = office.config.clone().database_via(proxy.address);
     let intake = office.intake().await;
-    for (key, statement, expected) in [
-        ("rolled back", "insert into message_copy", "new"),
-        ("unconfirmed", "COMMIT", "duplicate"),
+    for (key, statement) in [
+        ("rolled back", "insert into message_copy"),
+        ("unconfirmed", "COMMIT"),
     ] {
         proxy.cut_around(Cut::After, statement);
-        let result = intake.result(&invoice(json!({ "key": key })), &[]).await;
-        assert_eq!(result, expected, "{key}");
+        let message = invoice(json!({ "key": key }));
+        assert_eq!(intake.result(&message, &[]).await, "new", "{key}");
+        assert_eq!(intake.result(&message, &[]).await, "duplicate", "{key}");
     }
     assert_eq!(proxy.traps_fired(), 2);
     assert_eq!(office.recipients().await, [ANN, ANN, BOB, BOB, EVE, EVE]);

@@ -133,14 +133,10 @@ async fn a_batch_claims_only_the_newest_of_each_stream_and_is_idempotent() {
         claim("a", 2, "a2"),
     ];
     let token = Uuid::new_v4();
-    for is_repeat in [false, true] {
+    for _try in 0..2 {
         let claimed = ledger.claim_latest(&terms(), &batch, token).await;
         let (results, gaps) = claimed.expect("the query succeeds");
-        let late = match is_repeat {
-            false => Claim::Superseded,
-            true => Claim::Duplicate(Phase::Superseded),
-        };
-        let expected = [late.clone(), CLAIMED, CLAIMED, late];
+        let expected = [Claim::Superseded, CLAIMED, CLAIMED, Claim::Superseded];
         assert_eq!(results, expected);
         assert_eq!((gaps.opened, gaps.filled), (0, 0));
     }

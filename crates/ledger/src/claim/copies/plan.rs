@@ -21,6 +21,8 @@ pub(super) struct StoredCopy {
     pub(super) recipients_hash: Option<Vec<u8>>,
     /// Its hashes were made with another list key, and cannot be compared.
     pub(super) has_other_key: bool,
+    /// Its result, if an earlier try of this claim inserted it.
+    pub(super) recovered: Option<Claim>,
 }
 
 pub(super) struct StoredRow {
