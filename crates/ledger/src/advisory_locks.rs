@@ -24,23 +24,14 @@ pub(super) const MIGRATION: i64 = 4_850_193;
 /// concurrent build waits for all older transactions.
 pub(super) const INDEX_BUILD: i64 = 4_850_194;
 
-/// Held while the row of `stats_state` is created, because the table has no unique key.
+/// Held while the row of `stats_state` is created, because its key is random: a second row is the sign of a restore.
 pub(super) const STATS_SETUP: i64 = 4_850_195;
-
-/// Held while the receipt listeners' uptime is extended, because processes would lock its rows in any order.
-pub(super) const RECEIPT_UPTIME: i64 = 4_850_196;
 
 /// Held while findings and incidents are updated.
 pub(super) const FINDINGS: i64 = 4_850_197;
 
-/// [`per_channel`]: held while quarantined messages are linked to their keys, so that each message gets one event.
-pub(super) const QUARANTINE_LINKS: i32 = 4_850_198;
-
 /// [`per_channel`]: held while dropped recipients are added to histories, so that each recipient is counted once.
 pub(super) const DROPPED_RECIPIENTS: i32 = 4_850_199;
-
-/// Held while the consoles' key is read or created, so that all consoles get the same key.
-pub(super) const CONSOLE_KEY: i64 = 4_850_200;
 
 /// With the hash of a channel's name: held while that channel's content cursor advances. The scan for incomplete
 /// erasures uses the empty name.
@@ -60,8 +51,8 @@ pub(super) fn per_channel(lock: i32, channel: &str) -> i64 {
 
 /// Begins a transaction that holds the lock `key`. Also returns the time at which it got the lock.
 ///
-/// Its statements see everything that earlier holders wrote, so `not exists` can guard an insert into a table without a
-/// unique key. A lock in the inserting statement would not suffice, because a statement takes its snapshot before it waits.
+/// Its statements see everything that earlier holders wrote, so `not exists` can guard an insert that no key
+/// restricts. A lock in the inserting statement would not suffice, because a statement takes its snapshot before it waits.
 pub(super) async fn begin_locked(
     connection: &mut PgConnection,
     key: i64,
@@ -85,7 +76,7 @@ mod tests {
 
     #[test]
     fn each_channel_has_its_own_fixed_key() {
-        let keys = ["sms", "email"].map(|channel| per_channel(QUARANTINE_LINKS, channel));
-        assert_eq!(keys, [0x004a_0216_9582_d030, 0x004a_0216_8224_4417]);
+        let keys = ["sms", "email"].map(|channel| per_channel(DROPPED_RECIPIENTS, channel));
+        assert_eq!(keys, [0x004a_0217_9582_d030, 0x004a_0217_8224_4417]);
     }
 }

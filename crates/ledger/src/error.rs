@@ -196,9 +196,9 @@ pub(super) fn has_sqlstate(error: &sqlx::Error, prefixes: &[&str]) -> bool {
 }
 
 fn lacks_schema(error: &sqlx::Error) -> bool {
-    // undefined column, object, table, function
+    // undefined column, object, table, function; no key for `on conflict`, as during a restore
     matches!(error, sqlx::Error::TypeNotFound { .. })
-        || has_sqlstate(error, &["42703", "42704", "42P01", "42883"])
+        || has_sqlstate(error, &["42703", "42704", "42P01", "42883", "42P10"])
 }
 
 /// Explains an error that is caused by an incompatible PgBouncer setup.

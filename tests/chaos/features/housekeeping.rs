@@ -14,9 +14,9 @@ pub async fn prepare(world: &World) {
         insert into prune_schedule values ('epoch', 'epoch');
         create table doubled_finding (code text);
         create function find_doubled() returns trigger language plpgsql as 'begin
-            insert into doubled_finding select code from replaced where ended_at is null
+            insert into doubled_finding select code from finding where ended_at is null
             group by code, channel, provider, country, outbox having count(*) > 1; return null; end';
-        create trigger doubled after delete on finding referencing old table as replaced execute function find_doubled()";
+        create trigger doubled after insert on finding execute function find_doubled()";
     let prepared = sqlx::raw_sql(statements).execute(&world.database.pool);
     prepared.await.expect("the ledger can be written");
 }

@@ -9,7 +9,7 @@ use sqlx::{Connection as _, PgConnection, PgPool};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::{World, backup, environment, group, wait_until};
+use super::{World, backup, environment, execute_in, group, wait_until};
 
 /// Postgres refuses to run as root.
 const NOBODY: u32 = 65_534;
@@ -24,14 +24,32 @@ pub struct Server {
 impl Server {
     /// Starts an empty primary.
     pub async fn primary() -> Self {
-        let server = Self::reserve();
-        server
-            .run(
-                "initdb",
-                &["-Upostgres", "-Atrust", "-EUTF8", "--locale=C", "--no-sync"],
-            )
-            .await;
+        Self::initialize().await.start().await
+    }
+
+    /// Starts an empty primary that allows logical replication.
+    pub async fn logical_primary() -> Self {
+        let server = Self::initialize().await;
+        let settings = server.data.join("postgresql.auto.conf");
+        std::fs::write(settings, "wal_level = logical\n").expect("writable");
         server.start().await
+    }
+
+    /// Copies the schema of `source`, and subscribes to all of its tables under the name `nuncio`.
+    pub async fn subscribe(&self, source: &Self) {
+        let (from, to) = (url(source.address), url(self.address));
+        let file = self.data.join("schema.dump");
+        let mut dump = tokio::process::Command::new(backup::program("pg_dump"));
+        dump.args(["--schema-only", "--format=custom", &from, "--file"]);
+        backup::succeeded(dump.arg(&file)).await;
+        let mut restore = tokio::process::Command::new(backup::program("pg_restore"));
+        restore.args(["--exit-on-error", "--dbname", &to]);
+        backup::succeeded(restore.arg(&file)).await;
+        let publish = "create publication nuncio for all tables";
+        execute_in(&mut source.session().await, publish).await;
+        let subscribe =
+            format!("create subscription nuncio connection '{from}' publication nuncio");
+        execute_in(&mut self.session().await, subscribe).await;
     }
 
     /// Starts an asynchronous streaming standby of this server.
@@ -104,6 +122,13 @@ impl Server {
         }
     }
 
+    async fn initialize() -> Self {
+        let server = Self::reserve();
+        let arguments = ["-Upostgres", "-Atrust", "-EUTF8", "--locale=C", "--no-sync"];
+        server.run("initdb", &arguments).await;
+        server
+    }
+
     fn reserve() -> Self {
         Self {
             data: std::env::temp_dir().join(environment::unique_name()),
@@ -151,7 +176,8 @@ impl Server {
         self
     }
 
-    async fn session(&self) -> PgConnection {
+    /// A new session on this server.
+    pub async fn session(&self) -> PgConnection {
         wait_until("Postgres accepts connections", async || {
             PgConnection::connect(&url(self.address)).await.ok()
         })

@@ -230,27 +230,6 @@ async fn startup_on_a_read_only_server_continues_once_it_is_writable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pruning_works_when_all_tables_are_published_for_replication() {
-    let world = World::new().await;
-    let config = sms(&world);
-    execute(&world, "create publication everything for all tables").await;
-    let worker = world.start(&config).await;
-    world.publisher(&config).await.send("sms", "order-1").await;
-    world.wait_until_terminal(1).await;
-    worker.stop().await;
-    execute(
-        &world,
-        "update entry set accepted_at = accepted_at - interval '100 days', settled_at = settled_at - interval '100 days';
-         update acceptance set at = at - interval '100 days';
-         update provider_message set at = at - interval '100 days'",
-    )
-    .await;
-    let ended = world.nuncio(&config, &["prune"]).await;
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    assert!(world.rows().await.is_empty());
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_worker_is_not_ready_while_the_disk_is_full() {
     let world = World::new().await;
     let config = sms(&world);

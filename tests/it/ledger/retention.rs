@@ -169,7 +169,7 @@ async fn index_entries_read(world: &World) -> i64 {
     wait_for_sessions(world, 0).await;
     sqlx::query_scalar(
         "select sum(idx_tup_read)::bigint from pg_stat_user_indexes
-         where indexrelname in ('entry_accepted', 'acceptance_at', 'provider_message_at', 'message_copy_stored')",
+         where indexrelname in ('entry_accepted', 'acceptance_at', 'provider_message_pkey', 'message_copy_stored')",
     )
     .fetch_one(&world.database.pool)
     .await

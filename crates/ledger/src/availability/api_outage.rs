@@ -46,20 +46,12 @@ impl Ledger {
                 select distinct e.provider from arg, recovery_wait w cross join lateral (
                     select provider, channel from entry where id = w.notification_id offset 0) e
                 where w.has_resend and e.provider = any(arg.providers) and e.channel = any(arg.channels)
-            ),
-            -- A provider that has never been tested has no row yet.
-            added as (
-                insert into credentials_test (provider, api_test_due_at)
-                select provider, now() + make_interval(secs => arg.lease) from arg, awaited
-                where not exists (select from credentials_test t where t.provider = awaited.provider)
-                returning provider
-            ),
-            claimed as (
-                update credentials_test t set api_test_due_at = now() + make_interval(secs => arg.lease)
-                from arg, awaited where t.provider = awaited.provider and (api_test_due_at > now()) is not true
-                returning t.provider
             )
-            select provider as "provider!" from added union select provider from claimed"#,
+            insert into credentials_test as t (provider, api_test_due_at)
+            select provider, now() + make_interval(secs => arg.lease) from arg, awaited order by provider
+            on conflict (provider) do update set api_test_due_at = excluded.api_test_due_at
+            where (t.api_test_due_at > now()) is not true
+            returning provider"#,
         );
         Ok(self
             .fetch_all(query)

@@ -33,8 +33,7 @@ impl Ledger {
         is_idle: bool,
     ) -> Result<bool, LedgerError> {
         let add = sqlx::query!(
-            "insert into credentials_test (provider)
-             select $1 where not exists (select from credentials_test where provider = $1)",
+            "insert into credentials_test (provider) values ($1) on conflict (provider) do nothing",
             provider,
         );
         self.execute(add).await?;

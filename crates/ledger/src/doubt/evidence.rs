@@ -37,10 +37,8 @@ impl Ledger {
                         and status in ('sent', 'forwarded', 'delivered', 'undelivered', 'bounced', 'complained')
                     group by at) days where 2 * reported >= total) as "has_worked!"
              from unnest($1::text[]) name
-             cross join lateral (select max(requests) as requests, max(last_at) as last_at
-                from rejected_receipts where provider = name) r
-             cross join lateral (select min(rejected_since) as rejected_since, min(restriction) as restriction,
-                min(restricted_since) as restricted_since from credentials_test where provider = name) t"#,
+             left join rejected_receipts r on r.provider = name
+             left join credentials_test t on t.provider = name"#,
             providers,
             WHOLE_LOG,
         );
@@ -67,12 +65,9 @@ impl Ledger {
         requests: u64,
     ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
-            "with counted as (
-                update rejected_receipts set last_at = now(),
-                    requests = $2::bigint + case when last_at > now() - interval '1 hour' then requests else 0 end
-                where provider = $1::text returning 1
-             )
-             insert into rejected_receipts (provider, requests) select $1, $2 where not exists (select from counted)",
+            "insert into rejected_receipts as r (provider, requests) values ($1, $2)
+             on conflict (provider) do update set last_at = now(),
+                requests = excluded.requests + case when r.last_at > now() - interval '1 hour' then r.requests else 0 end",
             provider,
             requests.cast_signed(),
         );

@@ -34,8 +34,8 @@ impl Ledger {
         let details = Vec::from_iter(incidents.iter().map(|one| &*one.detail));
         let query = sqlx::query!(
             "with deleted as (
-                delete from broker_incident where ctid = any(array(
-                    select ctid from broker_incident
+                delete from broker_incident where row_id = any(array(
+                    select row_id from broker_incident
                     where expires_at <= now() or process = $1 and code <> $2 for update skip locked))
              )
              insert into broker_incident (process, code, channel, detail, expires_at)

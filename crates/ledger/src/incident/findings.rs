@@ -195,15 +195,19 @@ async fn replace(
             select jsonb_populate_record(null::finding, j || (j->'record') || (j->'tracking')) as f,
                 j->>'event' as event, (j->>'at')::timestamptz as at
             from jsonb_array_elements($2::text::jsonb) j
-         ), replaced as (
-            delete from finding where id = any($1)
+         ), dropped as (
+            delete from finding where id = any($1) and id not in (select (f).id from new)
          ), discarded as (
             delete from finding_change where finding_id = any($1) and finding_id not in (select (f).id from new)
          ), changed as (
             insert into finding_change (finding_id, event, at, is_critical, was_critical, count, total)
             select (f).id, event, at, (f).is_critical, (f).was_critical, (f).count, (f).total from new where event is not null
+            on conflict (finding_id, at, event) do nothing
          )
-         insert into finding select (f).* from new",
+         insert into finding select (f).* from new
+         on conflict (id) do update set
+            (id, code, channel, provider, country, outbox, sources, is_critical, was_critical, count, total, counted_since,
+                began_at, is_confirmed, checked_at, milder_since, absent_since, ended_at) = row(excluded.*)",
         ids,
         serde_json::Value::from_iter(rows).to_string(),
     );

@@ -106,16 +106,12 @@ pub(super) async fn write(
     incidents: &[Incident],
 ) -> Result<(), sqlx::Error> {
     let query = sqlx::query!(
-        "with new as materialized (
-            select (j->>'id')::uuid as id, (j->>'began_at')::timestamptz as began_at,
-                (j->>'ended_at')::timestamptz as ended_at, j as record, (j->'changes'-> -1->>'at')::timestamptz as changed_at
-            from jsonb_array_elements($1::text::jsonb) j
-         ), updated as (
-            update incident i set (began_at, ended_at, record, changed_at)
-                = (new.began_at, new.ended_at, new.record, new.changed_at)
-            from new where i.id = new.id returning i.id
-         )
-         insert into incident (id, began_at, ended_at, record, changed_at) select * from new where id not in (table updated)",
+        "insert into incident (id, began_at, ended_at, record, changed_at)
+         select (j->>'id')::uuid, (j->>'began_at')::timestamptz, (j->>'ended_at')::timestamptz, j,
+            (j->'changes'-> -1->>'at')::timestamptz
+         from jsonb_array_elements($1::text::jsonb) j
+         on conflict (id) do update set (began_at, ended_at, record, changed_at)
+            = (excluded.began_at, excluded.ended_at, excluded.record, excluded.changed_at)",
         json!(incidents).to_string(),
     );
     query.execute(connection).await?;

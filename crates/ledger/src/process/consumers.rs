@@ -38,14 +38,14 @@ impl Ledger {
                 where stopped_at is null and seen_at >= now() - make_interval(secs => $3)
                     and 'worker' = any(string_to_array(roles, ','))
              ), shared as (
-                select m.ctid as position
+                select channel, keep
                 from running, monitored_channel m join unnest($1::text[], $2::bigint[]) q(channel, consumers) using (channel)
                 where consumers > workers for update of m skip locked
              )
-             update monitored_channel set foreign_consumers_seen_at = now(),
+             update monitored_channel m set foreign_consumers_seen_at = now(),
                 foreign_consumers_since = case when foreign_consumers_seen_at > now() - make_interval(secs => $4)
                     then foreign_consumers_since else now() end
-             from shared where ctid = position",
+             from shared s where (m.channel, m.keep) = (s.channel, s.keep)",
             &channels,
             &counts,
             seconds(HEARTBEAT_TIMEOUT),

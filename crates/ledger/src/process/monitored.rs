@@ -14,16 +14,13 @@ impl Ledger {
     ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
             "with expired as (
-                delete from monitored_channel where ctid = any(array(
-                    select ctid from monitored_channel where evaluated_at + keep < now() and channel <> all($1)
-                    for update skip locked))
-             ), renewed as (
-                update monitored_channel set evaluated_at = now() where ctid = any(array(
-                    select ctid from monitored_channel where channel = any($1) and keep = make_interval(secs => $2)
-                    for update skip locked))
+                delete from monitored_channel where (channel, keep) in (
+                    select channel, keep from monitored_channel where evaluated_at + keep < now() and channel <> all($1)
+                    for update skip locked)
              )
              insert into monitored_channel (channel, keep)
-             select unnest($1::text[]), make_interval(secs => $2) except select channel, keep from monitored_channel",
+             select distinct unnest($1::text[]), make_interval(secs => $2) order by 1
+             on conflict (channel, keep) do update set evaluated_at = now()",
             channels,
             seconds(keep),
         );

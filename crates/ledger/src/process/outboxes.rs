@@ -47,30 +47,28 @@ impl Ledger {
             r#",
             -- Delete the old reports of other processes.
             deleted as (
-                delete from outbox_relay where ctid = any(array(
-                    select r.ctid from arg, outbox_relay r
+                delete from outbox_relay where (outbox, process) in (
+                    select outbox, process from arg, outbox_relay r
                     where seen_at < now() - make_interval(secs => arg.retention) and process <> arg.own_process
-                    for update of r skip locked))
+                    for update of r skip locked)
             ),
-            -- Update this process's report, or insert its first.
+            -- Record this process's report.
             seen as (
-                update outbox_relay set
-                    -- A relay that was replaced does not displace its successor.
-                    eligible_since = case when not arg.is_eligible then null
-                        when seen_at < now() - make_interval(secs => arg.reader_timeout) then now()
-                        else coalesce(eligible_since, now()) end,
-                    failing_since = case when arg.error is not null then coalesce(failing_since, now()) end,
-                    scope = arg.own_scope, seen_at = now(), waiting = arg.waiting_rows, oldest_seconds = arg.oldest_age,
-                    is_restricted = arg.is_restricted, error = arg.error
-                from arg where outbox = arg.own_outbox and process = arg.own_process
-                returning eligible_since
-            ), added as (
-                insert into outbox_relay (outbox, process, scope, eligible_since, seen_at, poll_seconds, waiting,
+                insert into outbox_relay as r (outbox, process, scope, eligible_since, seen_at, poll_seconds, waiting,
                     oldest_seconds, is_restricted, error, failing_since)
                 select arg.own_outbox, arg.own_process, arg.own_scope, case when arg.is_eligible then now() end, now(),
                     arg.poll_interval, arg.waiting_rows, arg.oldest_age, arg.is_restricted, arg.error,
                     case when arg.error is not null then now() end
-                from arg where not exists (select from seen)
+                from arg
+                on conflict (outbox, process) do update set
+                    -- A relay that was replaced does not displace its successor.
+                    eligible_since = case when excluded.eligible_since is null then null
+                        when r.seen_at < now() - make_interval(secs => (select reader_timeout from arg)) then now()
+                        else coalesce(r.eligible_since, now()) end,
+                    failing_since = case when excluded.error is not null then coalesce(r.failing_since, now()) end,
+                    scope = excluded.scope, seen_at = now(), waiting = excluded.waiting,
+                    oldest_seconds = excluded.oldest_seconds, is_restricted = excluded.is_restricted, error = excluded.error
+                returning eligible_since
             )
             -- This process reads unless a running relay has been eligible for longer.
             select not exists (
@@ -80,7 +78,7 @@ impl Ledger {
                     -- Also in the future, if the clock was set back.
                     and abs(extract(epoch from now() - seen_at)) <= arg.reader_timeout
                     and (eligible_since, process)
-                        < (coalesce((select min(eligible_since) from seen), 'infinity'), arg.own_process)
+                        < (coalesce((select eligible_since from seen), 'infinity'), arg.own_process)
             ) as "is_reader!"
             -- A report is not worth a wait for the disk or a standby.
             from set_config('synchronous_commit', 'off', true)"#

@@ -131,19 +131,19 @@ impl Ledger {
             r#",
             -- Delete the processes that were last seen long ago.
             deleted as (
-                delete from process where ctid = any(array(
-                    select p.ctid from arg, process p where seen_at < now() - make_interval(secs => arg.retention)
+                delete from process where id = any(array(
+                    select id from arg, process p
+                    where seen_at < now() - make_interval(secs => arg.retention) and id <> arg.own_id
                     for update of p skip locked))
             ),
-            -- Update this process's row, or insert it. The insert also covers a restored ledger that has lost the row.
+            -- Record this process, also in a restored ledger that has lost its row.
             seen as (
-                update process set seen_at = now(), failing_logins = arg.failing_logins from arg where id = arg.own_id
-                returning started_at
-            ), added as (
-                insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version, tasks)
+                insert into process (id, host, pid, version, roles, started_at, schema_version, tzdata_version, tasks,
+                    failing_logins)
                 select arg.own_id, arg.host, arg.pid, arg.version, arg.roles, now() - make_interval(secs => arg.age),
-                    arg.schema_version, arg.tzdata_version, arg.wanted_tasks
-                from arg where not exists (select from seen)
+                    arg.schema_version, arg.tzdata_version, arg.wanted_tasks, arg.failing_logins
+                from arg
+                on conflict (id) do update set seen_at = now(), failing_logins = excluded.failing_logins
                 returning started_at
             )
             -- This process holds the tasks that it wants, except those of older running processes.
@@ -152,7 +152,7 @@ impl Ledger {
             select unnest(tasks) from arg, process
             -- After the clock was set back, a dead process was last seen in the future.
             where stopped_at is null and abs(extract(epoch from now() - seen_at)) < arg.timeout
-                and (started_at, id) < ((select min(started_at) from (table seen union all table added) own), arg.own_id)"#
+                and (started_at, id) < ((select started_at from seen), arg.own_id)"#
         );
         let rows = self.fetch_all(query).await?;
         Ok(rows.into_iter().map(|row| row.task).collect())

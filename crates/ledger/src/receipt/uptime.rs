@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
-use crate::advisory_locks;
 use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::request::delivery_resend::{REST_AFTER, REST_RESENDS};
 
@@ -40,21 +39,19 @@ impl Ledger {
     ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
             "with reported as (
-                select provider, is_interrupted, now() - make_interval(secs => silent_for) as last_receipt_at
-                from unnest($1::text[], $2::bool[], $3::float8[]) r(provider, is_interrupted, silent_for)
-             ), extended as (
-                update receipt_uptime u set until = now(), last_receipt_at = greatest(u.last_receipt_at, r.last_receipt_at),
-                    since = case when is_interrupted or until < now() - make_interval(secs => $4) then now() else since end
-                -- One process at a time, because they would lock the rows in any order.
-                from reported r where u.provider = r.provider and (select pg_advisory_xact_lock($5)::text) = ''
-                returning u.provider
+                select * from unnest($1::text[], $2::bool[], $3::float8[]) r(provider, is_interrupted, silent_for)
              )
-             insert into receipt_uptime (provider) select provider from reported except select provider from extended",
+             insert into receipt_uptime as u (provider, last_receipt_at)
+             -- Every process locks the rows in this order.
+             select provider, now() - make_interval(secs => silent_for) from reported order by provider
+             on conflict (provider) do update set
+                until = now(), last_receipt_at = greatest(u.last_receipt_at, excluded.last_receipt_at),
+                since = case when u.provider in (select provider from reported where is_interrupted)
+                    or u.until < now() - make_interval(secs => $4) then now() else u.since end",
             &Vec::from_iter(reports.iter().map(|it| it.provider)) as &[&str],
             &Vec::from_iter(reports.iter().map(|it| it.is_interrupted)),
             &Vec::from_iter(reports.iter().map(|it| it.silent_for.map(seconds))) as &[Option<f64>],
             seconds(MAX_UPTIME_GAP),
-            advisory_locks::RECEIPT_UPTIME,
         );
         self.execute(query).await?;
         Ok(())
@@ -64,8 +61,8 @@ impl Ledger {
     pub async fn timer_rests(&self) -> Result<Vec<TimerRest>, LedgerError> {
         let query = sqlx::query!(
             r#"with uptime as materialized (
-                select provider, coalesce(max(last_receipt_at), '-infinity') as last_receipt_at
-                from receipt_uptime where until > now() - make_interval(secs => $1) group by provider
+                select provider, coalesce(last_receipt_at, '-infinity') as last_receipt_at
+                from receipt_uptime where until > now() - make_interval(secs => $1)
              )
              select first.provider as "provider!", spare.provider as "spare!", count(*) as "count!",
                 min(requested_at) as "since!"

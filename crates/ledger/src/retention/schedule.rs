@@ -11,10 +11,12 @@ impl Ledger {
     /// the first pass waits for `every`, and none starts within a day of a gap, unless that lost nothing.
     pub async fn claim_prune(&self, every: Duration) -> Result<bool, LedgerError> {
         let query = sqlx::query!(
-            "with first as (insert into prune_schedule select where not exists (select from prune_schedule))
+            "with first as (
+                insert into prune_schedule select where not exists (select from prune_schedule) on conflict (one_row) do nothing
+             )
              update prune_schedule set started_at = now()
              where started_at <= now() - least(make_interval(secs => $1), interval '1 hour')
-                and (select max(finished_at) from prune_schedule) <= now() - make_interval(secs => $1)
+                and finished_at <= now() - make_interval(secs => $1)
                 -- Otherwise there is a gap that no process has recorded yet.
                 and (select bool_and(identity = ledger_identity() and xmin::text = written_by) from heartbeat)
                 and not exists (select from gap

@@ -2,12 +2,28 @@
 
 use sqlx::AssertSqlSafe;
 
-use super::{MIGRATIONS, tables};
+use super::tables;
 use crate::error::has_sqlstate;
 use crate::{Ledger, LedgerError};
 
 /// A repair skips this many values, because running workers may draw some between its `nextval` and its `setval`.
 const REPAIR_MARGIN: i64 = 10_000;
+
+/// The tables whose primary key contains a generated number. An error must be classified without a connection, so a test
+/// compares this list with the catalog.
+const GENERATED_KEYS: [&str; 11] = [
+    "decision",
+    "event",
+    "history",
+    "quarantine",
+    "quarantine_history",
+    "queued_event",
+    "receipt",
+    "recipient_event",
+    "stats_change",
+    "suppression_past",
+    "unread_answer",
+];
 
 /// Which sequences to compare with their tables.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -104,13 +120,6 @@ pub(crate) fn is_collision(error: &sqlx::Error) -> bool {
     let Some(table) = constraint.and_then(|name| name.strip_suffix("_pkey")) else {
         return false;
     };
-    let mut definitions = MIGRATIONS
-        .iter()
-        .flat_map(|migration| migration.sql.as_str().split("create table "));
     // unique_violation
-    has_sqlstate(error, &["23505"])
-        && definitions.any(|sql| {
-            sql.trim_start_matches("if not exists ").split(' ').next() == Some(table)
-                && sql.contains("as identity primary key")
-        })
+    has_sqlstate(error, &["23505"]) && GENERATED_KEYS.contains(&table)
 }

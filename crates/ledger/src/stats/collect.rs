@@ -1,6 +1,6 @@
 //! One pass of the collector: corrects changed notifications, counts new ones, and backfills one batch of old ones.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -194,14 +194,17 @@ impl Ledger {
         }
         let consumed = previous.iter().chain(current);
         let consumed = consumed.flat_map(|row| row.changes.iter().map(|change| (row.id, *change)));
-        let mut consumed: Vec<(Uuid, i64)> = consumed.collect();
-        consumed.sort_unstable();
-        consumed.dedup();
+        let mut consumed: BTreeSet<(Uuid, i64)> = consumed.collect();
+        for row in &in_flight {
+            // The mark, which the step renews.
+            consumed.remove(&(row.id, 0));
+        }
+        let recounted = counted.into_keys().filter(|id| !resends.contains_key(id));
         let step = Step {
             deltas: delta.into_rows(cursor.frozen_before, now),
             consumed,
             in_flight,
-            recounted: counted.keys().chain(resends.keys()).copied().collect(),
+            recounted: recounted.collect(),
             resends,
         };
         let version = self.write_step(cursor, step).await?;

@@ -50,7 +50,8 @@ impl Ledger {
                 update stats_state set version = gen_random_uuid()
                 where version = $1 and exists (select from chosen) returning version
             ), inserted as (
-                insert into stats_destination select name, $4, $5 from chosen, fence
+                insert into stats_destination as d select name, $4, $5 from chosen, fence
+                on conflict (name, until) do update set since = least(d.since, excluded.since)
             )
             select version as "version!" from fence
             "#,

@@ -1,5 +1,7 @@
 //! Writes one step of the collector: rollups, consumed changes and the cursor, all or nothing.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -13,13 +15,13 @@ use nuncio_domain::stats::rollup::{RollupKey, RollupValues};
 /// What a step changes, apart from the cursor.
 pub(super) struct Step<'s> {
     pub deltas: Vec<(RollupKey, RollupValues)>,
-    /// Logged changes to delete, by notification and position.
-    pub consumed: Vec<(Uuid, i64)>,
+    /// Logged changes to delete, by notification and position. None is the mark of a row that is `in_flight`.
+    pub consumed: BTreeSet<(Uuid, i64)>,
     /// First claims without an outcome. Their acceptance will fire no trigger, so they are marked as changed.
     pub in_flight: Vec<&'s RowState>,
-    /// The notifications whose stored requests are outdated.
+    /// The notifications whose stored requests are outdated, and have no replacement in `resends`.
     pub recounted: Vec<Uuid>,
-    /// The requests that were counted instead.
+    /// The requests that were counted.
     pub resends: Resends,
 }
 
@@ -140,12 +142,15 @@ impl Ledger {
             ), resent as (
                 insert into stats_resend (notification_id, accepted_requests)
                 select key::uuid, value from arg, json_each_text(arg.resends::json) where exists (select from fence)
+                on conflict (notification_id) do update set accepted_requests = excluded.accepted_requests
             ),
             -- Mark the notifications that are in flight, so that a later step reads them again.
             marked as (
                 insert into stats_change (position, notification_id, accepted_at, provider, phone_prefix)
                 select 0, o.* from arg, unnest(arg.open_ids, arg.open_times, arg.open_providers, arg.open_prefixes) o
                 where exists (select from fence)
+                on conflict (notification_id, position) do update set (accepted_at, provider, phone_prefix)
+                    = (excluded.accepted_at, excluded.provider, excluded.phone_prefix)
             )
             select version as "version!" from fence"#
         );

@@ -244,8 +244,7 @@ impl Ledger {
                         delete from suppression_fit where hash <> $1 and not exists (select from suppression)
                             and not exists (select from category_suppression)
                      )
-                     insert into suppression_fit
-                        select $1 where not exists (select from suppression_fit where hash = $1)",
+                     insert into suppression_fit values ($1) on conflict (hash) do nothing",
                     key.fingerprint(),
                 )
                 .execute(connection)

@@ -5,7 +5,6 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use crate::advisory_locks::{self, begin_locked};
 use crate::{Ledger, LedgerError, seconds};
 
 /// A channel's waiting notifications are counted up to this number, because there can be millions.
@@ -148,7 +147,8 @@ impl Ledger {
              select date_trunc('minute', now()), u.name, coalesce(a.many, 0), u.waiting, u.in_doubt, u.parked
              from unnest($1::text[], $2::bigint[], $3::bigint[], $4::bigint[])
                 as u(name, waiting, in_doubt, parked)
-             left join accepted a on a.channel = u.name",
+             left join accepted a on a.channel = u.name
+             order by u.name on conflict (at, channel) do nothing",
             channels,
             &column(|one| one.waiting),
             &column(|one| one.in_doubt),
@@ -162,11 +162,8 @@ impl Ledger {
     pub async fn channel_samples(&self, last: Duration) -> Result<Vec<ChannelSample>, LedgerError> {
         let query = sqlx::query_as!(
             ChannelSample,
-            // Two processes may have recorded the same minute.
-            r#"select at, channel, max(accepted) as "accepted!", max(waiting) as "waiting!",
-                max(in_doubt) as "in_doubt!", max(parked) as "parked!"
-             from channel_minute where at > now() - make_interval(secs => $1)
-             group by at, channel order by at, channel"#,
+            "select at, channel, accepted, waiting, in_doubt, parked from channel_minute
+             where at > now() - make_interval(secs => $1) order by at, channel",
             seconds(last),
         );
         self.fetch_all(query).await
@@ -178,19 +175,12 @@ impl Ledger {
             // Creates a new key if it was deleted to end all sessions.
             r#"with made as (
                 insert into console_key select where not exists (select from console_key)
-                returning key, made_at
+                -- The update returns the key that another console has just created.
+                on conflict (one_row) do update set one_row = true
+                returning key
                )
-               select key as "key!" from (
-                select key, made_at from console_key union all select key, made_at from made
-               ) k order by made_at, key limit 1"#
+               select key as "key!" from console_key union all select key from made"#
         );
-        self.run(async |connection| {
-            let (mut transaction, _) =
-                begin_locked(connection, advisory_locks::CONSOLE_KEY).await?;
-            let key = query.fetch_one(&mut *transaction).await?;
-            transaction.commit().await?;
-            Ok(key)
-        })
-        .await
+        self.fetch_one(query).await
     }
 }

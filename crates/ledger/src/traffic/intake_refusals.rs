@@ -125,8 +125,8 @@ impl Ledger {
         self.fetch_all(query).await
     }
 
-    /// Adds to the counts of the current minute, and deletes those that are no longer read. It never waits for another
-    /// writer: if the row is locked, it adds a second one. An acknowledgement also starts a new row.
+    /// Adds to the counts of the current minute, and deletes those that are no longer read. An acknowledgement
+    /// also starts a new row.
     pub async fn record_intake_refusals(&self, counts: &RefusalCounts) -> Result<(), LedgerError> {
         let batch = counts.iter().map(|((channel, reason), tally)| {
             // Ages, because the times are compared with the database's clock.
@@ -139,31 +139,25 @@ impl Ledger {
         });
         let query = sqlx::query!(
             "with pruned as (
-                delete from intake_refusal where ctid = any(array(
-                    select ctid from intake_refusal where hour <= now() - interval '25 hours' for update skip locked))
-             ), batch as materialized (
-                select b.*, start, (
-                    select jsonb_object_agg(key, now() - make_interval(secs => value::float8)) from jsonb_each_text(ages)
-                ) as messages, (
-                    select jsonb_object_agg(key, now() - make_interval(secs => value::float8)) from jsonb_each_text(people_ages)
-                ) as people, (
-                    select ctid from intake_refusal r
-                    where (r.channel, r.reason, r.hour) = (b.channel, b.reason, start)
-                    limit 1 for update skip locked) as existing
-                from jsonb_to_recordset($1::text::jsonb)
-                    b(channel text, reason text, count bigint, ages jsonb, overflow bigint, location text, people_ages jsonb), lateral (
-                    select greatest(date_trunc('minute', now()), max(at)) as start from acknowledgement
-                    where code = 'intake_refused' and channel = b.channel) period
-             ), updated as (
-                update intake_refusal r set count = r.count + b.count, overflow = coalesce(r.overflow, 0) + b.overflow,
-                    messages = coalesce(b.messages || r.messages, b.messages, r.messages), location = coalesce(b.location, r.location),
-                    people = coalesce(b.people || r.people, b.people, r.people)
-                from batch b where r.ctid = b.existing
-                returning r.channel, r.reason
+                delete from intake_refusal where (channel, reason, hour) in (
+                    select channel, reason, hour from intake_refusal where hour <= now() - interval '25 hours'
+                    for update skip locked)
              )
-             insert into intake_refusal (channel, reason, hour, count, messages, overflow, location, people)
-             select channel, reason, start, count, messages, overflow, location, people from batch
-             where (channel, reason) not in (select * from updated)",
+             insert into intake_refusal as r (channel, reason, hour, count, overflow, location, messages, people)
+             select channel, reason, start, count, overflow, location,
+                (select jsonb_object_agg(key, now() - make_interval(secs => value::float8)) from jsonb_each_text(ages)),
+                (select jsonb_object_agg(key, now() - make_interval(secs => value::float8)) from jsonb_each_text(people_ages))
+             from jsonb_to_recordset($1::text::jsonb)
+                b(channel text, reason text, count bigint, ages jsonb, overflow bigint, location text, people_ages jsonb), lateral (
+                select greatest(date_trunc('minute', now()), max(at)) as start from acknowledgement
+                where code = 'intake_refused' and channel = b.channel) period
+             -- Every process locks the rows in this order.
+             order by channel, reason
+             on conflict (channel, reason, hour) do update set
+                count = r.count + excluded.count, overflow = coalesce(r.overflow, 0) + excluded.overflow,
+                location = coalesce(excluded.location, r.location),
+                messages = coalesce(excluded.messages || r.messages, excluded.messages, r.messages),
+                people = coalesce(excluded.people || r.people, excluded.people, r.people)",
             serde_json::Value::from_iter(batch).to_string(),
         );
         self.execute(query).await?;

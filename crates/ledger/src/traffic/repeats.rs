@@ -128,8 +128,8 @@ impl Ledger {
     async fn record_repeated_message(&self, repeated: &RepeatedMessage) -> Result<(), LedgerError> {
         let query = sqlx::query!(
             "update monitored_channel set repeated_id = $2, repeated_at = $3, repeated_copies = $4
-             where ctid = any(array(
-                select ctid from monitored_channel
+             where channel = $1 and keep = any(array(
+                select keep from monitored_channel
                 where channel = $1 and ((repeated_at, repeated_copies) >= ($3, $4)) is not true for update skip locked))",
             repeated.channel,
             repeated.last_id,

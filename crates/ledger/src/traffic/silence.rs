@@ -38,7 +38,7 @@ impl Ledger {
                     from generate_series($2, $3::timestamptz, '1 hour') hour order by hour) as "hours!"
              from unnest($1::text[]) name
              left join busiest on busiest.channel = name
-             left join lateral (select * from silent_channel where channel = name order by detected_at desc limit 1) s on true
+             left join silent_channel s on s.channel = name
              -- Any 24 hours are within two calendar days.
              where s.channel is not null or 2 * busiest.count > $5::bigint * (select coalesce(sum(count), 0) from sent
                 where seconds = 3600 and at >= $3 - interval '24 hours' and channel = name)"#,
@@ -79,9 +79,10 @@ impl Ledger {
                 continue;
             }
             let query = sqlx::query!(
-                "with replaced as (delete from silent_channel where channel = $1)
+                "with ended as (delete from silent_channel where channel = $1 and $2::timestamptz is null)
                  insert into silent_channel (channel, detected_at, usual, threshold)
-                 select $1, $2::timestamptz, $3, $4 where $2 is not null",
+                 select $1, $2, $3, $4 where $2 is not null
+                 on conflict (channel) do update set (detected_at, usual, threshold) = ($2, $3, $4)",
                 channel,
                 silence.map(|one| one.detected_at),
                 silence.map(|one| one.usual.cast_signed()),

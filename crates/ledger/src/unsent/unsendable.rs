@@ -19,13 +19,13 @@ impl Ledger {
             .map(|(_, depth)| u64::from(*depth).min(MAX_SET_ASIDE) as i32);
         let query = sqlx::query!(
             "with changed as (
-                select m.ctid as position, depth, coalesce(cardinality(dead_lettered_at), 0) as known
+                select channel, keep, depth, coalesce(cardinality(dead_lettered_at), 0) as known
                 from monitored_channel m join unnest($1::text[], $2::int[]) q(channel, depth) using (channel)
                 where depth <> coalesce(cardinality(dead_lettered_at), 0) for update of m skip locked
              )
-             update monitored_channel set dead_lettered_at = case when depth < known
+             update monitored_channel m set dead_lettered_at = case when depth < known
                 then dead_lettered_at[known - depth + 1:] else dead_lettered_at || array_fill(now(), array[depth - known]) end
-             from changed where ctid = position",
+             from changed c where (m.channel, m.keep) = (c.channel, c.keep)",
             &Vec::from_iter(depths.iter().map(|(channel, _)| (*channel).to_owned())),
             &Vec::from_iter(dated),
         );

@@ -8,7 +8,20 @@ use crate::harness::{
     Backup, Channel, Config, Row, Supports, World, execute, recipient, wait_until,
 };
 
-const DATA_ONLY: [&str; 3] = ["--data-only", "--single-transaction", "--exit-on-error"];
+/// A key may collide with one of another ledger only in these tables, whose rows workers write again.
+const REBUILT: [&str; 11] = [
+    "channel_category",
+    "channel_minute",
+    "console_key",
+    "credentials_test",
+    "event_destination",
+    "last_acceptance",
+    "monitored_channel",
+    "provider_limit",
+    "prune_schedule",
+    "receipt_uptime",
+    "resolver_progress",
+];
 
 fn config(world: &World) -> Config {
     world
@@ -40,8 +53,17 @@ async fn a_backup_can_be_restored_into_a_newly_migrated_ledger() {
     let world = World::new().await;
     let config = config(&world);
     let mut worker = world.start(&config).await;
-    let restored = world.database.restore_with(&backup, &DATA_ONLY).await;
-    assert!(restored.status.success(), "{restored:?}");
+    // Both databases come from one template, so their migrations have the same time.
+    execute(&world, "update _sqlx_migrations set installed_on = now()").await;
+    // Otherwise it could generate a suppression key halfway through, which is the next test's subject.
+    worker.suspend();
+    let restored = world.database.restore_with(&backup, &["--data-only"]).await;
+    worker.resume();
+    let errors = String::from_utf8_lossy(&restored.stderr);
+    for error in errors.lines().filter(|line| line.contains("error:")) {
+        let names = |table| error.contains(&format!("unique constraint \"{table}_pkey\""));
+        assert!(REBUILT.into_iter().any(names), "{errors}");
+    }
     wait_for_gap(&world).await;
     worker.ready().await;
     let publisher = world.publisher(&config).await;
