@@ -94,7 +94,8 @@ exception when unique_violation then
 end $$;
 alter table acceptance replica identity default;
 
-select add_key('provider_message', 'at, notification_id, provider_id');
+-- Without `provider_id`: on an empty table, Postgres would plan lookups of that id as scans of the whole key.
+select add_key_by_shifting('provider_message', 'at, notification_id', 'at', interval '1 microsecond');
 select add_key_by_shifting('recipient_message', 'recipient, asked_at, notification_id', 'asked_at', interval '1 microsecond');
 select add_key_by_shifting('message_copy', 'notification_id, stored_at', 'stored_at', interval '1 microsecond');
 select add_key('lost_claim', 'process, notification_id, at');

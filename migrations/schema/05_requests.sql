@@ -6,7 +6,8 @@ create table provider_message (
     provider_id     text not null,
     notification_id uuid not null,
     at              timestamptz not null,
-    primary key (at, notification_id, provider_id)
+    -- Without `provider_id`: on an empty table, Postgres would plan lookups of that id as scans of the whole key.
+    primary key (at, notification_id)
 );
 create index provider_message_id on provider_message (provider_id);
 comment on table provider_message is 'Maps provider message ids to notifications.';

@@ -175,8 +175,8 @@ impl Ledger {
             &names as &[&str],
         );
         match self.fetch_all(query).await {
-            // unique_violation: a receipt has indexed one of the ids in the same microsecond. That is too rare to pay for
-            // `on conflict` in every batch, so these outcomes are written to their rows instead.
+            // unique_violation: a receipt has indexed one of these notifications in the same microsecond. That is too rare
+            // to pay for `on conflict` in every batch, so these outcomes are written to their rows instead.
             Err(error) if error.sqlstate().as_deref() == Some("23505") => Ok(HashSet::new()),
             tokens => Ok(tokens?.into_iter().collect()),
         }

@@ -274,7 +274,8 @@ pub(crate) async fn write_deliveries(
         -- Claim the record in the provider's log, in case no response names it.
         named as (
             insert into provider_message (provider_id, notification_id, at)
-            select u.provider_id, u.id, now() from arg, u join notification n on n.id = u.id
+            -- Not `now()`, which is part of the key: one transaction may find several ids for a notification.
+            select u.provider_id, u.id, clock_timestamp() from arg, u join notification n on n.id = u.id
             where u.provider_id is not null
                 and n.provider_id is null and (n.provider = u.provider or n.doubt_generation = gap_generation())
                 and (arg.are_matched or n.possible_duplicates = 0)
