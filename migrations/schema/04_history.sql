@@ -14,6 +14,7 @@ create table history (
     attempt         integer not null,
     actor           text not null,
     event           text not null,
+    -- May be reworded, except for the position of a provider's text: see without_provider_text().
     detail          text not null,
     times           integer not null default 1,
     last_at         timestamptz,

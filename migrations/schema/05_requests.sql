@@ -145,7 +145,7 @@ create table request_form (
 comment on table request_form is
     'Request templates, kept so that requests can be replayed after a configuration change.';
 
--- Queued notifications whose request could not be built. They wait until the configuration can build their request.
+-- Queued notifications that wait until the configuration can build their request.
 create table without_form (
     notification_id uuid primary key references entry on delete cascade,
     attempt         integer not null,

@@ -7,7 +7,7 @@
 -- Where events go. One process at a time sends to a destination, which keeps its events in order.
 create table event_destination (
     destination text primary key,
-    topics      text[] not null default '{}'::text[],
+    topics      text[] not null default '{}',
     is_enabled  boolean not null default false,
     owner       uuid,
     until       timestamptz,

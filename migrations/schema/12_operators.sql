@@ -42,7 +42,7 @@ create table decision (
     confirmed_at     timestamptz,
     ended_at         timestamptz,
     provider         text,
-    quarantine_ids   bigint[] not null default '{}'::bigint[],
+    quarantine_ids   bigint[] not null default '{}',
     resend_search    text,
     cancel_filter    text,
     taken_from_queue integer not null default 0,

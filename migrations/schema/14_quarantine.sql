@@ -15,8 +15,8 @@ create table quarantine (
     event_source          text,
     event_id              text,
     occurred_at           timestamptz,
-    -- The SHA-256 of the body's hash and those properties. Two messages may have equal bodies, and differ only in their
-    -- ids.
+    -- The SHA-256 of the body's hash, the first four of those properties, and an event's routing key, attributes and
+    -- headers. Two messages may have equal bodies, and differ only in their ids.
     digest                bytea not null,
     first_at              timestamptz not null default now(),
     last_at               timestamptz not null default now(),
@@ -35,9 +35,8 @@ create table quarantine (
     constraint event_is_whole check ((event_source is null) = (event_id is null)),
     constraint state_is_known check (state in ('held', 'released', 'dropped')),
     constraint only_held_ones_keep_bytes check (state = 'held' or body = ''),
-    constraint origin_is_whole
-        check (num_nulls(routing_key, attributes, recipients) = 0 or num_nonnulls(routing_key, attributes, headers,
-            recipients) = 0),
+    constraint origin_is_whole check (num_nulls(routing_key, attributes, recipients) = 0
+        or num_nonnulls(routing_key, attributes, headers, recipients) = 0),
     constraint only_held_ones_keep_origin check (state = 'held' or routing_key is null)
 );
 comment on table quarantine is 'Incoming messages that could not become notifications, with the reason.';

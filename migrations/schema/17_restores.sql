@@ -19,6 +19,7 @@ create function ledger_identity() returns text
         to_regclass('entry')::oid::text || '/' || wal_timeline() end
 $$;
 
+-- Raises the error of require_ledger(), which an SQL function cannot do itself.
 create function ledger_has_changed() returns text
     language plpgsql as $$ begin
         raise exception 'the ledger is being restored, or was replaced: nothing is claimed before that was looked at'
