@@ -3,6 +3,8 @@
 //! AMQP cannot list permissions. RabbitMQ checks them before it validates arguments, so a method with an invalid
 //! argument shows whether it is permitted, and has no effect.
 
+use std::time::{Duration, Instant};
+
 use lapin::options::{
     BasicConsumeOptions, ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions,
 };
@@ -13,6 +15,9 @@ use uuid::Uuid;
 
 use super::object::{BrokerObject, differs_in_dead_lettering};
 use crate::broker::connection::{BrokerError, with_timeout};
+
+/// RabbitMQ reports a quorum queue as empty and unused if the queue takes this long to respond.
+const COUNT_TIMEOUT: Duration = Duration::from_millis(250);
 
 const PASSIVE_DECLARE_HELP: &str = "\
 nuncio only checked that it exists. RabbitMQ 4.2.6 and 4.3.0 require the `configure` permission for that, and later \
@@ -216,11 +221,21 @@ fn is_invalid_argument(error: &BrokerError) -> bool {
     error.to_string().contains("PRECONDITION_FAILED - invalid ")
 }
 
-/// Inspects an existing queue with a passive declare.
+/// Inspects an existing queue. Asks once more if its counts may have [timed out](COUNT_TIMEOUT).
 pub(crate) async fn find_queue(
     amqp: &AmqpChannel,
     name: &str,
 ) -> Result<lapin::Queue, BrokerError> {
+    let began = Instant::now();
+    let found = declare_passively(amqp, name).await?;
+    let has_counts = found.message_count() > 0 || found.consumer_count() > 0;
+    if has_counts || began.elapsed() < COUNT_TIMEOUT {
+        return Ok(found);
+    }
+    declare_passively(amqp, name).await
+}
+
+async fn declare_passively(amqp: &AmqpChannel, name: &str) -> Result<lapin::Queue, BrokerError> {
     let passive = QueueDeclareOptions {
         passive: true,
         ..QueueDeclareOptions::default()
