@@ -194,8 +194,8 @@ fn config(
         .channel(channel("alo", AtLeastOnce, Supports::Nothing))
         .channel(channel("amo-full", AtMostOnce, Supports::ReplayAndLookup))
         .channel(channel("alo-log", AtLeastOnce, Supports::Lookup))
-        .pool(schedule.setup.pool)
         .database_via(database.address)
+        .pool(schedule.setup.pool)
         .broker_via(broker.address)
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Stdio};
 use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
 use lapin::options::{ExchangeDeleteOptions, QueueDeclareOptions, QueueDeleteOptions};
 use lapin::types::FieldTable;
@@ -13,6 +14,12 @@ use url::Url;
 use super::config::Config;
 use super::wait::block_on_thread;
 use super::{environment, janitor};
+
+/// RabbitMQ reports a quorum queue as empty and unused if the queue takes this long to respond.
+const COUNT_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A queue that stays slow is taken to be empty after this many counts.
+const MAX_COUNT_ATTEMPTS: u32 = 20;
 
 /// Messages in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -255,10 +262,17 @@ async fn queue_counts(channel: &AmqpChannel, queue: &str) -> lapin::Result<(u32,
         passive: true,
         ..QueueDeclareOptions::default()
     };
-    let counts = channel
-        .queue_declare(queue.into(), passive, FieldTable::default())
-        .await?;
-    Ok((counts.message_count(), counts.consumer_count()))
+    for _ in 0..MAX_COUNT_ATTEMPTS {
+        let began = Instant::now();
+        let found = channel
+            .queue_declare(queue.into(), passive, FieldTable::default())
+            .await?;
+        let counts = (found.message_count(), found.consumer_count());
+        if counts != (0, 0) || began.elapsed() < COUNT_TIMEOUT {
+            return Ok(counts);
+        }
+    }
+    Ok((0, 0))
 }
 
 /// Evaluates Erlang on the broker. `erl_call` takes milliseconds, whereas `rabbitmqctl` starts a virtual machine.

@@ -201,7 +201,11 @@ async fn an_event_that_is_repeated_after_a_crash_keeps_its_id() {
         .await
         .expect("unlocked");
 
-    execute(&world, "update event_destination set until = now() where owner is not null").await;
+    execute(
+        &world,
+        "update event_destination set until = now() where owner is not null",
+    )
+    .await;
     let next = world.start_with_roles(&config, "events").await;
     let repeated = listener.next().await;
     assert_eq!(first.event["id"], repeated.event["id"]);

@@ -163,6 +163,10 @@ async fn a_process_that_registers_while_the_migration_waits_for_its_locks_is_not
             found.await.unwrap()
         })
         .await;
+        // If the poll has missed the first attempt, the next came a minute later.
+        let heartbeat =
+            sqlx::query("update process set seen_at = clock_timestamp() where id = 'old'");
+        heartbeat.execute(&mut *starting).await.unwrap();
         starting.commit().await.unwrap();
     };
     let (result, ()) = tokio::join!(ledger.migrate_after_backup(|_| (), |_| ()), commit);

@@ -65,6 +65,8 @@ async fn crash_and_finish(upgrades: bool) -> Vec<String> {
         assert!(refused.stderr.contains(&name), "{refused:?}");
     }
     old.kill().await;
+    // A heartbeat in flight could undo `AGE_HEARTBEATS`.
+    world.database.terminate_program_sessions().await;
     for channel in &config.channels {
         publish(&channel.name, "waiting").await;
     }
@@ -120,6 +122,10 @@ async fn the_previous_release_sends_nothing_if_it_was_frozen_during_the_migratio
     world
         .wait_for_row("exists", "sms", "scheduled", |_| true)
         .await;
+    wait_until("it has registered", async || {
+        (execute(&world, "select from process").await == 1).then_some(())
+    })
+    .await;
     old.suspend();
     // Its sessions and prepared statements survive. A heartbeat in flight could undo `AGE_HEARTBEATS`.
     execute(&world, "update process set stopped_at = now()").await;

@@ -26,8 +26,9 @@ async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
         .await;
     publisher.send("sms", "before").await;
     world.wait_until_terminal(1).await;
+    let subscriptions = silent.subscribed.load(Ordering::Relaxed);
     wait_until("the idle consumer resubscribes", async || {
-        (silent.subscribed.load(Ordering::Relaxed) == 2).then_some(())
+        (silent.subscribed.load(Ordering::Relaxed) > subscriptions).then_some(())
     })
     .await;
     publisher.send("sms", "between").await;
