@@ -86,6 +86,9 @@ end $$;
 drop table webhook_event, named_webhook_event, refused_event, event_sender, event_subscription;
 drop function manual_retry_time;
 
+comment on table recipient_event is
+    'Events about suppressions, replies and quarantined messages, until they are sent to the application.';
+
 create or replace function subscribed_destinations(of_topic text) returns setof text language sql stable as $$
     select destination from event_destination where is_enabled and of_topic = any(topics)
 $$;
@@ -111,7 +114,11 @@ create or replace function guard_erased_text() returns trigger language plpgsql 
 begin
     if tg_table_name = 'entry' then
         new.last_text := null;
-    elsif (select is_erased(content) from entry where id = new.notification_id for key share) then
+        return new;
+    end if;
+    -- Two statements, as in without_erased_text().
+    perform from entry where id = new.notification_id for key share;
+    if (select is_erased(content) from entry where id = new.notification_id) then
         case tg_table_name
             when 'history' then new.detail := without_provider_text(new.event, new.detail);
             when 'unread_answer' then return null;

@@ -156,7 +156,11 @@ create function guard_erased_text() returns trigger
 begin
     if tg_table_name = 'entry' then
         new.last_text := null;
-    elsif (select is_erased(content) from entry where id = new.notification_id for key share) then
+        return new;
+    end if;
+    -- Two statements, as in without_erased_text().
+    perform from entry where id = new.notification_id for key share;
+    if (select is_erased(content) from entry where id = new.notification_id) then
         case tg_table_name
             when 'history' then new.detail := without_provider_text(new.event, new.detail);
             when 'unread_answer' then return null;

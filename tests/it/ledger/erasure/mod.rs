@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 
 use self::search::Dump;
 use crate::harness::releases::{SECOND, THIRD};
-use crate::harness::{Channel, Config, Supports, Worker, World, execute, wait_until};
+use crate::harness::{Channel, Config, Supports, Worker, World, execute, execute_in, wait_until};
 
 /// Without digits, so that it becomes part of a refusal's signature.
 const SECRET: &str = "qzxwvkjmqzpt";
@@ -371,6 +371,45 @@ async fn an_event_that_is_committed_during_the_erasure_is_scrubbed() {
     late.commit().await.unwrap();
     assert_eq!(scenario.dump().await.columns_with(SECRET), BTreeSet::new());
     scenario.worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_receipt_or_response_that_waits_for_an_erasure_loses_its_text() {
+    let world = World::new().await;
+    let install = "select install_erasure_trigger() from generate_series(1, 3)";
+    execute(&world, install).await;
+    let mut eraser = world.database.session().await;
+    let mut writer = world.database.session().await;
+    execute_in(&mut writer, "set application_name = 'nuncio'").await;
+    let receipt = format!(
+        "insert into history (notification_id, attempt, actor, event, detail)
+         select id, 1, 'sms', 'receipt', 'sms reports: undelivered ({SECRET})' from entry where key = 'receipt'"
+    );
+    let response = format!(
+        "insert into unread_answer (notification_id, provider, sends, repeated, older_doubt, status, headers, body)
+         select id, provider, 1, false, false, 200, '', '{SECRET}' from entry where key = 'response'"
+    );
+    for (key, late) in [("receipt", receipt), ("response", response)] {
+        let store = format!(
+            "insert into entry (id, channel, key, recipient, content, provider, phase, attempt, sends, due_at)
+             values (gen_random_uuid(), 'sms', '{key}', '{PHONE}', '{{}}', 'sms', 'queued', 0, 0, now())"
+        );
+        execute(&world, store).await;
+        let erase = format!(
+            r#"begin;
+            update entry set content = '{{"content_erased":{{}}}}', request_hash = 'erased' where key = '{key}';
+            select scrub_erased(array(select id from entry where key = '{key}'), '{{}}', '', '')"#
+        );
+        execute_in(&mut eraser, erase).await;
+        tokio::join!(execute_in(&mut writer, late), async {
+            world.database.wait_for_blocked_sessions(1).await;
+            execute_in(&mut eraser, "commit").await;
+        });
+    }
+    let texts =
+        sqlx::query_scalar("select detail from history union all select body from unread_answer");
+    let texts: Vec<String> = texts.fetch_all(&world.database.pool).await.unwrap();
+    assert_eq!(texts, ["sms reports: undelivered"]);
 }
 
 #[tokio::test]
