@@ -1,7 +1,8 @@
 -- Gives every table a primary key. Only `error_detail` and a few small tables are rewritten.
 --
 -- A dump may be restored into a ledger that a worker has already filled. So a key may collide with one of another ledger
--- only in a table that workers rebuild. Other keys contain a random id, or the time of the insert.
+-- only in a table that workers rebuild. Other keys contain a random id or a time, except the generated numbers, which
+-- can collide in a young ledger.
 
 select set_config('maintenance_work_mem', '256MB', true)
 where pg_size_bytes(current_setting('maintenance_work_mem')) < pg_size_bytes('256MB');
@@ -68,6 +69,15 @@ update heartbeat set row_id = default
 where ctid <> (select ctid from heartbeat order by xmin::text = written_by desc limit 1);
 select add_key('heartbeat', 'row_id');
 
+-- Gives a restored heartbeat a new key. Otherwise it would collide with the row of the ledger that was dumped, and that
+-- restore would go undetected. Logical replication fires no trigger, so it keeps the key.
+create function renew_row_id() returns trigger language plpgsql as $$
+begin
+    new.row_id := gen_random_uuid();
+    return new;
+end $$;
+create trigger renew_row_id before insert on heartbeat for each row execute function renew_row_id();
+
 select add_key_by_shifting('_sqlx_migrations', 'version, installed_on', 'installed_on', interval '1 microsecond');
 
 -- Notifications
@@ -94,7 +104,7 @@ exception when unique_violation then
 end $$;
 alter table acceptance replica identity default;
 
--- Without `provider_id`: on an empty table, Postgres would plan lookups of that id as scans of the whole key.
+-- `provider_id` is not in the key, because Postgres would plan its lookups in an empty table as scans of the whole key.
 select add_key_by_shifting('provider_message', 'at, notification_id', 'at', interval '1 microsecond');
 select add_key_by_shifting('recipient_message', 'recipient, asked_at, notification_id', 'asked_at', interval '1 microsecond');
 select add_key_by_shifting('message_copy', 'notification_id, stored_at', 'stored_at', interval '1 microsecond');
@@ -244,6 +254,7 @@ select add_key('intake_refusal', 'channel, reason, hour',
         (select jsonb_object_agg(key, value order by value::timestamptz desc) from duplicates d, jsonb_each_text(d.people)
             where (d.channel, d.reason, d.hour) = (r.channel, r.reason, r.hour))
      from duplicates r group by channel, reason, hour');
+comment on table intake_refusal is 'How many messages of the last day were refused over HTTP and SMTP, per minute.';
 
 alter table prune_schedule add one_row boolean not null default true check (one_row);
 select add_key('prune_schedule', 'one_row', 'select max(started_at), max(finished_at), one_row from duplicates group by one_row');

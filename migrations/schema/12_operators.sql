@@ -149,7 +149,8 @@ $$;
 comment on function record_bulk_lines(text, text, bigint[]) is
     'Adds the lines that a statement wrote to its bulk action, if it has one.';
 
--- The console's signing key. All processes share it, so that each accepts the sessions of the others.
+-- The console's signing key. All processes share it, so that each accepts the sessions of the others. The first
+-- console that needs it creates it.
 create table console_key (
     key     bytea not null default sha256(uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid())),
     made_at timestamptz not null default now(),
@@ -157,4 +158,3 @@ create table console_key (
     constraint console_key_one_row_check check (one_row)
 );
 comment on table console_key is 'Signs the sessions and forms of the console. Delete its row to end all sessions.';
-insert into console_key default values;

@@ -47,6 +47,15 @@ create table heartbeat (
 with (fillfactor = 50);
 comment on table heartbeat is 'When a process of nuncio was last alive, and which copy of the ledger it had.';
 
+-- Gives a restored heartbeat a new key. Otherwise it would collide with the row of the ledger that was dumped, and that
+-- restore would go undetected. Logical replication fires no trigger, so it keeps the key.
+create function renew_row_id() returns trigger language plpgsql as $$
+begin
+    new.row_id := gen_random_uuid();
+    return new;
+end $$;
+create trigger renew_row_id before insert on heartbeat for each row execute function renew_row_id();
+
 -- The periods that were lost. Anything that was open during a gap may have been sent.
 create table gap (
     -- The last moment that this ledger knows of, and the last at which the lost one may have been written.

@@ -5,6 +5,7 @@ use nuncio::ledger::LedgerError;
 use sqlx::AssertSqlSafe;
 
 use super::privileges::sms;
+use crate::harness::ledger::open;
 use crate::harness::{World, execute};
 
 #[tokio::test]
@@ -55,6 +56,17 @@ async fn an_acceptance_that_collides_with_a_key_is_written_to_its_row() {
     assert_eq!((row.phase, row.sends), (Phase::Sent, 1), "{row:?}");
     assert_eq!(row.settled_by.as_deref(), Some("answer"), "{row:?}");
     worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_heartbeat_that_is_restored_into_its_own_ledger_reveals_the_gap() {
+    let world = World::new().await;
+    open(&world, 1).beat().await.unwrap();
+    let backup = world.database.dump().await;
+    let heartbeat = ["--data-only", "--table", "heartbeat"];
+    let restored = world.database.restore_with(&backup, &heartbeat).await;
+    assert!(restored.status.success(), "{restored:?}");
+    assert!(open(&world, 1).has_gap(true).await.unwrap());
 }
 
 #[tokio::test]

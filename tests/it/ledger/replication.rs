@@ -13,6 +13,8 @@ use super::run_command;
 use crate::harness::ledger::open;
 use crate::harness::{Config, Server, World, body, execute, execute_in, wait_until};
 
+const ROLES: &str = "worker,resolver,events";
+
 /// The rows of every table. Postgres does not replicate unlogged ones.
 async fn contents(session: &mut PgConnection) -> BTreeMap<String, Vec<String>> {
     let tables = sqlx::query_scalar::<_, String>(
@@ -53,7 +55,7 @@ async fn logical_replication_copies_a_busy_ledger_and_its_deletes() {
     open(&world, 1).migrate().await.unwrap();
     let mut config = sms(&world);
     config.end = format!("[events]\nexchange = \"{}.events\"\n", config.exchange());
-    let worker = world.start(&config).await;
+    let worker = world.start_with_roles(&config, ROLES).await;
     publish(&world, &config, "old").await;
     world.wait_until_terminal(10).await;
 
@@ -107,13 +109,13 @@ async fn logical_replication_copies_a_busy_ledger_and_its_deletes() {
     world.database.pool = PgPool::connect_lazy(world.database.url.as_str()).unwrap();
     for (command, expected) in [
         ("migrate", "Advanced the sequence of history."),
-        ("restored", "Marked 1 notification as in doubt."),
-        ("restored --nothing-lost", "Released 1 notification."),
+        ("restored --yes", "Marked 1 notification as in doubt."),
+        ("restored --nothing-lost --yes", "Released 1 notification."),
     ] {
         let output = run_command(&world, &config, command, 0).await;
         assert!(output.contains(expected), "{command}: {output}");
     }
-    let worker = world.start(&config).await;
+    let worker = world.start_with_roles(&config, ROLES).await;
     publish(&world, &config, "moved").await;
     execute(
         &world,

@@ -74,7 +74,9 @@ impl Ledger {
     ) -> Result<HashMap<(String, String), Uuid>, LedgerError> {
         let query = sqlx::query!(
             r#"select e.id as "id!", e.provider as "provider!", m.provider_id as "provider_id!"
-             from provider_message m join entry e on e.id = m.notification_id
+             -- A join that was planned on empty tables would scan all provider ids for each notification.
+             from provider_message m cross join lateral (
+                select id, provider from entry where id = m.notification_id offset 0) e
              where m.provider_id = any((select $1::text[])::text[])
              union all
              select notification_id, provider, provider_id from provider_request
@@ -101,8 +103,8 @@ impl Ledger {
     }
 
     /// Records the entries' codes, and adds the lines of those that are not repeats. A repeat has the same codes, and
-    /// the history already quotes its provider's text and id. An erased history quotes neither, so no line is added
-    /// twice either.
+    /// the history already quotes its provider's text and id. An identical line is never added twice, which covers
+    /// erased histories.
     ///
     /// A repeat that reaches another process at the same moment may add a second line. No decision counts these lines,
     /// so that is cheaper than a lock on every batch.

@@ -9,7 +9,7 @@ use crate::harness::{
 };
 
 /// A key may collide with one of another ledger only in these tables, whose rows workers write again.
-const REBUILT: [&str; 11] = [
+const REBUILT: [&str; 12] = [
     "channel_category",
     "channel_minute",
     "console_key",
@@ -20,6 +20,7 @@ const REBUILT: [&str; 11] = [
     "provider_limit",
     "prune_schedule",
     "receipt_uptime",
+    "resending_channel",
     "resolver_progress",
 ];
 
