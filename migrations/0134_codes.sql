@@ -16,7 +16,7 @@ where case when event = 'person' then starts_with(detail, 'sent again ') or star
 
 alter table entry add wait_reason text;
 comment on column entry.wait_reason is
-    'outside_send_window if last_text describes a wait instead of a response. Null once sent, and void without last_text.';
+    'outside_send_window if last_text describes a wait instead of a response. Null once sent. Ignored while last_text is null.';
 
 -- Whole campaigns have waited for a window, and nothing reads that once they are sent. The three conditions let indexes
 -- find the other rows.

@@ -100,10 +100,12 @@ comment on column entry.is_pinned is
     'cancelled or closed. Otherwise null.';
 comment on column entry.is_routed is 'True if a worker chose its provider when it requeued the row. Otherwise null.';
 comment on column entry.wait_reason is
-    'outside_send_window if last_text describes a wait instead of a response. Null once sent, and void without '
-    'last_text.';
+    'outside_send_window if last_text describes a wait instead of a response. Null once sent. Ignored while '
+    'last_text is null.';
 comment on column entry.intake_token is
-    'The token of the insert, by which its retry recognizes the row. Null while `token` has it, as in a first claim.';
+    'The token of the insert, by which its retry recognizes the row. '
+    'Null for a first claim, whose `token` has it, '
+    'unless that claim is taken over.';
 
 -- The rules for a row of `entry`. They are a function because Postgres parses a table's constraints for every
 -- statement, which took a third of a claim's time. It parses a function once per session.

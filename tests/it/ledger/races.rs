@@ -381,13 +381,18 @@ async fn a_retried_claim_succeeds_only_with_its_token_and_first_attempt() {
         .await
         .expect("the query succeeds");
     world.age_leases(Duration::from_secs(61)).await;
-    assert_eq!(take_over(&ledger, "sms", 10, ours).await.len(), 1);
-    let results = ledger
-        .claim(&terms(), &batch, ours)
-        .await
-        .expect("the query succeeds");
-    let is_sent = Claim::Duplicate(Phase::Sent);
-    assert_eq!(results, [is_sent.clone(), duplicate, is_sent]);
+    // It claims neither again, but both are still its own. The second takeover happens to have its token.
+    for resolver in [other, ours] {
+        assert_eq!(take_over(&ledger, "sms", 10, resolver).await.len(), 1);
+        let results = ledger
+            .claim(&terms(), &batch, ours)
+            .await
+            .expect("the query succeeds");
+        let repeat = Claim::Duplicate(Phase::Sent);
+        assert_eq!(results, [Claim::Queued, Claim::InDoubt, repeat]);
+        let expire = sqlx::query("update entry set due_at = now() where due_at is not null");
+        expire.execute(&world.database.pool).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
