@@ -6,7 +6,8 @@ create table provider_message (
     provider_id     text not null,
     notification_id uuid not null,
     at              timestamptz not null,
-    -- Without `provider_id`: on an empty table, Postgres would plan lookups of that id as scans of the whole key.
+    -- `provider_id` is not in the key, because Postgres would plan its lookups in an empty table as scans of the whole
+    -- key.
     primary key (at, notification_id)
 );
 create index provider_message_id on provider_message (provider_id);

@@ -82,20 +82,21 @@ do $$ begin
     execute format('alter function note_change() set search_path = %I, pg_temp', current_schema());
 end $$;
 
--- Events about a recipient rather than a notification.
+-- Events that describe no row of `entry`.
 create table recipient_event (
     id          bigint generated always as identity,
     destination text not null,
     event_id    uuid not null,
     type        text not null,
     at          timestamptz not null default now(),
-    -- The keyed hash of the suppression list.
+    -- What orders the events: the keyed hash of the suppression list, or the id that a quarantined message would have.
     recipient   bytea not null,
     data        jsonb not null,
     -- With `at`, a restored row cannot collide with one of a new ledger.
     primary key (destination, id, at)
 );
-comment on table recipient_event is 'Suppression changes and replies, until they are sent to the application.';
+comment on table recipient_event is
+    'Events about suppressions, replies and quarantined messages, until they are sent to the application.';
 
 -- Encoded events. Each is retried on its own, after the earlier events of its notification.
 create table queued_event (

@@ -7,8 +7,8 @@
 create table stats_rollup (
     -- The length of the period that begins at `at`: a minute, an hour or a day.
     seconds      integer not null,
-    -- Everything is counted at four levels, so that a query reads few rows: 1 has countries, 2 errors, and 3 both. For
-    -- level 4, see stats_rows().
+    -- Everything is counted at four levels, so that a query reads few rows: 1 has countries, 2 errors, 3 both, and 0
+    -- neither. Named destinations have a fifth, 4: see stats_rows().
     detail       smallint not null,
     at           timestamptz not null,
     channel      text collate "C" not null,
@@ -127,8 +127,8 @@ do $$ begin
     execute format('alter function log_stats_change() set search_path = %I, pg_temp', current_schema());
 end $$;
 
--- Claims, retries and first acceptances do not fire this trigger. Never recreate it in a migration, because
--- `stats_state` holds its oid.
+-- A claim at the same provider and a first acceptance do not fire this trigger. Never recreate it in a migration,
+-- because `stats_state` holds its oid.
 create trigger stats_change after update on entry for each row
     when (old.settled_at is not null or new.settled_at is not null
         or old.phase = 'sending' and old.due_at is null

@@ -138,7 +138,7 @@ create table intake_refusal (
     people   jsonb,
     primary key (channel, reason, hour)
 );
-comment on table intake_refusal is 'How many messages of the last day were refused over HTTP and SMTP, per hour.';
+comment on table intake_refusal is 'How many messages of the last day were refused over HTTP and SMTP, per minute.';
 comment on column intake_refusal.people is
     'The 16-bit fingerprints of the recipients, each with the time of its first refusal in this period.';
 

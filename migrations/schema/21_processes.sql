@@ -55,8 +55,8 @@ with (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_thr
 comment on table outbox_relay is
     'Which process reads each outbox, and what its relays report. Rows expire after an hour.';
 
--- The ledger's version. Every release refuses to start if this table has a version that it does not know. A version
--- below 125 can only come from an old dump that was restored over the ledger.
+-- The ledger's version. A release refuses to start if this table has a version that it does not know, unless
+-- `oldest_schema` admits it. A version below 125 can only come from an old dump that was restored over the ledger.
 create table _sqlx_migrations (
     version        bigint not null,
     description    text not null,

@@ -5,12 +5,11 @@ use std::pin::pin;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use sqlx::migrate::{Migration, Migrator};
+use sqlx::migrate::{MigrateError, Migration, Migrator};
 use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr};
 use tokio::time::{Instant, timeout_at};
 
 use super::applied::FENCE;
-use crate::LedgerError;
 
 /// Every migration, in order.
 pub(super) static MIGRATIONS: LazyLock<Vec<Migration>> = LazyLock::new(|| {
@@ -47,7 +46,7 @@ impl fmt::Display for MigrationProgress {
 }
 
 /// Creates a ledger, and records the migrations that it would have after an upgrade. Returns their number.
-pub(super) async fn create_ledger(transaction: &mut PgConnection) -> Result<usize, LedgerError> {
+pub(super) async fn create_ledger(transaction: &mut PgConnection) -> Result<usize, MigrateError> {
     for file in SCHEMA_FILES.iter() {
         sqlx::raw_sql(file.sql.clone())
             .execute(&mut *transaction)
@@ -71,7 +70,7 @@ pub(super) async fn apply(
     transaction: &mut PgConnection,
     pending: &[&'static Migration],
     on_progress: &impl Fn(&MigrationProgress),
-) -> Result<(), LedgerError> {
+) -> Result<(), MigrateError> {
     for (index, &migration) in pending.iter().enumerate() {
         let mut migrator = Migrator::with_migrations(vec![tolerate_aurora(migration.clone())]);
         migrator.set_locking(false).set_ignore_missing(true);
