@@ -147,6 +147,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
     let by_key_record_or_line: BTreeSet<String> = set(&[
         "entry_pkey",
         "history_of_notification",
+        "history_pkey",
         "provider_message_id",
         "failed_request_pkey",
         "refusal_pkey",
@@ -203,7 +204,6 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
                 "history_of_notification",
                 "last_acceptance_pkey",
                 "lost_claim_at",
-                "pinned_resend_pkey",
                 "process_scope_pkey",
                 "provider_request_pkey",
                 "refusal_pkey",
@@ -232,12 +232,7 @@ async fn settling_uses_the_primary_key_and_due_rows_the_open_index() {
         );
         assert_eq!(
             indexes(&mut session, &due, 1).await,
-            &by_both
-                | &set(&[
-                    "history_of_notification",
-                    "pinned_resend_pkey",
-                    "refusal_pkey"
-                ]),
+            &by_both | &set(&["history_of_notification", "refusal_pkey"]),
             "due rows, {mode}"
         );
     }
