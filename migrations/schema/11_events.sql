@@ -2,7 +2,9 @@
 --
 -- Triggers on `entry` and `acceptance` record each change in `event`. They are created for each destination when a
 -- process with `[events]` starts (crates/ledger/src/event/create_triggers.sql), because permanent ones would cost a
--- claim and its acceptance 8 to 10 % more CPU time.
+-- claim and its acceptance 8 to 10 % more CPU time. Opt-outs, replies and quarantined messages are recorded in
+-- `recipient_event`. A destination's sender encodes the rows of both tables. Events that are retried singly then
+-- move to `queued_event`: all those of a webhook, and those that the exchange refused.
 
 -- Where events go. One process at a time sends to a destination, which keeps its events in order.
 create table event_destination (

@@ -58,6 +58,7 @@ pub async fn run(
     progress.finish();
     let report = report?;
     let mut text = match report.migrations_applied {
+        0 if report.created => "Created a new ledger.\n".to_owned(),
         0 => String::new(),
         1 => "Applied 1 migration.\n".to_owned(),
         count => format!("Applied {count} migrations.\n"),

@@ -6,8 +6,8 @@ use super::OpsError;
 use nuncio_domain::event::Destination;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::event::triggers::MAX_LOCK_ATTEMPTS;
-use nuncio_ledger::schema::MigrationProgress;
 use nuncio_ledger::schema::indexes::IndexProgress;
+use nuncio_ledger::schema::{Migrated, MigrationProgress};
 
 pub struct MigrateRequest<'a> {
     /// The connection goes through PgBouncer, where indexes cannot be built.
@@ -18,6 +18,8 @@ pub struct MigrateRequest<'a> {
 
 #[derive(Default, Serialize)]
 pub struct MigrateReport {
+    /// The database was empty.
+    pub created: bool,
     pub migrations_applied: usize,
     pub built: Vec<String>,
     /// The tables whose sequences were behind.
@@ -35,13 +37,15 @@ pub async fn migrate(
     on_migration: impl Fn(&MigrationProgress),
     on_build: impl Fn(&IndexProgress),
 ) -> Result<MigrateReport, OpsError> {
-    let mut report = MigrateReport {
-        migrations_applied: ledger
-            .migrate_after_backup(on_blocked, on_migration)
-            .await?,
-        sequences_advanced: ledger.advance_sequences().await?,
-        ..MigrateReport::default()
-    };
+    let mut report = MigrateReport::default();
+    match ledger
+        .migrate_after_backup(on_blocked, on_migration)
+        .await?
+    {
+        Migrated::Created => report.created = true,
+        Migrated::Applied(count) => report.migrations_applied = count,
+    }
+    report.sequences_advanced = ledger.advance_sequences().await?;
     let missing = ledger.missing_indexes().await?;
     if !missing.is_empty() {
         if request.pooled {

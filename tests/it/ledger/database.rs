@@ -47,10 +47,10 @@ async fn before_the_first_start_commands_explain_how_to_create_the_schema() {
     );
     let ended = world.nuncio(&config, &["migrate"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    let all = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations")).unwrap();
-    let all = all.filter(|file| file.as_ref().unwrap().path().extension() == Some("sql".as_ref()));
-    let applied = format!("Applied {} migrations.\n", all.count());
-    assert!(ended.stdout.starts_with(&applied), "{ended:?}");
+    assert!(
+        ended.stdout.starts_with("Created a new ledger.\n"),
+        "{ended:?}"
+    );
     let ended = world.nuncio(&config, &["list"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }

@@ -45,8 +45,8 @@ impl fmt::Display for MigrationProgress {
     }
 }
 
-/// Creates a ledger, and records the migrations that it would have after an upgrade. Returns their number.
-pub(super) async fn create_ledger(transaction: &mut PgConnection) -> Result<usize, MigrateError> {
+/// Creates a ledger, and records the migrations that it would have after an upgrade.
+pub(super) async fn create_ledger(transaction: &mut PgConnection) -> Result<(), MigrateError> {
     for file in SCHEMA_FILES.iter() {
         sqlx::raw_sql(file.sql.clone())
             .execute(&mut *transaction)
@@ -62,7 +62,7 @@ pub(super) async fn create_ledger(transaction: &mut PgConnection) -> Result<usiz
     )
     .execute(transaction)
     .await?;
-    Ok(included.len())
+    Ok(())
 }
 
 /// Applies and records each of these migrations.

@@ -27,16 +27,25 @@ use crate::advisory_locks;
 /// The pause after a blocked migration. Each attempt holds up the writers of a table for its lock timeout.
 const BLOCKED_RETRY: Duration = Duration::from_mins(1);
 
+/// What a migration did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Migrated {
+    /// The database was empty, and now has a ledger.
+    Created,
+    /// The ledger existed, and lacked this many migrations.
+    Applied(usize),
+}
+
 impl Ledger {
     /// [`Ledger::migrate`], which outlasts a backup: it calls `report`, and tries again once a minute, or as soon as the
-    /// transactions that were in its way have ended. Returns the number of migrations that it applied.
+    /// transactions that were in its way have ended.
     pub async fn migrate_after_backup(
         &self,
         report: impl Fn(&str),
         on_progress: impl Fn(&MigrationProgress),
-    ) -> Result<usize, LedgerError> {
+    ) -> Result<Migrated, LedgerError> {
         loop {
-            match self.migrate_and_count(&on_progress).await {
+            match self.migrate_with_progress(&on_progress).await {
                 Err(error @ LedgerError::MigrationBlocked) => {
                     report(&format!(
                         "{error}: trying again once a minute, and when it ends"
@@ -73,13 +82,13 @@ impl Ledger {
     /// # Errors
     /// [`LedgerError::OlderProcesses`], with nothing changed, while a process lives that the migrations would exclude.
     pub async fn migrate(&self) -> Result<(), LedgerError> {
-        self.migrate_and_count(&ignore_progress).await.map(drop)
+        self.migrate_with_progress(&ignore_progress).await.map(drop)
     }
 
-    async fn migrate_and_count(
+    async fn migrate_with_progress(
         &self,
         on_progress: &impl Fn(&MigrationProgress),
-    ) -> Result<usize, LedgerError> {
+    ) -> Result<Migrated, LedgerError> {
         if self.pgbouncer {
             self.connect().await?;
         }
@@ -98,12 +107,12 @@ fn ignore_progress(_: &MigrationProgress) {}
 async fn apply_pending(
     connection: &mut PgConnection,
     on_progress: &impl Fn(&MigrationProgress),
-) -> Result<usize, LedgerError> {
+) -> Result<Migrated, LedgerError> {
     let mut transaction = connection.begin().await?;
     confine(&mut transaction, SettingScope::Transaction).await?;
-    let mut applied = 0;
+    let mut migrated = Migrated::Applied(0);
     if !is_up_to_date(&mut transaction).await? {
-        applied = update(&mut transaction, on_progress)
+        migrated = update(&mut transaction, on_progress)
             .await
             .map_err(explain_failure)?;
     }
@@ -111,7 +120,7 @@ async fn apply_pending(
     build_if_small(&mut transaction).await?;
     use_lz4(&mut transaction).await?;
     transaction.commit().await?;
-    Ok(applied)
+    Ok(migrated)
 }
 
 fn needs_owner(error: LedgerError) -> LedgerError {
@@ -156,11 +165,11 @@ async fn repair_timeline(transaction: &mut PgConnection) -> Result<(), LedgerErr
     Ok(())
 }
 
-/// Returns the number of migrations that it applied: none if another process got the lock first.
+/// Creates or migrates the ledger, unless another process got the lock first and has done so.
 async fn update(
     transaction: &mut PgConnection,
     on_progress: &impl Fn(&MigrationProgress),
-) -> Result<usize, LedgerError> {
+) -> Result<Migrated, LedgerError> {
     // A migration may read whole tables, which the session's settings forbid.
     sqlx::raw_sql(
         "set local statement_timeout = 0; set local enable_seqscan = on; set local enable_hashjoin = on",
@@ -175,10 +184,11 @@ async fn update(
     .await?;
     let pending = AppliedMigrations::read(transaction).await?.pending()?;
     if pending.is_empty() {
-        return Ok(0);
+        return Ok(Migrated::Applied(0));
     }
-    let applied = if is_empty_database(transaction).await? {
-        migrations::create_ledger(transaction).await?
+    let migrated = if is_empty_database(transaction).await? {
+        migrations::create_ledger(transaction).await?;
+        Migrated::Created
     } else {
         // Before the gate, so that a restricted user does not learn this only after sending has stopped.
         may_update(transaction).await?;
@@ -188,10 +198,10 @@ async fn update(
             .await?;
         gate::close(transaction, &pending).await?;
         migrations::apply(transaction, &pending, on_progress).await?;
-        pending.len()
+        Migrated::Applied(pending.len())
     };
     gate::record_compatible(transaction).await?;
-    Ok(applied)
+    Ok(migrated)
 }
 
 /// Whether the database has no ledger yet. Fails if none can be created in its encoding.
