@@ -18,6 +18,12 @@ async fn text_france(shop: &mut Shop, channel: &str, numbers: std::ops::Range<u3
     }
 }
 
+/// Discards what a periodic evaluation has seen of only some of the failures. That would be a warning, and the incident
+/// would then be posted as an escalation.
+async fn evaluate_afresh(shop: &mut Shop) {
+    shop.pass(0, "delete from finding").await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_country_is_one_incident_across_channels_and_outlasts_the_night() {
     let mut shop = Shop::open(SLACK, "").await;
@@ -29,6 +35,7 @@ async fn a_failing_country_is_one_incident_across_channels_and_outlasts_the_nigh
     shop.send("orders", "elsewhere").await;
     shop.report("orders", "elsewhere", "undelivered", "30008")
         .await;
+    evaluate_afresh(&mut shop).await;
     shop.posts(1).await;
 
     // The restarts have cut the route's sample short.
@@ -76,6 +83,7 @@ async fn a_failing_mail_domain_counts_and_resends_its_own_messages_on_all_channe
         shop.email("logins", &format!("u{number}@example.com"), record_type)
             .await;
     }
+    evaluate_afresh(&mut shop).await;
     insta::assert_snapshot!(stable(&shop.posts(1).await), @r#"{"text":"nuncio CRITICAL: postmark's route to `gmail.com` has failed to deliver (Blocked) since TIME UTC. 25 messages were not delivered. Next: Correct what postmark means by error Blocked; if that is unclear, correct the SPF, DKIM and DMARC records of your sender's domain, or ask postmark to have the block at `gmail.com` lifted. (details: `nuncio status`)"}"#);
 
     let resend = format!(
