@@ -577,8 +577,8 @@ groups:
         for: 5m
         labels: { severity: ticket, code: ledger_gap }
         annotations:
-          summary: "A gap in the ledger holds messages{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
-          runbook_url: runbook.md#task-a-gap-holds-messages
+          summary: "The ledger has a gap{{ with $labels.channel }}, channel {{ . }}{{- end }}{{ with $labels.provider }}, provider {{ . }}{{- end }}{{ with $labels.country }}, country {{ . }}{{- end }}{{ with $labels.outbox }}, outbox {{ . }}{{- end }}"
+          runbook_url: runbook.md#task-the-ledger-was-restored
 
       - alert: NuncioLookupsFailing
         expr: max by (cluster, namespace, job, level, channel, provider, country, outbox) (nuncio_health_finding{code="lookups_failing"}) > 0

@@ -29,7 +29,7 @@ use nuncio_telemetry::metrics::Metrics;
 /// delivery states, and reports discrepancies.
 ///
 /// Exit codes: 0 no action needed; 1 notifications were parked for an operator, or --full found discrepancies; 2 the
-/// work could not be done, or the comparison is incomplete; 64 the configuration is invalid.
+/// work could not be done or was interrupted, or the comparison is incomplete; 64 the configuration is invalid.
 #[derive(clap::Args)]
 pub struct ReconcileArgs {
     /// Keep running, and repeat after this time, such as 30s. Without it, run once.
@@ -51,6 +51,9 @@ pub struct ReconcileArgs {
 
 /// How often a long run reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+const INTERRUPTED: &str =
+    "interrupted before all notifications were checked. Run the same command again";
 
 /// Runs one pass, or with `--every` repeats until a signal arrives.
 pub async fn run(config: &Config, args: &ReconcileArgs) -> ExitCode {
@@ -80,11 +83,19 @@ pub async fn run(config: &Config, args: &ReconcileArgs) -> ExitCode {
         stop.clone(),
     ));
     let mut scheduler = Scheduler::new(resolver.clone(), &stop);
+    let Some(every) = args.every else {
+        let work = Box::pin(pass(&resolver, &mut scheduler, args));
+        // A real pass stops by itself, once it has recorded the outcomes of its requests.
+        let code = if args.dry_run {
+            stop.run_until_cancelled(work).await
+        } else {
+            Some(work.await)
+        };
+        let code = code.filter(|_| !stop.is_cancelled());
+        return code.unwrap_or_else(|| fail(&INTERRUPTED));
+    };
     loop {
         let code = pass(&resolver, &mut scheduler, args).await;
-        let Some(every) = args.every else {
-            return code;
-        };
         if code == ExitCode::from(COULD_NOT_RUN) {
             resolver.wait_for_recovery(&stop).await;
         }

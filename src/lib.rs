@@ -49,8 +49,8 @@
 //!    its own fence, and changes only under the row's lock.
 //! 4. Only evidence ends doubt.
 //! 5. At-most-once: no request while in doubt, except a replay of the same key and bytes inside the provider's
-//!    deduplication window, or with `resend_absent` one counted resend of what the provider's settled log lacks
-//!    (after a short gap, every provider's). That resend is a duplicate if the log has delayed only the first request's record.
+//!    deduplication window, or with `resend_absent` one counted resend of what the provider's settled log lacks.
+//!    That resend is a duplicate if the log has delayed only the first request's record.
 //! 6. At-least-once: doubt ends as sent or in a bounded number of resends, unless the message has expired, its attempts
 //!    are exhausted, or an operator closes it. A sent message has at most one delivery resend, counted by its claim.
 //! 7. Same generation, same key, same bytes.

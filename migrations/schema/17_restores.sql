@@ -59,22 +59,22 @@ create trigger renew_row_id before insert on heartbeat for each row execute func
 -- The periods that were lost. Anything that was open during a gap may have been sent.
 create table gap (
     -- The last moment that this ledger knows of, and the last at which the lost one may have been written.
-    since      timestamptz not null,
-    until      timestamptz not null,
+    since              timestamptz not null,
+    until              timestamptz not null,
     -- No lost claim can make a request after this time.
-    sends_end  timestamptz not null,
+    sends_end          timestamptz not null,
     -- What revealed it: restored, promoted, went_back or by_hand.
-    sign       text not null,
-    noticed_at timestamptz not null default now(),
+    sign               text not null,
+    noticed_at         timestamptz not null default now(),
     -- The number of notifications that may have been sent in it.
-    doubted    bigint not null default 0,
+    doubted            bigint not null default 0,
     -- All of them have been marked as in doubt. Nothing is claimed until then.
-    done       boolean not null default false,
+    done               boolean not null default false,
     -- Which rows an operator has declared unaffected: `all`, or the `scheduled` ones.
-    released   text,
-    -- A process kept running throughout the gap.
-    survived   boolean,
-    row_id     uuid primary key default gen_random_uuid()
+    released           text,
+    row_id             uuid primary key default gen_random_uuid(),
+    -- `until` when an operator acknowledged it. If a worker extends it later, it needs another acknowledgement.
+    acknowledged_until timestamptz
 );
 comment on table gap is 'Periods that are missing from this ledger because of a restore or failover.';
 
@@ -105,17 +105,72 @@ create table gap_row (
 );
 comment on table gap_row is 'Notifications that were neither claimed nor in doubt before a gap, and can be released.';
 
--- Only a `reschedule` within those seconds could have sent such a notification, so it need not wait for evidence.
-create function is_scheduled_after_short_gaps(id uuid, requested_at timestamptz) returns boolean
+-- The next three tables let nuncio recognize a message whose row a gap has lost, whatever its timestamp. They are
+-- emptied a day after the gap was noticed. Recipients and texts are stored only as keyed hashes.
+
+-- How far each provider's log has been listed for a gap.
+create table gap_listing (
+    noticed_at timestamptz not null,
+    provider   text not null,
+    -- The start of the last listing that ended, and of the last that did not fail.
+    tried_at   timestamptz not null,
+    listed_at  timestamptz,
+    -- The log had settled by `listed_at`.
+    is_final   boolean not null,
+    primary key (noticed_at, provider)
+);
+comment on table gap_listing is 'The progress of listing the providers'' logs after a gap.';
+
+-- The messages in those listings that no row accounts for.
+create table gap_record (
+    -- A hash of the send key, or else of the provider's id.
+    identity        bytea primary key,
+    -- The start of the gaps for which it was listed, and when the last of them was noticed.
+    since           timestamptz not null,
+    noticed_at      timestamptz not null,
+    -- The notification that its send key names.
+    notification_id uuid,
+    -- Null if the log does not show it, or `nuncio forget` has erased it.
+    recipient       bytea,
+    -- Its recipient and text, if it has no send key.
+    fingerprint     bytea,
+    -- The notification that it may be. A record stands for only one.
+    taken_by        uuid,
+    -- That notification has been put in doubt, or counted as a possible duplicate.
+    is_applied      boolean not null default false
+);
+create index gap_record_named on gap_record (notification_id) where notification_id is not null;
+create index gap_record_untaken on gap_record (fingerprint) where fingerprint is not null and taken_by is null;
+create index gap_record_taken on gap_record (taken_by) where taken_by is not null;
+create index gap_record_unapplied on gap_record (taken_by) where taken_by is not null and not is_applied;
+comment on table gap_record is 'Messages that a provider sent in a gap, and whose rows the ledger has lost.';
+
+-- The new messages that a later listing may still show. Each is undated, or dated between the gap and its
+-- detection. A record with its recipient and text may be another message's, so only a send key can prove it sent.
+create table gap_arrival (
+    notification_id uuid primary key,
+    noticed_at      timestamptz not null,
+    recipient       bytea not null,
+    fingerprint     bytea,
+    -- It waits for the first listing, at most until this time.
+    waits_until     timestamptz
+);
+create index gap_arrival_waiting on gap_arrival (waits_until) where waits_until is not null;
+comment on table gap_arrival is 'Notifications that arrived after a gap, and that the gap may have lost.';
+
+-- An application that was restored together with the ledger may issue a message key again, for another recipient. A log
+-- may redact an address, or rewrite the prefix of a number.
+create function is_reused_key(own text, accepted_at timestamptz, doubt_generation integer, logged text, logged_at timestamptz)
+returns boolean
     language sql stable as $$
-    select exists (
-        select from gap_row r
-        where r.notification_id = id and r.scheduled and r.last_request_at = requested_at
-            and (select bool_and(g.released is not null or g.survived is true and g.until - g.since < interval '1 minute')
-                from gap g where g.until >= r.since))
+    select case when own like '%@%' then logged like '%@%' and logged not like '%*%' and logged <> lower(own)
+            else own ~ '[0-9]{8}$' and logged ~ '[0-9]{8}$' and right(logged, 8) <> right(own, 8) end is true
+        and doubt_generation is distinct from gap_generation()
+        and exists (select from gap
+            where noticed_at < accepted_at and logged_at <= greatest(sends_end, noticed_at) + interval '1 minute')
 $$;
-comment on function is_scheduled_after_short_gaps(uuid, timestamptz) is
-    'Whether a notification with this last_request_at is in doubt only because of short gaps before its time.';
+comment on function is_reused_key(text, timestamptz, integer, text, timestamptz) is
+    'Whether a record from a gap has the send key of a later notification, but another recipient.';
 
 -- Changes of server that lost nothing.
 create table switchover (

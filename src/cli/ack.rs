@@ -19,8 +19,8 @@ use nuncio_ops::{OpsError, names, offers, operator};
 /// Acknowledge a finding that you have handled, which ends it and its alert.
 ///
 /// From then on it counts only newer messages, and `silent` rests until the channel has sent again. A finding about a
-/// present state, such as `parked`, cannot be acknowledged, except `account_restricted`, `category_renamed` and `foreign_consumers`. Exits
-/// with 3 if no current finding matches.
+/// present state, such as `parked`, cannot be acknowledged, except `account_restricted`, `category_renamed` and `foreign_consumers`.
+/// `ledger_gap` ends only once the gap's messages are decided too. Exits with 3 if no current finding matches.
 #[derive(Clone, Debug, Args)]
 pub struct AckArgs {
     /// The finding's code, such as bounces, or offered for a channel's failed messages that you will not resend. `nuncio status` shows the whole command.

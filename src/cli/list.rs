@@ -28,7 +28,6 @@ use nuncio_ops::list::{self, Listing, NOT_CONFIGURED, RECENT_ONLY, row_table_wit
 use nuncio_ops::next_step::NextStep;
 use nuncio_ops::offers::ResendOffer;
 use nuncio_ops::overdue::{CauseGroup, OverdueJson};
-use nuncio_ops::resend::lost_offer_warning;
 use nuncio_ops::restored::unrecorded_gap_warning;
 use nuncio_ops::status::balance::Balance;
 use nuncio_ops::status::campaigns::PacedChannel;
@@ -126,13 +125,7 @@ pub async fn run(
         warnings.extend(warn_if_json(known, args.json)?);
     }
     warnings.extend(listing.is_recent.then(|| RECENT_ONLY.to_owned()));
-    let offers = &listing.status.resend_offers;
-    let lost_resend = lost_offer_warning(ledger, offers, &listing.incidents).await?;
-    warnings.extend(gap.into_iter().chain(lost_resend).map(str::to_owned));
-    let details = || {
-        let warning = lost_resend.map_or(String::new(), |it| format!("{it}\n\n"));
-        warning + &render(&listing, &filter)
-    };
+    warnings.extend(gap.map(str::to_owned));
     terminal.print(&match args.json {
         true => json::print(&json::WithWarnings {
             report: ListJson::new(&listing, names, args.stuck),
@@ -144,7 +137,7 @@ pub async fn run(
                 Some(gap) => format!("UNKNOWN: {gap}.\n"),
                 None => summary(&listing, problem),
             };
-            let details = details();
+            let details = render(&listing, &filter);
             if details.trim_end() == NOTHING_STUCK {
                 first
             } else {
@@ -153,7 +146,7 @@ pub async fn run(
         }
         false => {
             let note = gap.map_or(String::new(), |gap| format!("Note: {gap}.\n\n"));
-            note + &details()
+            note + &render(&listing, &filter)
         }
     })?;
     let problem = gap.map(str::to_owned);

@@ -32,8 +32,8 @@ pub struct RestoredArgs {
     /// When the last worker stopped; nothing later is in doubt. [default: now]
     #[arg(long, value_name = "TIME", value_parser = time::parse_past)]
     until: Option<Moment>,
-    /// The last gap lost no writes: release what was neither claimed nor in doubt before it. With --since, applies to
-    /// every gap noticed since then.
+    /// The last gap lost no writes: acknowledge it, and release what was neither claimed nor in doubt before it. With
+    /// --since, applies to every gap noticed since then.
     #[arg(long, conflicts_with = "until")]
     nothing_lost: bool,
     /// No producer used `reschedule` in the last gap, or will in the next hour: release only what was scheduled for
@@ -58,21 +58,17 @@ const MANUAL_STEPS: &str = "
 These changes made during the gap are not recovered automatically:
 - Opt-outs. Export them from your providers, and add them:
   nuncio suppress add --file optouts.csv --reason \"opted out since the backup\"
-- Pauses, cancellations, erasures and other decisions, except resends. Repeat them now, if possible before any worker starts:
+- Pauses, cancellations, erasures and other decisions, except resends. Repeat them now. After a restore, start no worker before that:
   nuncio cancel KEY --channel NAME --in-advance --reason \"...\"
-- Resends of failed, suppressed or undelivered messages. Repeating one can be an uncounted duplicate.
-  Once the gap is recorded, and before you resend anything, compare the providers' logs:
-  nuncio reconcile --full --since TIME
-  If it says that a log may not show the gap's messages yet, repeat it at the time that it gives.
-  Do not resend what it reports as sent or as a copy. It can name a resend only if the log has nuncio's send key.
-  If it cannot list a log, or cannot compare some messages, check that provider's dashboard before you resend.
 - Messages that were accepted but not sent. Have their producers republish that period. Messages that
   carry their event time are marked as in doubt instead of being treated as new.
 Then, if no producer uses `reschedule` in the gap or the hour after it, release what is scheduled for later:
   nuncio restored --nothing-rescheduled
 Workers mark as sent what a provider's log has. To resend what an at-most-once channel holds and every log lacks:
   nuncio resolve --channel NAME --proof-listing --rest resend --reason \"...\"
-If the database lost no writes, release the backlog: nuncio restored --nothing-lost
+Finally, acknowledge the gap:
+  nuncio ack ledger_gap --reason \"...\"
+If the database lost no writes, release the backlog instead: nuncio restored --nothing-lost
 ";
 
 #[derive(Serialize)]
@@ -174,26 +170,14 @@ pub async fn run(
         missing,
         in_doubt,
     };
-    let steps = manual_steps(names, since, &ledger.gaps().await?);
+    let steps = manual_steps(names, since);
     args.print(&report, &format!("{text}\n{steps}"), terminal)
 }
 
-/// [`MANUAL_STEPS`], the earlier gaps, and the logs that workers do not list by themselves.
-fn manual_steps(names: &ConfiguredNames, since: DateTime<Utc>, gaps: &[RecordedGap]) -> String {
-    let argument = |time: DateTime<Utc>| time.format("%Y-%m-%dT%H:%M:%SZ").to_string();
-    let earlier: Vec<String> = gaps
-        .iter()
-        .filter(|it| !it.nothing_lost && it.gap.since < since)
-        .map(|it| argument(it.gap.since))
-        .collect();
-    let since = argument(since);
-    let mut text = MANUAL_STEPS.replace("TIME", &since);
-    if !earlier.is_empty() {
-        text += &format!(
-            "To look for the resends of an earlier gap, reconcile since its start: {}\n",
-            earlier.join(", ")
-        );
-    }
+/// [`MANUAL_STEPS`], and the logs that workers do not list by themselves.
+fn manual_steps(names: &ConfiguredNames, since: DateTime<Utc>) -> String {
+    let since = since.format("%Y-%m-%dT%H:%M:%SZ").to_string();
+    let mut text = MANUAL_STEPS.to_owned();
     let providers = names.providers.values();
     for provider in providers.filter(|it| it.is_listable && !it.is_listed_after_gap()) {
         let name = format::name(&provider.name);
@@ -223,7 +207,7 @@ async fn show_recorded(
             format_gap(last.gap.since, last.gap.until, last.sign, now),
             format::ago(last.noticed_at, now),
             plural(last.doubted, "notification"),
-            manual_steps(names, last.gap.since, &gaps),
+            manual_steps(names, last.gap.since),
         ),
     };
     let (missing, recorded) = ((), gaps.iter().map(Into::into).collect());

@@ -40,8 +40,8 @@ pub async fn assert_unsent_are_reported(world: &World, config: &Config, channels
     unsent.len() as u64
 }
 
-/// Once every row is final or parked, the findings are the parked rows, and rows or queues that really were lost, and
-/// after a fault perhaps [`LASTING`] ones.
+/// Once every row is final or parked, the findings are the parked rows, rows or queues that really were lost, a gap
+/// that nobody has acknowledged, and after a fault perhaps [`LASTING`] ones.
 pub async fn assert_none_remain(world: &World, config: &Config, schedule: &Schedule) {
     let had_faults = !schedule.steps.is_empty();
     let was_deleted = |channel: &Value| {
@@ -54,11 +54,12 @@ pub async fn assert_none_remain(world: &World, config: &Config, schedule: &Sched
         let phases = [Phase::Failed, Phase::Expired, Phase::Unconfirmed];
         own.filter(|row| phases.contains(&row.phase)).count() as u64
     };
-    let held_by_gap = |channel: &Value| {
-        let parked = (rows.iter()).filter(|it| *channel == it.channel && it.phase == Phase::Parked);
-        let held = parked.filter(|it| it.doubt_cause.as_deref() == Some("ledger_restored"));
-        held.count() as u64
-    };
+    let may_have_gap = schedule.does(Action::loses_writes);
+    let held_by_gap = rows
+        .iter()
+        .filter(|it| it.phase == Phase::Parked && it.possible_duplicates == 0)
+        .filter(|it| it.doubt_cause.as_deref() == Some("ledger_restored"))
+        .count() as u64;
     let what = format!("the only findings are {parked} parked rows, and lost ones");
     assert_eventually(world, config, &what, |findings| {
         let (mut reported, mut others) = (0, BTreeSet::new());
@@ -66,7 +67,7 @@ pub async fn assert_none_remain(world: &World, config: &Config, schedule: &Sched
             match one["code"].as_str().expect("a code") {
                 "parked" => reported += one["count"].as_u64().expect("a count"),
                 "unsent" if one["count"].as_u64() <= Some(lost(&one["channel"])) => {}
-                "ledger_gap" if one["count"] == held_by_gap(&one["channel"]) => {}
+                "ledger_gap" if may_have_gap && one["count"] == held_by_gap => {}
                 "topology_recreated" if was_deleted(&one["channel"]) => {}
                 code => others.extend([code]),
             }

@@ -157,7 +157,7 @@ async fn what_a_spare_sent_in_the_gap_is_recorded_under_it_and_not_sent_again() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_listing_of_each_log_serves_a_producer_that_publishes_again() {
+async fn a_kept_listing_of_each_log_serves_a_producer_that_publishes_again() {
     let _shared = SERVERS.read().await;
     let mut round = RestoreRound::new(AtLeastOnce, true).await;
     round.world.start(&round.config).await.stop().await;
@@ -188,7 +188,10 @@ async fn one_listing_of_each_log_serves_a_producer_that_publishes_again() {
             "{row:?}"
         );
     }
-    assert_eq!(round.spare.summary().await["listings"], 1);
+    // At once, and when the log has settled. The channel has no `resend.within`.
+    let summary = round.spare.summary().await;
+    assert!(summary["listings"].as_u64() <= Some(2), "{summary}");
+    assert_eq!(summary["lookups"], 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -227,7 +230,7 @@ async fn an_idle_spare_leaves_the_campaign_to_the_step_in_status() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn resend_absent_finishes_a_campaign_after_a_short_gap() {
+async fn a_campaign_waits_for_the_operator_after_a_gap_that_a_worker_survived() {
     let _shared = SERVERS.read().await;
     let mut round = RestoreRound::new(AtMostOnce, false).await;
     let _worker = round.world.start(&round.config).await;
@@ -236,9 +239,28 @@ async fn resend_absent_finishes_a_campaign_after_a_short_gap() {
     let backup = round.world.database.dump().await;
     round.await_further_sends().await;
     round.world.database.restore(&backup).await;
-    round.publish(&round.messages).await;
     tokio::select! {
-        rows = round.assert_one_copy_each() => assert!(rows.iter().any(|it| it.possible_duplicates == 1)),
+        _ = round.follow_status() => {}
         () = other_traffic(&round) => {}
     }
+    round.assert_one_copy_each().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_campaign_that_is_published_again_without_timestamps_arrives_once() {
+    let _shared = SERVERS.read().await;
+    let mut round = RestoreRound::new(AtLeastOnce, true).await;
+    for message in &mut round.messages {
+        message.as_object_mut().unwrap().remove("occurred_at");
+    }
+    round.world.start(&round.config).await.stop().await;
+    let backup = round.world.database.dump().await;
+    let mut worker = round.world.start(&round.config).await;
+    round.publish(&round.messages).await;
+    round.await_further_sends().await;
+    worker.kill().await;
+    round.world.database.restore(&backup).await;
+    round.publish(&round.messages).await;
+    let _worker = round.world.start(&round.config).await;
+    round.assert_one_copy_each().await;
 }

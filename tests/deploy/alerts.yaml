@@ -630,7 +630,7 @@ tests:
           - { labels: '{alertname="NuncioChannelFailing"}', value: 1 }
           - { labels: '{alertname="NuncioManyParked"}', value: 1 }
 
-  - name: delivery resends page nobody and hide no other duplicates, and rows that a gap holds are a ticket
+  - name: delivery resends page nobody and hide no other duplicates, and an open gap is a ticket
     interval: 1m
     input_series:
       - { series: 'nuncio_consumer_attached{job="n",instance="a",channel="sms"}', values: "1x40" }
@@ -638,7 +638,7 @@ tests:
       - { series: 'nuncio_possible_duplicates_total{job="n",instance="a",channel="sms"}', values: "0+5x40" }
       - { series: 'nuncio_spare_resends_total{job="n",instance="a",channel="sms",result="undelivered"}', values: "0+5x40" }
       - { series: 'nuncio_possible_duplicates_total{job="n",instance="b",channel="sms"}', values: "0x30 14x9" }
-      - { series: 'nuncio_health_finding{job="n",instance="a",code="ledger_gap",level="warning",channel="sms"}', values: "1x30 0x9" }
+      - { series: 'nuncio_health_finding{job="n",instance="a",code="ledger_gap",level="warning"}', values: "1x30 0x9" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 30m

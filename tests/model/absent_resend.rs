@@ -3,7 +3,6 @@
 use nuncio::domain::change::Change;
 use nuncio::domain::evidence::absent_resend::{AbsenceCase, DoubtHistory};
 use nuncio::domain::phase::Phase;
-use nuncio::domain::policy::Policy;
 use nuncio::domain::send::outcome::Doubt;
 
 use crate::restore::IN_GAP;
@@ -33,14 +32,6 @@ impl AbsentResend {
             change: case.resend(),
         }
     }
-}
-
-/// `gap_resend`: the resend of a row that the logs of all providers lack.
-pub fn after_gap(scenario: &Scenario, state: &State, row: Row) -> Option<AbsentResend> {
-    let mut case = case(scenario, state, row).filter(|_| scenario.resends_absent)?;
-    case.history.is_gap_short = scenario.has_short_gap;
-    case.history.was_resent = row.possible_duplicates > 0;
-    (scenario.policy == Policy::AtMostOnce && case.is_ready()).then(|| AbsentResend::of(row, &case))
 }
 
 /// Whether the pending resend can no longer apply. The behaviour then equals one without the listing, so it is not explored.
@@ -115,7 +106,6 @@ fn case(scenario: &Scenario, state: &State, row: Row) -> Option<AbsenceCase> {
         possible_duplicates: row.possible_duplicates.into(),
         was_restored: doubt.generation == IN_GAP
             && !scenario.mutated(Mutation::AbsenceIgnoresARestore),
-        is_gap_short: false,
         was_unclassified: false,
         was_resent: row.resent_absent,
         is_outdated: state.expired,

@@ -349,7 +349,7 @@ fn every_property_holds_with_latest_only_and_a_spare() {
 }
 
 #[test]
-fn every_property_holds_with_a_deadline_after_a_short_gap() {
+fn every_property_holds_with_a_deadline_after_a_gap() {
     let cases = [
         (AtLeastOnce, Deduplication::Nothing, Log::ByRecipient),
         (AtLeastOnce, Deduplication::Replay, Log::ByReference),
@@ -357,7 +357,6 @@ fn every_property_holds_with_a_deadline_after_a_short_gap() {
     ];
     assert_all_hold(cases.map(|(policy, dedupe, log)| Scenario {
         may_restore: true,
-        has_short_gap: true,
         deadline: Some(1),
         fails_over: true,
         redeliveries: 0,
@@ -390,11 +389,8 @@ fn every_property_holds_when_the_logs_are_listed_after_a_restore() {
         |it| (it.log, it.may_expire) = (Log::ByRecipient, true),
         |it| it.dedupe = Deduplication::Replay,
         |it| (it.policy, it.resends_absent) = (AtMostOnce, true),
-        Scenario::resend_after_short_gap,
-        |it| {
-            it.resend_after_short_gap();
-            (it.log, it.may_opt_out) = (Log::ByRecipient, true);
-        },
+        |it| it.deadline = Some(1),
+        |it| (it.deadline, it.log) = (Some(1), Log::ByRecipient),
     ];
     assert_all_hold(edits.map(Scenario::listing_gap));
 }

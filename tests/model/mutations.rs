@@ -383,8 +383,13 @@ fn detects_each_missing_condition_of_the_listing_after_a_gap() {
     ] {
         assert_detected(mutation, Scenario::listing_gap(|_| {}), NO_GAP_COPY);
     }
-    let scenario = Scenario::listing_gap(Scenario::resend_after_short_gap);
-    assert_detected(Mutation::GapCoversOneProvider, scenario, AT_MOST_ONE);
+    for mutation in [
+        Mutation::GapCoversOneProvider,
+        Mutation::GapDeadlineNeedsNoListing,
+    ] {
+        let scenario = Scenario::listing_gap(|it| it.deadline = Some(1));
+        assert_detected(mutation, scenario, NO_GAP_COPY);
+    }
 }
 
 #[test]

@@ -106,11 +106,9 @@ pub fn all() -> Vec<Property<Protocol>> {
         always(LATEST_ONLY, |_, s| !s.history.overtaken_request),
         always(NOT_IN_DOUBT, |_, s| !s.history.sent_in_doubt),
         always(NO_GAP_COPY, |_, s| !s.history.repeated_gap_copy),
-        always(ONE_ABSENT_RESEND, |m, s| {
+        always(ONE_ABSENT_RESEND, |_, s| {
             let counted = s.row.map_or(0, |row| row.possible_duplicates) + s.history.lost_count;
-            // A gap may have lost the record of a resend that no log has either.
-            let after_gap = m.lists_gap && m.has_short_gap && s.backup == Backup::Restored;
-            s.history.absent_resends <= counted.min(1 + u8::from(after_gap))
+            s.history.absent_resends <= counted.min(1)
         }),
         always(ONE_BODY, |m, s| {
             !s.provider.mismatch || resends_after_restore(m, s)

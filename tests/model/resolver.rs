@@ -16,7 +16,7 @@ use crate::controls::lookups;
 use crate::decisions::{blocked, resolve as decide};
 use crate::process::Resolver;
 use crate::provider::{Flight, Observed, Provider};
-use crate::restore::until_listing;
+use crate::restore::{awaits_first_listing, until_listing};
 use crate::row::{Lease, Takeover};
 use crate::scenario::{
     Assumption, Deduplication, Log, Mutation, RESOLVE_WITHIN, Scenario, TIMEOUT, in_ticks, ticks,
@@ -235,7 +235,7 @@ fn decided(steps: &Steps<'_>, index: usize, takeover: &Takeover, change: Change)
         && (scenario.fails_over || scenario.dedupe == Deduplication::Nothing)
         && left > 0
         && takeover.sends < scenario.max_sends
-        && (!takeover.in_gap || (scenario.has_short_gap && is_first))
+        && !awaits_first_listing(scenario, steps.state)
         && !next.overtaken
         && !(next.expired || next.paused > 0 || change.requested);
     // The model's lists are shorter than the half hour to which a recovery brings the last resend.
@@ -360,7 +360,9 @@ fn case(scenario: &Scenario, state: &State, takeover: &Takeover) -> Case {
         paused: state.paused > 0 && !scenario.mutated(Mutation::ReplaySkipsTheGate),
         request_unchanged: takeover.request == Some(rendered(scenario, state, takeover)),
         in_gap: takeover.in_gap,
-        after_short_gap: takeover.in_gap && scenario.has_short_gap,
+        awaits_listing: awaits_first_listing(scenario, state)
+            && !scenario.mutated(Mutation::GapDeadlineNeedsNoListing),
+        is_listed: scenario.lists_gap && takeover.in_gap && takeover.possible_duplicates == 0,
         awaits_logs: until_listing(scenario, state)
             .filter(|_| !scenario.mutated(Mutation::GapListingIsNotAwaited)),
         other_scope: is_other_scope(scenario, state, takeover)

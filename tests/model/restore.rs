@@ -7,7 +7,6 @@ use nuncio::domain::phase::Phase;
 use nuncio::domain::send::outcome::Doubt;
 use nuncio::domain::send::settle::Source;
 
-use crate::absent_resend;
 use crate::process::{Resolver, Worker};
 use crate::row::{InDoubt, Lease, Row};
 use crate::scenario::{LEASE, Mutation, SETTLE, Scenario, ticks};
@@ -36,12 +35,13 @@ pub fn steps(steps: &mut Steps<'_>) {
             steps.add("operator", "takes a backup", 1, next);
         }
         Backup::Taken(row) => restore(steps, row),
-        Backup::Restored if is_listing_due(scenario, steps.state) => list_logs(steps),
+        Backup::Restored if is_listing_due(scenario, steps.state) => list_logs(steps, true),
+        Backup::Restored if awaits_first_listing(scenario, steps.state) => list_logs(steps, false),
         Backup::NotTaken | Backup::Restored => {}
     }
 }
 
-/// The time until the logs are listed for the row, if they have yet to be.
+/// The time until the settled logs are listed for the row, if they have yet to be.
 pub fn until_listing(scenario: &Scenario, state: &State) -> Option<Duration> {
     let row = state.row.filter(|row| {
         let is_open = matches!(row.phase, Phase::Sending | Phase::Parked);
@@ -56,11 +56,16 @@ pub fn is_listing_due(scenario: &Scenario, state: &State) -> bool {
     until_listing(scenario, state) == Some(Duration::ZERO)
 }
 
+/// The first listing takes any time. It matters only to a deadline, because everything else waits for the settled logs.
+pub fn awaits_first_listing(scenario: &Scenario, state: &State) -> bool {
+    scenario.deadline.is_some() && !state.is_gap_listed && until_listing(scenario, state).is_some()
+}
+
 /// `crates/resolver/src/gap.rs`: the gap counts as one request at each provider.
-fn list_logs(steps: &mut Steps<'_>) {
+fn list_logs(steps: &mut Steps<'_>, is_settled: bool) {
     let (scenario, mut next) = (steps.scenario, steps.now());
     let Some(row) = next.row else { return };
-    next.is_gap_checked = true;
+    (next.is_gap_listed, next.is_gap_checked) = (true, is_settled);
     let is_listed =
         |at: &u8| *at == row.provider || !scenario.mutated(Mutation::GapCoversOneProvider);
     if let Some(sender) = steps.state.provider.listed_at(scenario).find(is_listed) {
@@ -73,11 +78,7 @@ fn list_logs(steps: &mut Steps<'_>) {
         steps.add("listing", "finds the message in a provider's log", 0, next);
         return;
     }
-    steps.add("listing", "proves nothing about the gap", 0, next.clone());
-    next.absent_resend = absent_resend::after_gap(scenario, steps.state, row);
-    if next.absent_resend.is_some() {
-        steps.add("listing", "finds the message in no provider's log", 0, next);
-    }
+    steps.add("listing", "finds the message in no provider's log", 0, next);
 }
 
 fn restore(steps: &mut Steps<'_>, row: Option<Row>) {
@@ -94,6 +95,9 @@ fn restore(steps: &mut Steps<'_>, row: Option<Row>) {
     }
     let counted = |row: Option<Row>| row.map_or(0, |row| row.possible_duplicates);
     next.history.lost_count = counted(next.row) - counted(row);
+    let is_logged = next.provider.listed_at(steps.scenario).next().is_some();
+    // A resend at its deadline does not wait for a record that appears later.
+    next.history.may_repeat_gap_copy = steps.scenario.deadline.is_some() && !is_logged;
     next.history.proved = row.is_some_and(|row| row.proved);
     // The producer publishes what the ledger has lost.
     next.queue = u8::from(row.is_none());

@@ -134,6 +134,7 @@ pub enum Mutation {
     GapCoversOneProvider,
     GapListingIsNotAwaited,
     GapIsListedEarly,
+    GapDeadlineNeedsNoListing,
     LostRowIsNew,
     ClaimSkipsTheGate,
     ReplaySkipsTheGate,
@@ -190,8 +191,6 @@ pub struct Scenario {
     pub may_pause: bool,
     /// The ledger may be replaced by an earlier backup, once.
     pub may_restore: bool,
-    /// The resolver treats the row as scheduled for after a short gap, whatever really happened in the gap.
-    pub has_short_gap: bool,
     /// After a restore, the resolver lists each provider's log.
     pub lists_gap: bool,
     /// The configuration may change, and with it the bytes of the request.
@@ -254,7 +253,6 @@ impl Scenario {
             may_opt_out: false,
             may_pause: false,
             may_restore: false,
-            has_short_gap: false,
             lists_gap: false,
             may_change: false,
             may_move: false,
@@ -309,11 +307,6 @@ impl Scenario {
         };
         edit(&mut scenario);
         scenario
-    }
-
-    /// Switches to at-most-once with `resend_absent`, and a short gap.
-    pub fn resend_after_short_gap(&mut self) {
-        (self.policy, self.resends_absent, self.has_short_gap) = (Policy::AtMostOnce, true, true);
     }
 
     pub fn mutated(&self, mutation: Mutation) -> bool {
@@ -500,7 +493,6 @@ impl fmt::Display for Scenario {
             (", opt-out", self.may_opt_out),
             (", pause", self.may_pause),
             (", restore", self.may_restore),
-            (", short gap", self.has_short_gap),
             (", listed gap", self.lists_gap),
             (", configuration may change", self.may_change),
             (", provider may change", self.may_move),

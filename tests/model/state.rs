@@ -38,7 +38,9 @@ pub struct History {
     pub lost_count: u8,
     /// A request has started since a restore that is followed by a listing.
     pub requested_after_gap: bool,
-    /// The first such request repeated a message that a provider had sent.
+    /// No log showed the message at the restore, and the first such request has a deadline.
+    pub may_repeat_gap_copy: bool,
+    /// Otherwise, that request repeated a message that a provider had sent.
     pub repeated_gap_copy: bool,
     /// Under at-most-once, a worker sent in doubt without an operator's request.
     pub sent_in_doubt: bool,
@@ -78,6 +80,8 @@ pub struct State {
     pub backup: Backup,
     /// The logs have been compared with the row since the restore.
     pub is_gap_checked: bool,
+    /// They have been listed at least once, settled or not.
+    pub is_gap_listed: bool,
     /// The number of claims started from the queue.
     pub tokens: u8,
     pub faults: u8,
@@ -105,6 +109,7 @@ impl State {
             paused: 0,
             backup: Backup::NotTaken,
             is_gap_checked: false,
+            is_gap_listed: false,
             tokens: 0,
             faults: scenario.faults,
             redeliveries: scenario.redeliveries,
@@ -190,7 +195,8 @@ impl State {
             u32::from(budgets + 2 * self.listings)
                 + u32::from(self.absent_resend.is_some())
                 + u32::from(!self.recovered)
-                + 2 * u32::from(!self.is_gap_checked)
+                + u32::from(!self.is_gap_checked)
+                + u32::from(!self.is_gap_listed)
                 + u32::from(!self.history.was_overtaken),
             u32::from(u8::MAX - attempt),
             10 * u32::from(self.queue) + steps + operator,
@@ -252,7 +258,8 @@ impl State {
         self.history.overtaken_request |= self.overtaken;
         if scenario.lists_gap && self.backup == Backup::Restored {
             let is_first = !std::mem::replace(&mut self.history.requested_after_gap, true);
-            self.history.repeated_gap_copy |= is_first && self.provider.effects() > 0;
+            self.history.repeated_gap_copy |=
+                is_first && self.provider.effects() > 0 && !self.history.may_repeat_gap_copy;
         }
         self.history.late_request |= self.expired;
         self.history.blocked_request |= self.opted_out || self.paused > 0;

@@ -29,7 +29,6 @@ use nuncio_ops::list::concerns;
 use nuncio_ops::offers::ResendOffer;
 use nuncio_ops::overdue::Overdue;
 use nuncio_ops::pause::affected_channels;
-use nuncio_ops::resend::lost_offer_warning;
 use nuncio_ops::status::StatusSnapshot;
 use nuncio_ops::status::balance::Balance;
 use nuncio_ops::status::campaigns::PacedChannel;
@@ -73,8 +72,6 @@ struct StartPage<'a> {
     #[serde(skip_serializing_if = "is_json")]
     cards: Vec<IncidentView<StatusProblem>>,
     resend_offers: &'a [ResendOffer],
-    #[serde(skip_serializing_if = "is_json")]
-    resend_warning: Option<&'static str>,
     acknowledged: &'a [Acknowledgement],
     history: FindingHistory,
     looked_at: Vec<&'static str>,
@@ -263,7 +260,6 @@ impl Console {
         let balance = self.balance_rows(&status, balance);
         let all = incident::current::<StatusProblem>(&self.ledger, &self.names, &status, &findings)
             .await?;
-        let resend_warning = lost_offer_warning(&self.ledger, &status.resend_offers, &all).await?;
         let cards = incident::for_display(&all);
         let (ended_incidents, incidents) = all.into_iter().partition(IncidentView::awaits_resend);
         let problems: Vec<_> = findings.into_iter().map(StatusProblem::from).collect();
@@ -293,7 +289,6 @@ impl Console {
             ended_incidents,
             cards,
             resend_offers: &status.resend_offers,
-            resend_warning,
             acknowledged: &status.health.acknowledgements,
             history: self.finding_history(period, delivery.coverage.now).await?,
             looked_at: checks(self.queues.broker.is_enabled()),

@@ -28,7 +28,7 @@ pub enum LedgerError {
     WrongSuppressionSecret,
     /// The suppression list has entries, but its key matches none of them.
     #[error(
-        "the suppression list does not match its key, so suppressed recipients would receive messages again: one was restored or replaced without the other; see \"the ledger was restored\" or \"the suppression list's secret is lost\" in runbook.md"
+        "the suppression list does not match its key, so suppressed recipients would receive messages again: one was restored or replaced without the other; see \"restore a backup\" or \"the suppression list's secret is lost\" in runbook.md"
     )]
     SuppressionKeyMismatch,
     /// A newer, incompatible version migrated the schema.
@@ -44,7 +44,7 @@ pub enum LedgerError {
     OlderProcesses(Vec<String>),
     /// The ledger has the migration records of two releases.
     #[error(
-        "a dump of an older release was restored over this ledger, which is now incomplete: restore the dump into an empty database, and run `nuncio migrate` there. See \"the ledger was restored\" in runbook.md"
+        "a dump of an older release was restored over this ledger, which is now incomplete: restore the dump into an empty database, and run `nuncio migrate` there. See \"restore a backup\" in runbook.md"
     )]
     RestoredOver,
     /// The ledger lacks what a restore creates last.

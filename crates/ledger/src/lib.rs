@@ -117,6 +117,8 @@ pub struct Ledger {
     detector: Arc<RestoreDetector>,
     /// See [`Ledger::pin`].
     pinned: Option<Arc<VerifiedLedger>>,
+    /// See [`Ledger::compare_arrivals`].
+    arrivals: Option<Arc<restore::arrivals::Arrivals>>,
     longest_lease: Duration,
     process: ProcessId,
     segment_counter: Option<Arc<dyn SegmentCounter>>,
@@ -148,6 +150,7 @@ impl Ledger {
             gate_queues: Arc::default(),
             detector: Arc::new(RestoreDetector::new(settings.synchronous_replication)),
             pinned: None,
+            arrivals: None,
             longest_lease: settings.longest_lease,
             process: ProcessId::new(),
             segment_counter: settings.segment_counter,

@@ -37,6 +37,11 @@ impl AckRequest<'_> {
             StatusSection::Health,
         ];
         let status = StatusSnapshot::read(ledger, names, &Filter::default(), &sections).await?;
+        let gap_end = status.health.gaps.unacknowledged.last().map(|it| it.until);
+        // An acknowledged gap remains a finding while it holds messages.
+        if code == FindingCode::LedgerGap && gap_end.is_none() {
+            return Ok(Vec::new());
+        }
         let mut acknowledged = Vec::new();
         for finding in status.findings(names) {
             if finding.code != code
@@ -63,6 +68,11 @@ impl AckRequest<'_> {
                 reason: self.reason.to_owned(),
             };
             ledger.acknowledge(&ack).await?;
+            if code == FindingCode::LedgerGap
+                && let Some(until) = gap_end
+            {
+                ledger.acknowledge_gaps(until).await?;
+            }
             acknowledged.push(ack);
         }
         Ok(acknowledged)

@@ -264,7 +264,11 @@ fn transition(
                 "person",
                 note(&format!("marked as sent. Proof: {proof}")),
             ),
-        Decision::Resend if row.phase == Phase::Sent => to(Phase::Queued)?.new_key(true),
+        Decision::Resend if row.phase == Phase::Sent => to(Phase::Queued)?.new_key(true).note(
+            by,
+            "person",
+            note("sent again under a new send key, since it was not delivered"),
+        ),
         Decision::Resend if row.phase.certainly_not_sent() => to(Phase::Queued)?
             .wait(Duration::ZERO)
             .new_key(true)
@@ -319,11 +323,6 @@ fn transition(
         ),
         Decision::LiftBounces => to(row.phase)?, // Unreachable: it applies to no phase.
     })
-}
-
-/// The history text for a resend after a failed delivery.
-pub(super) fn not_delivered(reason: &str) -> String {
-    format!("sent again under a new send key, since it was not delivered. Reason: {reason}")
 }
 
 pub(super) fn expired(row: &Row) -> Declined {

@@ -213,6 +213,7 @@ pub async fn record(
         .await?;
     // Last, because reconciliations stage such records until the erasure is recorded.
     ledger.staged_records_of(request.recipient, true).await?;
+    ledger.forget_in_gap_listings(request.recipient).await?;
     Ok(())
 }
 

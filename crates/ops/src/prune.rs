@@ -87,6 +87,7 @@ pub async fn run(
     ledger.prune_recipient_messages(keep, request.batch).await?;
     report.attachments = ledger.prune_attachments().await?;
     while ledger.prune_gap_rows(SCAN).await? {}
+    ledger.prune_gap_listings().await?;
     ledger.prune_copies(retention.keep, request.batch).await?;
     while ledger.prune_reschedules(retention.keep, SCAN).await? {}
     report.streams = drain(SCAN, || ledger.prune_streams(retention.keep, SCAN)).await?;

@@ -1,5 +1,7 @@
 //! Asks the [send gate](nuncio_domain::gate) about an operator's resends beforehand, so that those it would end are left
 //! as they are. Reserves nothing: the worker's gate still decides before the request.
+//!
+//! Every resend passes this check, so it also decides which count as a possible duplicate because of a gap.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,13 +10,12 @@ use uuid::Uuid;
 
 use super::decision::{Declined, Remedy, instead_of_resend};
 use super::find::unless_sealed;
-use super::incident::IncidentView;
-use super::offers::ResendOffer;
 use super::suppress::describe_reason;
 use nuncio_config::{ChannelSettings, ConfiguredNames};
 use nuncio_domain::gate::consent::SuppressionReason;
 use nuncio_domain::gate::quota::Quota;
 use nuncio_domain::gate::{Blocked, Facts, Path, evaluate, final_phase};
+use nuncio_domain::history::HistoryCode;
 use nuncio_domain::message::notification::{Content, Notification};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::destination::in_range;
@@ -24,6 +25,7 @@ use nuncio_ledger::operator::blocks::BlockedRange;
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::restore::report::RecordedGap;
 use nuncio_ledger::suppression::SuppressionPeriod;
+use nuncio_ledger::transition::Move;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_toml::values::unknown_name;
 
@@ -38,36 +40,10 @@ const UNKNOWN: &str = "unknown";
 /// Shown if `ResendCheck::is_list_unread`.
 pub const LIST_UNREAD: &str = "Without `suppression.key`, the suppression list and the limits per recipient could not be checked, so the send gate may still stop a resend.";
 
-const ENDED_BEFORE_GAP: &str = "Warning: the ledger has a gap, and may have lost an earlier resend. Repeating that resend can be an uncounted duplicate. If you resent messages in the gap, run `nuncio restored --dry-run`, which shows how to look for those that were sent.";
-
-/// The warning for these resends, if a gap may have lost an earlier resend of any of them.
-pub(super) fn lost_resend_warning(gaps: &[RecordedGap], rows: &[&Row]) -> Option<&'static str> {
-    let ended_at = rows
-        .iter()
-        .filter(|row| row.phase.certainly_not_sent() || row.has_failed_delivery())
-        .filter_map(|row| row.settled_at)
-        .min()?;
-    warning_since(gaps, ended_at)
-}
-
-/// The warning for what channels and incidents offer to resend, if a gap may have lost an earlier resend of any of it.
-pub async fn lost_offer_warning<F>(
-    ledger: &Ledger,
-    offers: &[ResendOffer],
-    incidents: &[IncidentView<F>],
-) -> Result<Option<&'static str>, LedgerError> {
-    let offering = incidents.iter().filter(|it| it.offers_resend());
-    let times = offering.map(|it| it.began_at);
-    match times.chain(offers.iter().map(|it| it.since)).min() {
-        Some(earliest) => Ok(warning_since(&ledger.gaps().await?, earliest)),
-        None => Ok(None),
-    }
-}
-
-fn warning_since(gaps: &[RecordedGap], since: DateTime<Utc>) -> Option<&'static str> {
-    gaps.iter()
-        .any(|it| !it.nothing_lost && it.gap.until >= since)
-        .then_some(ENDED_BEFORE_GAP)
+/// Whether a notification ended before a gap, which may therefore have lost an operator's resend of it. Another resend then
+/// counts as a possible duplicate. An open notification has no `ended_at`: a gap puts it in doubt instead.
+pub(super) fn precedes_gap(ended_at: Option<DateTime<Utc>>, gaps: &[RecordedGap]) -> bool {
+    ended_at.is_some_and(|at| gaps.iter().any(|it| !it.nothing_lost && at <= it.gap.until))
 }
 
 #[derive(Default)]
@@ -76,6 +52,7 @@ pub(super) struct ResendCheck {
     pub declined: HashMap<Uuid, Declined>,
     /// This process lacks the secret for the keyed hashes.
     pub is_list_unread: bool,
+    gaps: Vec<RecordedGap>,
     blocks: Vec<BlockedRange>,
     /// The notifications of the current page that have a recorded cancellation.
     cancelled: Vec<Uuid>,
@@ -101,7 +78,29 @@ impl ResendCheck {
             all.declined.extend(check.declined);
             all.is_list_unread |= check.is_list_unread;
         }
+        if rows.iter().any(|row| row.phase.is_final()) {
+            all.gaps = ledger.gaps().await?;
+        }
         Ok(all)
+    }
+
+    /// Whether the resend of a checked row counts as a possible duplicate because of a gap.
+    pub(super) fn may_repeat_lost_resend(&self, row: &Row) -> bool {
+        precedes_gap(row.settled_at, &self.gaps)
+    }
+
+    /// Completes the transition of a checked row: counts it if it may repeat a lost resend, and says so in the history.
+    pub(super) fn count_duplicate(&self, row: &Row, change: Move, by: &str, reason: &str) -> Move {
+        if change.to() != Phase::Queued || !self.may_repeat_lost_resend(row) {
+            return change;
+        }
+        let detail = format!(
+            "resent under a new send key as a possible duplicate, because a gap may have lost an earlier resend. Reason: {reason}"
+        );
+        change
+            .possible_duplicate()
+            .note(by, "person", detail)
+            .with_code(Some(HistoryCode::ResentByOperator))
     }
 
     async fn run_on_channel(
@@ -296,5 +295,50 @@ fn without_content(row: &Row) -> Notification {
         occurred_at: None,
         stream: row.stream.clone(),
         seq: row.seq,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+
+    use super::*;
+    use nuncio_domain::evidence::gap::{Gap, GapSignal};
+
+    fn minute(number: i64) -> DateTime<Utc> {
+        DateTime::UNIX_EPOCH + TimeDelta::minutes(number)
+    }
+
+    fn gap(since: i64, until: i64, nothing_lost: bool) -> RecordedGap {
+        RecordedGap {
+            gap: Gap {
+                since: minute(since),
+                until: minute(until),
+                sends_end: minute(until + 1),
+                covers_scheduled: false,
+            },
+            sign: GapSignal::Manual,
+            noticed_at: minute(until + 1),
+            doubted: 0,
+            nothing_lost,
+            is_acknowledged: false,
+        }
+    }
+
+    #[test]
+    fn a_resend_is_counted_only_if_a_later_gap_may_have_lost_writes() {
+        let gaps = [gap(30, 40, true), gap(10, 20, false)];
+        for (case, ended_at, expected) in [
+            ("still open", None, false),
+            ("before both gaps", Some(5), true),
+            ("inside a declared gap", Some(15), true),
+            ("at the end of the gap", Some(20), true),
+            ("only before a gap that lost nothing", Some(21), false),
+            ("after both gaps", Some(45), false),
+        ] {
+            let is_counted = precedes_gap(ended_at.map(minute), &gaps);
+            assert_eq!(is_counted, expected, "{case}");
+        }
+        assert!(!precedes_gap(Some(minute(5)), &[]));
     }
 }

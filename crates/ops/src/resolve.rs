@@ -5,9 +5,9 @@
 
 use super::decision::{
     Decision, Declined, FAILED_RESEND_WARNING, Remedy, cancelled_in_flight, decide, decide_checked,
-    expired, is_too_late_to_cancel, not_delivered, require_parked,
+    expired, is_too_late_to_cancel, require_parked,
 };
-use super::resend::{LIST_UNREAD, ResendCheck, lost_resend_warning};
+use super::resend::{LIST_UNREAD, ResendCheck};
 use super::{OpsError, applications, lookup};
 use crate::explain::requests::RequestList;
 use crate::outcome::OutcomeSummary;
@@ -17,12 +17,13 @@ use nuncio_domain::request::RequestOutcome;
 use nuncio_ledger::claim::cancel::CancelSource;
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::transition::Move;
-use nuncio_ledger::transition::resend::OperatorResend;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::format;
 
 /// How often a decision is tried if only the resolver's checks interfere.
 const MAX_TRIES: u32 = 5;
+
+const COUNTED_AFTER_GAP: &str = "This counts as a possible duplicate, because the message ended before a gap in the ledger, which may have lost an earlier resend.";
 
 pub struct ResolveRequest {
     pub decision: Decision,
@@ -102,7 +103,7 @@ pub async fn plan(
         let cause = "It is too late to stop its request. Once confirmed, the cancel stops any retry or resend.";
         return Ok(Err(Declined::new(cause, &[])));
     }
-    let change = require_parked(row, &request.decision)
+    let mut change = require_parked(row, &request.decision)
         .and_then(|()| decide_checked(names, row, &request.decision, &request.by, &request.reason));
     if let (
         Ok(_),
@@ -122,7 +123,10 @@ pub async fn plan(
             return Ok(Err(why));
         }
         warnings.extend((row.phase.certainly_not_sent()).then_some(FAILED_RESEND_WARNING));
-        warnings.extend(lost_resend_warning(&ledger.gaps().await?, &[row]));
+        change = change.map(|it| check.count_duplicate(row, it, &request.by, &request.reason));
+        if check.may_repeat_lost_resend(row) {
+            warnings.push(COUNTED_AFTER_GAP);
+        }
         warnings.extend(check.is_list_unread.then_some(LIST_UNREAD));
     }
     Ok(change.map(|change| (change, warnings)))
@@ -212,7 +216,7 @@ async fn change_phase(
             Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),
         };
         let phase = change.to();
-        if write(ledger, names, request, &row, change).await? {
+        if write(ledger, request, &row, change).await? {
             let by = format::name(&request.by);
             let outcome = describe_outcome(&row, phase);
             let summary = format!("changed from {} to {phase} by {by}.{outcome}", row.phase);
@@ -263,21 +267,14 @@ fn describe_outcome(row: &Row, phase: Phase) -> String {
 /// Returns `false` if the row has changed since it was read.
 async fn write(
     ledger: &Ledger,
-    names: &ConfiguredNames,
     request: &ResolveRequest,
     row: &Row,
     mut change: Move,
 ) -> Result<bool, OpsError> {
     let unsure = |error| unsure(row, error);
     if row.phase == Phase::Sent {
-        let again = [OperatorResend {
-            id: row.id,
-            attempt: row.attempt,
-            provider: row.replacement_provider(names),
-        }];
-        let why = not_delivered(&request.reason);
-        let again = ledger.requeue_undelivered(&again, &request.by, &why, None);
-        return Ok(!again.await.map_err(unsure)?.is_empty());
+        let requeued = ledger.requeue_undelivered(&[change], None).await;
+        return Ok(!requeued.map_err(unsure)?.is_empty());
     }
     if row.phase == Phase::Sending {
         let taken = ledger

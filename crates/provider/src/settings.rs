@@ -104,7 +104,13 @@ impl ProviderSettings {
     /// Whether the resolver lists its log after a gap in the ledger.
     #[must_use]
     pub fn is_listed_after_gap(&self) -> bool {
-        self.is_listable && (!self.is_listing_paid || self.resends_absent())
+        self.has_free_listing() || self.is_listable && self.resends_absent()
+    }
+
+    /// Whether its log can be listed at no cost, and so as often as a gap needs.
+    #[must_use]
+    pub const fn has_free_listing(&self) -> bool {
+        self.is_listable && !self.is_listing_paid
     }
 
     /// Whether its `regions` allow this recipient.

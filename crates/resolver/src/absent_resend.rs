@@ -43,7 +43,7 @@ use nuncio_provider::{LookupQuery, Provider};
 use nuncio_runtime::periodic::{interval, repeat, schedule};
 
 /// The shortest pause between two listings of a provider's log.
-pub(super) const MIN_PAUSE: Duration = Duration::from_mins(1);
+const MIN_PAUSE: Duration = Duration::from_mins(1);
 
 /// However rarely its send window opens, a notification that has been parked for this many days is left to an operator.
 const MAX_PARKED_DAYS: u32 = 30;
@@ -319,28 +319,28 @@ impl Resolver {
             &notification,
             channel,
             name,
-            Some(absences.listed_at),
+            absences.listed_at,
         )
         .await
         .map(Ok)
     }
 
     /// Takes one resend of `resolver.max_resends`.
-    pub(super) async fn await_resend_budget(&self) {
+    async fn await_resend_budget(&self) {
         while !self.resends.lock().try_take(Instant::now()) {
             tokio::time::sleep(self.every).await;
         }
     }
 
     /// Resends a notification whose absence is proved. A blocked resend must not be counted, so the gate is read first.
-    pub(super) async fn write_absence(
+    async fn write_absence(
         &self,
         row: &AbsenceCandidate,
         case: &AbsenceCase,
         notification: &Notification,
         channel: &Channel,
         name: &str,
-        listed_at: Option<DateTime<Utc>>,
+        listed_at: DateTime<Utc>,
     ) -> Result<Option<CheckResult>, LedgerError> {
         let (ledger, id) = (&self.ledger, row.id);
         let (change, verdict, decision) =
@@ -400,7 +400,7 @@ impl Resolver {
     }
 
     /// The phase in which the gate would end the resend, if any. Reserves nothing.
-    pub(super) async fn inspect_gate(
+    async fn inspect_gate(
         &self,
         row: &AbsenceCandidate,
         notification: &Notification,
@@ -431,7 +431,7 @@ impl Resolver {
 }
 
 /// What a record of this notification would look like.
-pub(super) fn likeness(notification: &Notification, channel: &Channel) -> Likeness {
+fn likeness(notification: &Notification, channel: &Channel) -> Likeness {
     let text = match channel.kind {
         Kind::Sms => &notification.content.text,
         Kind::Email => &notification.content.subject,

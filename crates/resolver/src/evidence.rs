@@ -69,7 +69,7 @@ impl Resolver {
         case.has_spare = spares
             .iter()
             .any(|spare| self.breakers.is_healthy(spare, Some(&row.notification)));
-        case.awaits_logs = self.wait_for_logs(row, channel).await?;
+        self.apply_gap_listings(&mut case, row, channel).await?;
         case.has_recovered = self.has_recovered(row, &spares);
         case.provider_is_failing =
             provider.is_some_and(|own| !self.breakers.is_healthy(own, Some(&row.notification)));
@@ -300,8 +300,9 @@ fn case(
         },
         older_key_in_doubt: row.older_key_in_doubt,
         in_gap: row.in_gap,
-        after_short_gap: row.after_short_gap,
         awaits_logs: None,
+        awaits_listing: false,
+        is_listed: false,
         other_scope: (row.scope.as_ref().zip(provider))
             .is_some_and(|(then, provider)| *then != channel.log_scope(provider)),
         hidden_by: provider.and_then(|p| hiding_header(p, &row.notification.content)),

@@ -137,6 +137,7 @@ pub struct Resolver {
     every: Duration,
     resends: Mutex<ResendBudget>,
     reconciler: Reconciler,
+    started: Instant,
     /// By channel: when the queued rows of a gap may be searched again.
     gap_rests: Mutex<HashMap<Arc<str>, Instant>>,
     logs: HashMap<Arc<str>, ProviderLog>,
@@ -175,6 +176,7 @@ impl Resolver {
         let logs = providers.values().filter_map(log).collect();
         let every = config.resolver.every;
         Self {
+            started: Instant::now(),
             gap_rests: Mutex::default(),
             reconciler: Reconciler::new(
                 ledger.clone(),

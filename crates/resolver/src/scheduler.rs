@@ -65,6 +65,8 @@ pub struct Scheduler {
     /// A task for each channel whose rows are being compared with the logs after a gap. It returns the channel's name.
     gap_checks: JoinSet<Arc<str>>,
     checked_channels: HashSet<Arc<str>>,
+    /// Whether the last pass saw a gap of the last day. Its listings are deleted when that ends. `None` before the first.
+    had_recent_gap: Option<bool>,
     running: HashSet<(String, ResolverStep)>,
     report: Arc<Mutex<ResolverReport>>,
     next_pass: Instant,
@@ -86,6 +88,7 @@ impl Scheduler {
             absent_resends: JoinSet::new(),
             gap_checks: JoinSet::new(),
             checked_channels: HashSet::new(),
+            had_recent_gap: None,
             running: HashSet::new(),
             report: Arc::default(),
             next_pass: Instant::now(),
@@ -242,11 +245,18 @@ impl Scheduler {
         while let Some(ended) = self.gap_checks.try_join_next() {
             self.checked_channels.remove(&joined(ended));
         }
-        if !self.resolver.ledger.has_gap(!self.is_idle).await? {
+        let ledger = &self.resolver.ledger;
+        let is_recent = ledger.has_gap(false).await?;
+        let may_have_listings = self.had_recent_gap.unwrap_or(ledger.has_gap(true).await?);
+        if may_have_listings && !is_recent {
+            ledger.prune_gap_listings().await?;
+        }
+        self.had_recent_gap = Some(is_recent);
+        if !ledger.has_gap(!self.is_idle).await? {
             return Ok(());
         }
         // A kept listing has recipients and texts.
-        self.resolver.ledger.prune_runs().await?;
+        ledger.prune_runs().await?;
         for channel in self.resolver.channels.values() {
             if !self.checked_channels.insert(channel.name.clone()) {
                 continue;

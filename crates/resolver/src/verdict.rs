@@ -311,7 +311,7 @@ fn describe_decision(row: &StaleRow, case: &Case, verdict: &Verdict) -> String {
         Verdict::Wait { pause, .. } if case.overtaken => {
             format!("not sent again, since {OVERTAKEN}; next check in {}", rounded(*pause))
         }
-        Verdict::Wait { pause, .. } if case.awaits_logs.is_some() && !case.is_overdue() => format!(
+        Verdict::Wait { pause, .. } if case.awaits_logs.is_some() && !case.is_overdue() || case.awaits_listing => format!(
             "the logs of the channel's providers are yet to be listed for the gap, next check in {}",
             rounded(*pause)
         ),

@@ -204,7 +204,8 @@ fn decide(
         request_unchanged: true,
         // The key changes only when it is sent again in doubt, and then where the provider dedupes.
         in_gap: false,
-        after_short_gap: false,
+        awaits_listing: false,
+        is_listed: false,
         awaits_logs: None,
         older_key_in_doubt: truth.possible_duplicates > 0 && situation.dedupe != Dedupe::None,
         sends_left: !last,

@@ -151,8 +151,6 @@ impl Fault {
         stage.database.set_flow(Flow::Pass);
         if self == Self::RestoreAlone {
             fleet.start(workers);
-        } else {
-            stage.record(&Fact::GapSurvived);
         }
         stage.application.listeners.discover(fleet).await;
         fleet.ready().await;

@@ -117,8 +117,6 @@ pub enum Fact {
     SlowStatement { since: Millis },
     /// The ledger was replaced by a backup that was started at `backup`.
     Restored { backup: Millis },
-    /// The workers ran through the restore, so its gap is short.
-    GapSurvived,
     /// The restore removed its row.
     RowLost,
     /// Possible duplicates that the ledger had counted, and lost in the restore.

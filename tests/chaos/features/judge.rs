@@ -265,7 +265,6 @@ impl<'a> Judge<'a> {
             | Fact::Stalled { .. }
             | Fact::SlowStatement { .. }
             | Fact::Restored { .. }
-            | Fact::GapSurvived
             | Fact::RowLost
             | Fact::LostCount(_) => return None,
         })

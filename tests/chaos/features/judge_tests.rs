@@ -777,9 +777,8 @@ fn after_lost_requests(
 }
 
 #[test]
-fn at_most_once_resends_on_absence_once_with_a_count_and_never_after_a_long_gap() {
+fn at_most_once_resends_on_absence_once_with_a_count_and_never_after_a_gap() {
     let forbidden = "forbidden resend in doubt";
-    let short_gap = [(5, Fact::Restored { backup: 1 }), (5, Fact::GapSurvived)];
     let restore = [(5, Fact::Restored { backup: 1 })];
     for (level, times, others, counted, expected) in [
         ("resend-absent", &[0, 5000][..], &[][..], 1, ""),
@@ -788,7 +787,6 @@ fn at_most_once_resends_on_absence_once_with_a_count_and_never_after_a_long_gap(
         ("resend-absent", &[0, 5000], &[], 0, forbidden),
         ("resend-absent", &[0, 5000, 6000], &[], 2, forbidden),
         ("resend-absent", &[0, 5000], &restore, 1, forbidden),
-        ("resend-absent", &[0, 5000], &short_gap, 1, ""),
         (
             "resend-absent",
             &[],

@@ -217,7 +217,10 @@ impl<'a> Stage<'a> {
                 .as_array()
                 .unwrap_or_else(|| panic!("{list}"));
             let commands = findings.iter().filter_map(|one| {
-                if one["code"] == "quarantined" && one["level"] == "warning" {
+                // These describe only held messages, which no acknowledgement ends.
+                if one["code"] == "quarantined" && one["level"] == "warning"
+                    || one["code"] == "ledger_gap" && one["cause"] != "unacknowledged"
+                {
                     return None;
                 }
                 let code = FindingCode::from_name(one["code"].as_str()?)

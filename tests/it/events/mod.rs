@@ -238,8 +238,7 @@ async fn without_an_events_section_nothing_is_recorded_and_migrate_drops_trigger
     let mut without = with.clone();
     without.end = String::new();
     let triggers = async || {
-        let count =
-            "select count(*) from pg_trigger where not tgisinternal and tgname not in ('stats_change', 'renew_row_id')";
+        let count = "select count(*) from pg_trigger where not tgisinternal and tgname not in ('stats_change', 'renew_row_id')";
         let count = sqlx::query_scalar(count).fetch_one(&world.database.pool);
         let count: i64 = count.await.expect("the catalog can be read");
         count

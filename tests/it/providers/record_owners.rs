@@ -137,7 +137,7 @@ impl Account {
             .collect()
     }
 
-    /// Runs the resolver until it has looked up every row in doubt.
+    /// Runs the resolver until it has looked up every row in doubt. A listing takes the place of that after a gap.
     async fn look_up(&self) {
         self.world.skip_worker_grace().await;
         let resolver = self.world.start_with_roles(&self.config, "resolver").await;
@@ -145,7 +145,12 @@ impl Account {
             wait_until("it is looked up", async || {
                 let history = self.world.history(&row.channel, &row.key).await;
                 let is_asked = history.iter().any(|line| line.detail.starts_with("asked"));
-                (is_asked || row.phase != Sending).then_some(())
+                let is_listed = "select exists (select from request_scope where notification_id = $1 and generation = 0
+                    and absence_checked_at is not null)";
+                let is_listed = sqlx::query_scalar(is_listed).bind(row.id);
+                let is_listed: bool = is_listed.fetch_one(&self.world.database.pool).await.unwrap();
+                let phase = self.world.row(&row.channel, &row.key).await.phase;
+                (is_asked || is_listed || phase != Sending).then_some(())
             })
             .await;
         }

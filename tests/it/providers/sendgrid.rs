@@ -6,13 +6,18 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use chrono::Utc;
 use nuncio::domain::evidence::receipt::{Delivery, ReceiptScope};
+use nuncio::domain::phase::Phase;
+use nuncio::domain::policy::Policy;
 use nuncio::domain::send::outcome::LookupResult;
 use nuncio::provider::WebhookError;
 use serde_json::{Value, json};
 
 use super::account::{Account, accepted, found, json_fault, seconds, statuses_of};
-use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
+use super::effects;
+use crate::harness::World;
+use crate::harness::fake::{Fake, FakeRequest, Fault, Reply, ServiceState};
 
 /// The DER prefix of a P-256 public key, which precedes the point.
 const KEY_PREFIX: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
@@ -267,4 +272,65 @@ async fn sendgrid_receipts_are_batched_under_one_signature() {
             (Delivery::Accepted, true)
         ]
     );
+}
+
+/// [`sendgrid`] with a listing, which shows subjects but no send keys.
+fn with_listing(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+    let is_search = request.path == "/v3/logs";
+    if !is_search || request.json()["query"].to_string().contains("to_email") {
+        return sendgrid(state, request);
+    }
+    let messages = state.log().iter().map(|taken| {
+        let mut entry = listed(&taken.id, &taken.to);
+        entry["subject"] = taken.request["subject"].clone();
+        entry["status"] = json!("delivered");
+        entry["sg_message_id_created_at"] = json!(Utc::now());
+        entry
+    });
+    Reply::json(200, json!({ "messages": Vec::from_iter(messages) }))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_gap_only_a_send_key_proves_that_an_email_was_sent() {
+    let (world, fake) = (World::new().await, Fake::serve(with_listing).await);
+    let service = format!(
+        "kind = \"sendgrid\"\napi_key = \"api_key\"\ntest_url = \"{}\"\n",
+        fake.url
+    );
+    let mut config = effects::config(&world, "email", Policy::AtLeastOnce, service);
+    config.channels[0].more += "resend.within = \"1s\"\n";
+    config.end.clear();
+    let worker = world.start(&config).await;
+    let backup = world.database.dump().await;
+    let [lost, sent, unsent] =
+        [("lost", "ann"), ("sent", "bob"), ("unsent", "ann")].map(|(key, name)| {
+            let mut email = effects::message(key, &format!("{name}@example.org"));
+            (email["subject"], email["occurred_at"]) = (json!("Your order"), json!(Utc::now()));
+            email
+        });
+    let publisher = world.publisher(&config).await;
+    for email in [&lost, &sent] {
+        publisher.json("c", email).await;
+    }
+    world.wait_until_terminal(2).await;
+    worker.stop().await;
+
+    world.database.restore(&backup).await;
+    let _worker = world.start(&config).await;
+    for (key, email, counted) in [("sent", &sent, 0), ("unsent", &unsent, 1)] {
+        publisher.json("c", email).await;
+        let row = world
+            .wait_for_row("sent", "c", key, |it| it.phase == Phase::Sent)
+            .await;
+        let accepted = &fake.state().accepted;
+        let own = accepted
+            .iter()
+            .filter(|it| it.reference == row.id.to_string());
+        let own = Vec::from_iter(own.map(|it| Some(it.id.clone())));
+        assert_eq!(
+            (own, row.possible_duplicates),
+            (vec![row.provider_id], counted),
+            "{key}"
+        );
+    }
 }

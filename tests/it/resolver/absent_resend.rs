@@ -619,10 +619,7 @@ async fn an_outcome_that_a_late_worker_records_after_the_proof_prevents_the_rese
     let ended = row.requests.1;
     for (seen, applies) in [(ended - TimeDelta::seconds(1), false), (ended, true)] {
         assert_eq!(
-            ledger
-                .resend_absent(&resend, seen, Some(ended))
-                .await
-                .unwrap(),
+            ledger.resend_absent(&resend, seen, ended).await.unwrap(),
             applies
         );
     }

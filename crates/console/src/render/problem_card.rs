@@ -164,6 +164,7 @@ fn link(finding: &HealthFinding) -> (&'static str, String) {
             ("View", filtered(&[("phase", "any")]))
         }
         FindingCode::Retrying => ("View", filtered(&[("phase", "retrying")])),
+        FindingCode::LedgerGap if finding.count == 0 => ("", String::new()),
         FindingCode::ProviderUnavailable
         | FindingCode::Paused
         | FindingCode::CategoryRenamed

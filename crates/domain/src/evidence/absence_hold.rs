@@ -58,7 +58,7 @@ impl HoldReason {
             Self::Refused => "the log has a refusal for the recipient",
             Self::LookupFailed => "the final lookup failed",
             Self::Unsendable => "the content is erased, or cannot be decoded",
-            Self::Unlisted => "the channel has lost a provider or changed an account since the gap",
+            Self::Unlisted => "no complete listing covers the gap",
         }
     }
 

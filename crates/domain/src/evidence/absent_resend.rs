@@ -52,9 +52,6 @@ pub struct DoubtHistory {
     pub possible_duplicates: u32,
     /// A restore may have lost some of its requests, or the record of this very resend.
     pub was_restored: bool,
-    /// Each of those gaps lasted under a minute, and a worker survived it. A longer gap may have lost a cancel. Set it only
-    /// for a decision from the logs of all of the channel's providers.
-    pub is_gap_short: bool,
     /// Any of its requests got a response that no rule matches.
     pub was_unclassified: bool,
     /// It has had its resend on absence.
@@ -68,7 +65,7 @@ pub struct DoubtHistory {
 pub enum AbsenceObstacle {
     #[error("the provider has `trust_absence = \"never\"`")]
     Distrusted,
-    #[error("the ledger has a gap that was not short, and may have lost a cancellation")]
+    #[error("the ledger has a gap, which may have lost a cancellation")]
     Restored,
     #[error("the provider responded, and a resend would get the same response")]
     UnusableResponse,
@@ -113,11 +110,10 @@ impl AbsenceCase {
                 && history.possible_duplicates >= self.max_possible_duplicates;
         let is_too_old = history.doubt_age.saturating_add(wait) >= MAX_DOUBT_AGE;
         let has_better_evidence = !history.is_parked
-            && !was_restored
             && (capability.dedupe != Dedupe::None || capability.look_up.proves_absence());
         [
             (is_distrusted, Obstacle::Distrusted),
-            (was_restored && !history.is_gap_short, Obstacle::Restored),
+            (was_restored, Obstacle::Restored),
             (is_unusable, Obstacle::UnusableResponse),
             (history.was_resent, Obstacle::AlreadyResent),
             (!self.is_in_scope, Obstacle::OutOfScope),

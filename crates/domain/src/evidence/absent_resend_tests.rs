@@ -66,28 +66,6 @@ fn each_obstacle_alone_prevents_the_resend() {
 }
 
 #[test]
-fn after_a_short_gap_the_logs_decide_under_the_same_conditions() {
-    let after_gap = |edit: Edit| {
-        let mut case = case(edit);
-        case.history.cause = Some(Doubt::LedgerRestored);
-        (case.history.was_restored, case.history.is_gap_short) = (true, true);
-        case.decides_in()
-    };
-    // A replay or a lookup covers only one send key.
-    let with_keys: Edit = |it| {
-        it.capability.dedupe = Dedupe::Replay {
-            window: minutes(60),
-        }
-    };
-    assert_eq!(after_gap(with_keys), Ok(Duration::ZERO));
-    assert_eq!(
-        after_gap(|it| it.history.was_resent = true),
-        Err(AlreadyResent)
-    );
-    assert_eq!(after_gap(|it| it.history.is_outdated = true), Err(Outdated));
-}
-
-#[test]
 fn the_decision_waits_for_the_listing_the_lookup_and_a_receipt() {
     let edits: [Edit; _] = [
         |it| it.listing_settle = minutes(27),

@@ -65,12 +65,13 @@ pub struct Case {
     /// It may have been sent in a [gap](super::gap), through any provider and under any send key. A replay could be a
     /// second message, and no lookup proves its absence.
     pub in_gap: bool,
-    /// It was scheduled for after that gap, which lasted under a minute and which a worker survived. So it was almost
-    /// certainly not sent, and waiting for evidence would only make it late.
-    pub after_short_gap: bool,
-    /// The logs of its channel's providers have yet to be listed for that gap, which begins after this time. One of them
-    /// may show that it was sent.
+    /// The logs of its channel's providers have yet to be listed in their settled state, which begins after this time. One
+    /// of them may show that it was sent.
     pub awaits_logs: Option<Duration>,
+    /// A listing of those logs is due, and even a resend that has reached its deadline waits for it.
+    pub awaits_listing: bool,
+    /// Those listings show whatever a lookup would.
+    pub is_listed: bool,
     /// A request was made to another account, stream or domain than the lookup searches, or without a reference.
     pub other_scope: bool,
     /// A header of the message may hide it from the lookup.
@@ -173,12 +174,15 @@ impl Case {
             }
     }
 
-    /// When the policy resends it. `None` if it will not, or if a restore caused the doubt, which has no schedule.
-    /// Only the first resend [after a short gap](Case::after_short_gap) keeps its deadline.
+    /// Whether its provider's log can be searched, and no listing does that already.
+    pub(super) fn has_lookup(&self) -> bool {
+        self.capability.look_up != Lookup::None && !self.is_listed
+    }
+
+    /// When the policy resends it. `None` if it will not.
     #[must_use]
     pub fn next_resend(&self) -> Option<NextResend> {
-        let has_schedule = !self.in_gap || (self.after_short_gap && self.possible_duplicates == 0);
-        if !self.may_be_doubled() || !has_schedule {
+        if !self.may_be_doubled() {
             return None;
         }
         self.resend_schedule().next(&self.resend_progress())

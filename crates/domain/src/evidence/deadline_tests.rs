@@ -89,7 +89,6 @@ fn only_a_first_resend_that_the_policy_and_the_gate_allow_is_hastened() {
         |c: &mut Case| c.possible_duplicates = 1,
         |c: &mut Case| c.resends.max = 0,
         |c: &mut Case| c.sends_left = false,
-        |c: &mut Case| c.in_gap = true,
         |c: &mut Case| c.cause = Doubt::Unclassified,
         |c: &mut Case| c.suppressed = true,
         |c: &mut Case| c.paused = true,
@@ -126,44 +125,41 @@ fn a_row_of_a_gap_is_neither_resent_nor_given_up_before_the_logs_are_listed() {
             Verdict::Sent { .. }
         ));
     }
-    let after_short_gap = Case {
-        in_gap: true,
-        after_short_gap: true,
-        awaits_logs: Some(HOUR),
-        ..aged(20, Dedupe::None, EXACT, ABSENT)
-    };
-    assert_eq!(decide(&after_short_gap), COUNTED);
 }
 
 #[test]
-fn after_a_short_gap_only_the_first_resend_of_at_least_once_has_a_deadline() {
+fn a_row_of_a_gap_keeps_its_deadline_but_waits_for_a_listing_that_is_due() {
     for dedupe in [Dedupe::None, REPLAY] {
-        let scheduled = |seconds, evidence| Case {
+        let in_gap = |seconds, evidence| Case {
             in_gap: true,
-            after_short_gap: true,
+            awaits_logs: Some(HOUR),
             cause: Doubt::LedgerRestored,
             ..aged(seconds, dedupe, EXACT, evidence)
         };
-        assert_eq!(decide(&scheduled(5, ABSENT)), wait(15));
-        assert_eq!(decide(&scheduled(20, Evidence::None)), Verdict::LookUp);
-        assert_eq!(decide(&scheduled(20, ABSENT)), COUNTED);
-        let resent = Case {
-            possible_duplicates: 1,
-            ..scheduled(20, ABSENT)
-        };
-        assert!(resent.next_resend().is_none());
-        let verdict = decide(&scheduled(20, found(&["id"])));
+        assert_eq!(decide(&in_gap(5, ABSENT)), wait(15));
+        assert_eq!(decide(&in_gap(20, Evidence::None)), Verdict::LookUp);
+        assert_eq!(decide(&in_gap(20, ABSENT)), COUNTED);
+        let verdict = decide(&in_gap(20, found(&["id"])));
         assert!(matches!(verdict, Verdict::Sent { .. }));
+
+        let listed = |seconds, awaits_listing, checks| Case {
+            is_listed: true,
+            awaits_listing,
+            checks,
+            ..in_gap(seconds, Evidence::None)
+        };
+        assert_eq!(decide(&listed(5, false, 0)), wait(15));
+        assert_eq!(decide(&listed(20, false, 0)), COUNTED);
+        assert_eq!(decide(&listed(20, true, 0)), wait(2));
+        assert_eq!(decide(&listed(600, true, 100)), wait(45));
         for mutate in [
-            |c: &mut Case| c.after_short_gap = false,
             |c: &mut Case| c.policy = Policy::AtMostOnce,
-            |c: &mut Case| c.possible_duplicates = 1,
             |c: &mut Case| c.cancelled = true,
             |c: &mut Case| c.paused = true,
         ] {
-            let mut case = scheduled(20, ABSENT);
+            let mut case = listed(20, false, 0);
             mutate(&mut case);
-            assert_eq!(decide(&case), wait(40), "{case:?}");
+            assert!(matches!(decide(&case), Verdict::Wait { .. }), "{case:?}");
         }
     }
 }
@@ -263,8 +259,6 @@ fn after_a_recovery_a_further_resend_waits_for_the_setting_its_pause_and_a_looku
         assert_eq!(decide(&case), expected, "{case:?}");
         case.evidence = Evidence::None;
         assert_eq!(decide(&case), Verdict::LookUp);
-        case.in_gap = true;
-        assert_eq!(case.next_resend(), None);
     }
 }
 
@@ -352,7 +346,6 @@ fn a_quick_resend_yields_to_a_lookup_a_replay_a_pause_and_the_policy() {
     for change in [
         |c: &mut Case| c.paused = true,
         |c: &mut Case| c.overtaken = true,
-        |c: &mut Case| c.in_gap = true,
         |c: &mut Case| c.policy = Policy::AtMostOnce,
     ] {
         let mut case = due(Dedupe::None, ABSENT);

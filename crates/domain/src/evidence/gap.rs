@@ -2,23 +2,9 @@
 //!
 //! A ledger restored from a backup, or promoted from a lagging standby, does not know what was sent since. Heartbeats
 //! reveal that through properties that a copy cannot preserve: see `migrations/schema/17_restores.sql`.
-//!
-//! After a gap, the deadline of `resend.within` still applies to a notification if all of these are true:
-//!
-//! - The gap was short.
-//! - The notification was scheduled for after the gap, and was neither claimed nor in doubt before it.
-//! - If several gaps affect the notification, each gap meets these conditions, or an operator has released its
-//!   messages.
-//!
-//! The deadline is counted from when the notification was marked as in doubt. Suppose that this happens at 09:00:00,
-//! with `resend.within = "1m"`. A reminder for 09:00:20 goes out at 09:01:00, and a reminder for 10:00 goes out on
-//! time. nuncio first searches the provider's log once, and counts the reminder as a possible duplicate if it sends it.
-//!
-//! A notification that is due before the logs have settled is sent by this deadline, and `resolver.max_resends` limits
-//! how fast such notifications go out. If that request ends in doubt too, nuncio waits for all evidence before the next
-//! resend.
 
 use std::fmt;
+use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
@@ -188,6 +174,33 @@ impl Gap {
     pub fn may_have_sent_original(&self, reschedule: &Notification, is_recent: bool) -> bool {
         let is_soon_after = |at| at <= self.until + RESCHEDULE_WITHIN;
         self.covers_scheduled && reschedule.occurred_at.map_or(is_recent, is_soon_after)
+    }
+}
+
+/// When the providers' logs are listed after a gap: at once, when resends fall due, and when the logs have settled.
+///
+/// Suppose that a gap is noticed at 09:00, `resend.within` is 1 min, and the logs settle at 09:16. A message that is
+/// published again at 09:05 is compared with the listing of 09:01, and is resent at 09:06 if that listing lacks it.
+#[derive(Clone, Copy, Debug)]
+pub struct ListingSchedule {
+    pub noticed_at: DateTime<Utc>,
+    /// The channel's `resend.within`, if it resends.
+    pub resend_within: Option<Duration>,
+    pub settles_at: DateTime<Utc>,
+    /// A log costs money, so it is listed only when it has settled.
+    pub is_paid: bool,
+}
+
+impl ListingSchedule {
+    /// The earliest start of a listing that is current `now`. `None` if no listing is due yet.
+    #[must_use]
+    pub fn current_from(&self, now: DateTime<Utc>) -> Option<DateTime<Utc>> {
+        if self.settles_at <= now {
+            return Some(self.settles_at.max(self.noticed_at));
+        }
+        let resends_at = self.resend_within.map(|it| self.noticed_at + it);
+        let latest = resends_at.filter(|at| *at <= now);
+        (!self.is_paid).then(|| latest.unwrap_or(self.noticed_at))
     }
 }
 

@@ -227,3 +227,30 @@ fn a_process_survived_a_promotion_only_if_the_last_heartbeat_is_its_own_or_just_
     }
     assert!(!survived(&beat("100/00000003", 10), &last));
 }
+
+#[test]
+fn logs_are_listed_at_once_when_resends_fall_due_and_when_they_have_settled() {
+    let second = |second| DateTime::UNIX_EPOCH + TimeDelta::seconds(second);
+    // The gap is noticed in second 100.
+    for (within, settles_at, is_paid, now, expected) in [
+        (Some(60), 900, false, 100, Some(100)),
+        (Some(60), 900, false, 159, Some(100)),
+        (Some(60), 900, false, 160, Some(160)),
+        (Some(60), 900, false, 899, Some(160)),
+        (Some(60), 900, false, 5000, Some(900)),
+        (None, 900, false, 899, Some(100)),
+        (Some(60), 120, false, 200, Some(120)),
+        (Some(60), 50, false, 200, Some(100)),
+        (Some(60), 900, true, 899, None),
+        (Some(60), 900, true, 900, Some(900)),
+    ] {
+        let schedule = ListingSchedule {
+            noticed_at: second(100),
+            resend_within: within.map(Duration::from_secs),
+            settles_at: second(settles_at),
+            is_paid,
+        };
+        let current_from = schedule.current_from(second(now));
+        assert_eq!(current_from, expected.map(second), "{schedule:?} {now}");
+    }
+}

@@ -35,12 +35,12 @@
 //! | 20 | deadline | at-least-once reaches its deadline, which caps every wait for evidence | look up once more. Unless that settles it, resend and count |
 //! | 21 | held | the provider's API is down, and the first resend has been made | postpone *policy* and *deadline* by up to an hour |
 //! | 22 | logged refusal | the log has no accepted record, and a failed one that forbids a resend | unconfirmed, with that reason |
-//! | 23 | gap | the logs of the channel's providers have yet to be listed for a gap | postpone *policy* and *stopped*, but not *deadline* |
+//! | 23 | gap | the logs of the channel's providers have yet to be listed for a gap | postpone *policy* and *stopped* until the logs have settled, and *deadline* while a listing is due |
 //!
 //! # Special cases
 //!
 //! - After a restore, affected rows are never replayed, and no lookup proves them absent. `resolver::gap` compares them
-//!   with the listings of all providers.
+//!   with the listings of all providers, which replace their lookups.
 //! - `resend_absent` is not in the table, because it also covers parked rows and its listing may take minutes. See
 //!   [`super::absent_resend`].
 //! - The send key changes if the provider keeps replaying a stored failure, the bytes have changed, or a resend moves
@@ -62,7 +62,6 @@
 
 use std::time::Duration;
 
-use super::capability::Lookup;
 pub use super::case::{Case, Evidence};
 use super::controls::ControlResult;
 use super::log_record::LogRecord;
@@ -81,6 +80,9 @@ pub const PAUSED_RECHECK: Duration = Duration::from_mins(1);
 
 /// The longest pause between replays after the deadline, so that a code follows within a minute of an outage's end.
 const OVERDUE_RECHECK: Duration = Duration::from_secs(45);
+
+/// The first pause of a resend that waits only for a listing. Each further pause is that much longer.
+const LISTING_RECHECK: Duration = Duration::from_secs(2);
 
 /// What the resolver does with a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,7 +150,7 @@ fn gives_up_on_evidence(case: &Case, verdict: &Verdict) -> bool {
     ) && !matches!(case.evidence, Evidence::LookUp(LookupResult::Refused(_)))
 }
 
-/// The *deadline* caps every wait. After it, one lookup is all that can prevent the resend.
+/// The *deadline* caps every wait. After it, one lookup or listing is all that can prevent the resend.
 fn apply_deadline(case: &Case, mut verdict: Verdict) -> Verdict {
     let Some(next) = case.next_resend() else {
         return verdict;
@@ -161,9 +163,10 @@ fn apply_deadline(case: &Case, mut verdict: Verdict) -> Verdict {
         && !keeps_replaying
         && matches!(verdict, Verdict::Replay | Verdict::Wait { .. })
     {
-        let needs_lookup = case.capability.look_up != Lookup::None
-            && !matches!(case.evidence, Evidence::LookUp(_));
-        return if needs_lookup {
+        return if case.awaits_listing {
+            let pause = LISTING_RECHECK.saturating_mul(case.checks.saturating_add(1));
+            wait_for(pause.min(OVERDUE_RECHECK)) // gap
+        } else if case.has_lookup() && !matches!(case.evidence, Evidence::LookUp(_)) {
             Verdict::LookUp
         } else {
             send_again(case)
@@ -192,7 +195,7 @@ fn by_evidence(case: &Case, schedule: &Schedule, chance: f64) -> Verdict {
     match &case.evidence {
         Evidence::None if replay_is_safe(case) && !case.paused => Verdict::Replay, // safe replay
         Evidence::None if case.empty_reads >= EMPTY_READS => without_evidence(case), // resend limit
-        Evidence::None if case.capability.look_up != Lookup::None => Verdict::LookUp,
+        Evidence::None if case.has_lookup() => Verdict::LookUp,
         Evidence::None => without_evidence(case),
         Evidence::Replay(outcome) => match outcome {
             Outcome::Accepted { provider_id, .. } => Verdict::Sent {

@@ -279,10 +279,10 @@ catalogue! {
     /// Many notifications are in doubt, or some have been for long.
     InDoubt = "in_doubt" => define(Warning, "Notifications are in doubt", "runbook.md#task-why-is-it-still-in-doubt")
         .remedy("Wait for the resolver, or decide from the provider's log if the messages cannot wait."),
-    /// Waiting notifications are in doubt because of a restore, failover or move.
-    LedgerGap = "ledger_gap" => define(Warning, "A gap in the ledger holds messages", "runbook.md#task-a-gap-holds-messages")
-        .alert("NuncioHeldByGap", 5)
-        .remedy("Repeat the cancellations and opt-outs that the gap lost, and then decide from the providers' logs, or release the messages with `nuncio restored`."),
+    /// A restore, failover or move has left a [gap](super::gap) that is unacknowledged, or that holds messages.
+    LedgerGap = "ledger_gap" => define(Warning, "The ledger has a gap", "runbook.md#task-the-ledger-was-restored")
+        .acknowledgeable().alert("NuncioHeldByGap", 5)
+        .remedy("Repeat the gap's opt-outs and cancellations, publish its messages again, decide those that it holds, and then acknowledge it."),
     /// A provider's log cannot be searched.
     LookupsFailing = "lookups_failing" =>
         define(Warning, "A log cannot be searched", "runbook.md#task-why-is-it-still-in-doubt")

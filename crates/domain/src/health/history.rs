@@ -23,6 +23,7 @@ use uuid::Uuid;
 
 use super::acknowledgement::Acknowledgement;
 use super::failing_channel::Reason;
+use super::gap::GapPeriod;
 use super::incident::fault::FaultSign;
 use super::incident::{ProviderState, QueueBacklog};
 use super::{FindingCode, Level};
@@ -122,6 +123,8 @@ pub struct Evaluation {
     /// The warnings that are not worth a post yet.
     pub tolerated: BTreeSet<FindingKey>,
     pub acknowledgements: Vec<Acknowledgement>,
+    /// The ledger's unacknowledged gaps, oldest first.
+    pub gaps: Vec<GapPeriod>,
     /// Each channel, with what its consumer last found in the queue after an interruption.
     pub backlogs: BTreeMap<String, Option<QueueBacklog>>,
     /// When the process lost the database, if this is its first evaluation since.
@@ -167,7 +170,7 @@ pub struct FindingRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Tracking {
     pub sources: BTreeSet<String>,
-    /// The `since` of its first observation.
+    /// The `since` of its first observation. That of `ledger_gap` [follows the latest gap](super::gap).
     pub counted_since: Option<DateTime<Utc>>,
     /// Its beginning has been reported. A record that ends before that is discarded.
     pub is_confirmed: bool,
@@ -241,6 +244,9 @@ impl Evaluation {
 
 impl FindingRecord {
     fn advance(&mut self, evaluation: &Evaluation, now: DateTime<Utc>) -> Option<FindingEvent> {
+        if let Some(event) = self.follow_gaps(&evaluation.gaps, now) {
+            return self.tracking.is_confirmed.then_some(event);
+        }
         let state = &mut self.tracking;
         let is_visible = state.sources.is_subset(&evaluation.sources);
         let seen = evaluation.findings.get(&self.key);

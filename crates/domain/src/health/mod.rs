@@ -8,6 +8,7 @@ pub mod balance;
 pub mod catalogue;
 pub mod failing_channel;
 pub mod failure_run;
+pub mod gap;
 pub mod history;
 #[cfg(test)]
 mod history_tests;

@@ -42,8 +42,8 @@
 //! `request_timeout`, and a recovery is noticed only once per `resolver.every`. Pauses, send limits and
 //! `resolver.max_resends` can also delay it.
 //!
-//! `resend.within` is ignored after a restore and after an unclassified response. If the database lost under a minute
-//! of writes, it can still apply to scheduled messages.
+//! `resend.within` is ignored after an unclassified response. After a restore, a resend also waits for a listing of the
+//! providers' logs.
 
 use std::ops::Deref;
 use std::time::Duration;

@@ -15,12 +15,14 @@ use super::former_key;
 use super::progress::WaitingCaller;
 use super::raw::RawMessage;
 use crate::worker::lane::Lane;
+use nuncio_config::purpose::Purpose;
 use nuncio_domain::ordering::stream::Ordering;
 use nuncio_ledger::claim::copies::{CopyClaim, NewMessage};
 use nuncio_ledger::claim::reschedule::RequestedTimes;
 use nuncio_ledger::claim::{Claim, ClaimTerms, NewClaim};
 use nuncio_ledger::clock::ClockReading;
 use nuncio_ledger::quarantine::Quarantined;
+use nuncio_ledger::restore::arrivals::ArrivalTerms;
 use nuncio_ledger::suppression::key::ListKey;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_runtime::reconnect::retry;
@@ -124,7 +126,7 @@ impl<'a> Writer<'a> {
         let (began, may_have_committed) = (Instant::now(), AtomicBool::new(false));
         let token = self.ledger.token();
         let claim = || async {
-            let ledger = self.ledger.pin().await?;
+            let ledger = self.pin_for(&copies).await?;
             ledger.store_attachments(&copies).await?;
             let claimed = ledger
                 .claim_copies(terms, messages, key, token, &may_have_committed)
@@ -182,19 +184,35 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// One try. Messages that may have been sent in a gap are inserted as in doubt.
+    /// A pinned handle that knows which of these messages a gap may have lost.
+    async fn pin_for(&self, claims: &[NewClaim]) -> Result<Ledger, LedgerError> {
+        let (ledger, channel) = (self.ledger.pin().await?, &self.lane.channel);
+        let is_listed = channel.providers.iter().any(|it| it.is_listed_after_gap());
+        if !is_listed || !ledger.has_gap(false).await? {
+            return Ok(ledger);
+        }
+        let free = channel.providers.iter().filter(|it| it.has_free_listing());
+        let terms = ArrivalTerms {
+            providers: free.map(|it| &*it.name).collect(),
+            may_wait: channel.purpose != Some(Purpose::Codes),
+        };
+        Box::pin(ledger.compare_arrivals(claims, &terms)).await
+    }
+
+    /// One try. Messages that may have been sent in a gap are inserted as in doubt, or wait for its listing.
     async fn try_to_claim(
         &self,
         terms: &ClaimTerms,
         claims: &[NewClaim],
         token: Uuid,
     ) -> Result<Vec<Claim>, LedgerError> {
-        let (ledger, lane) = (self.ledger.pin().await?, self.lane);
+        let (ledger, lane) = (self.pin_for(claims).await?, self.lane);
         ledger.store_attachments(claims).await?;
         // Rows with strict ordering go to the resolver when their turn comes.
         let is_strict = matches!(lane.channel.ordering, Some(Ordering::Strict { .. }));
         let is_in_doubt = |claim: &NewClaim| {
-            ledger.may_have_lost(claim) && !(is_strict && claim.notification.stream.is_some())
+            (ledger.may_have_lost(claim) || ledger.awaits_listing(claim))
+                && !(is_strict && claim.notification.stream.is_some())
         };
         let (mut old, mut new): (Vec<usize>, Vec<usize>) =
             (0..claims.len()).partition(|&index| is_in_doubt(&claims[index]));

@@ -1,4 +1,5 @@
-//! Inserts rows without claiming them: they wait for their turn in a stream, may have been sent in a gap, or are copies.
+//! Inserts rows without claiming them: they wait for their turn in a stream or for a listing, may have been sent in a gap,
+//! or are copies.
 
 use std::collections::HashSet;
 
@@ -48,7 +49,7 @@ impl Ledger {
     }
 
     /// Like [`Ledger::claim`], but new rows are in doubt, for the resolver. With `latest` they advance their streams,
-    /// so that no older message is sent after them.
+    /// so that no older message is sent after them. Rows that [await a listing](Ledger::awaits_listing) are only queued.
     pub async fn claim_in_doubt(
         &self,
         terms: &ClaimTerms,
@@ -64,7 +65,11 @@ impl Ledger {
         let mut results = self.claim_results(terms, batch, &new, &none, token).await?;
         for (claim, result) in batch.iter().zip(&mut results) {
             if inserted.remove(&claim.notification.id) {
-                *result = Claim::InDoubt;
+                *result = if self.awaits_listing(claim) {
+                    Claim::Queued
+                } else {
+                    Claim::InDoubt
+                };
             }
         }
         Ok(results)
@@ -101,12 +106,19 @@ impl Ledger {
         token: Uuid,
     ) -> impl Rows<Uuid> + use<> {
         let (since, sends_end) = known.when_sent(batch);
+        let listed = self
+            .arrivals
+            .iter()
+            .flat_map(|it| it.listed.values().copied());
+        let since = listed.chain(since).min();
         let is_strict = deferral == Deferral::Strict;
         let is_in_doubt = matches!(deferral, Deferral::InDoubt { .. });
         let in_gap = batch
             .iter()
-            .filter(|c| is_in_doubt || self.may_have_lost(c));
+            .filter(|c| is_in_doubt && !self.awaits_listing(c) || self.may_have_lost(c));
         let in_gap: Vec<Uuid> = in_gap.map(|claim| claim.notification.id).collect();
+        let waiting = batch.iter().filter(|claim| self.awaits_listing(claim));
+        let waiting: Vec<Uuid> = waiting.map(|claim| claim.notification.id).collect();
         let query = insert_query!(
             "claim later",
             (new, terms, recipients),
@@ -120,6 +132,8 @@ impl Ledger {
                 "sends_start": "timestamptz" = since,
                 "sends_end": "timestamptz" = sends_end,
                 "fence": "int" = FENCE,
+                "ids_awaiting_listing": "uuid[]" = &waiting,
+                "listing_deadline": "timestamptz" = self.arrivals.as_ref().and_then(|it| it.waits_until),
             },
             r#"
             -- Insert the rows whose keys are new: queued, in line, or in doubt for the resolver.
@@ -133,7 +147,8 @@ impl Ledger {
                     case when to_resolver then 'sending' else 'queued' end::phase,
                     case when to_resolver then arg.fence + 1 else 0 end, to_resolver::int,
                     case when to_resolver then gen_random_uuid() end, arg.token,
-                    case when not waits then greatest(u.send_at, now()) end,
+                    case when not waits then greatest(u.send_at, now(),
+                        case when u.id = any(arg.ids_awaiting_listing) then arg.listing_deadline end) end,
                     case when waits then now() end,
                     case when in_gap then arg.sends_start end,
                     case when in_gap then arg.sends_end end,
@@ -182,7 +197,7 @@ impl Ledger {
             logged as (
                 insert into history (notification_id, attempt, actor, event, detail)
                 select id, attempt, 'ledger', 'decision',
-                    'the message dates from a gap in the ledger, in which it may have been sent: in doubt'
+                    'the message may have been sent in a gap in the ledger: in doubt'
                 from arg, inserted where not arg.is_strict and doubt_since is not null
             )
             select id from inserted

@@ -135,7 +135,6 @@ impl Ledger {
                 sends: count(row.sends),
                 possible_duplicates: count(row.possible_duplicates),
                 was_restored: row.was_restored,
-                is_gap_short: false,
                 was_unclassified: row.was_unclassified,
                 was_resent: row.was_resent,
                 is_outdated: row.is_outdated,
@@ -176,13 +175,13 @@ impl Ledger {
         }))
     }
 
-    /// Applies a resend, and in the same transaction marks the requests that the log lacked at `listed_at`, unless a gap
-    /// only assumes them. Returns `false` if the row has changed.
+    /// Applies a resend, and in the same transaction marks the requests that the log lacked at `listed_at`.
+    /// Returns `false` if the row has changed.
     pub async fn resend_absent(
         &self,
         resend: &Move,
         last_request_at: DateTime<Utc>,
-        listed_at: Option<DateTime<Utc>>,
+        listed_at: DateTime<Utc>,
     ) -> Result<bool, LedgerError> {
         let moves = serde_json::json!([resend.row()]).to_string();
         self.run(async |connection| {

@@ -261,7 +261,6 @@ impl Ledger {
                     when delivery is not null then arg.step = 'policy'
                     when arg.resends[c] and is_current and (arg.has_spare[c] or not can_replay)
                         and doubt_cause <> 'unintelligible'
-                        and (doubt_generation <> gap_generation() or is_scheduled_after_short_gaps(due.id, due.last_request_at))
                         and coalesce(
                             (select w.deadline <= now() from recovery_wait w
                                 where w.notification_id = due.id and w.attempt = due.attempt),

@@ -77,7 +77,7 @@ pub struct Row {
     pub doubt_cause: Option<String>,
     /// Inconclusive resolver checks.
     pub checks: u32,
-    /// Times that it was sent again while in doubt.
+    /// Times that it was sent again although it may have arrived.
     pub possible_duplicates: u32,
     /// The provider's own id for it.
     pub provider_id: Option<String>,

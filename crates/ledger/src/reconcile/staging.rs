@@ -142,6 +142,7 @@ impl Ledger {
                     from entry e
                     where r.run = $1 and r.position >= $2 and r.position < $3 and r.owner is null
                         and e.id = send_key(r.reference, 1) and e.recipient <> no_recipient()
+                        and not is_reused_key(e.recipient, e.accepted_at, e.doubt_generation, r.recipient, r.at)
                     returning r.owner, r.position
                  )
                  insert into reconcile_row (run, notification_id, position)
@@ -221,6 +222,7 @@ impl Ledger {
                     select id, reconcile_position(recipient, id::text) as position,
                         recipient = no_recipient() as is_erased
                     from entry where id = u.named
+                        and not is_reused_key(recipient, accepted_at, doubt_generation, u.recipient, u.at)
                     union all
                     -- "is true" keeps the planner from using the primary key, which would read the whole run.
                     select notification_id, position, false from reconcile_row

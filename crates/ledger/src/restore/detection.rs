@@ -28,7 +28,9 @@ pub(crate) struct VerifiedLedger {
     pub gaps: Vec<Gap>,
     /// Until when a redelivery or a `reschedule` may follow a message that was lost in a gap.
     pub redelivery_until: Option<Instant>,
-    /// Until when the rows of a gap that are parked or scheduled are compared with the providers' logs.
+    /// When the last of the gaps was noticed.
+    pub noticed_at: Option<DateTime<Utc>>,
+    /// Until when new messages, and the rows of a gap that are parked or scheduled, are compared with the providers' logs.
     pub recent_until: Option<Instant>,
     /// The gaps, the migrations and the suppression key's fingerprints as one string, to detect changes. A restore of
     /// data alone brings the fingerprints later than the heartbeat.
@@ -177,8 +179,9 @@ impl Ledger {
         let is_recent = known
             .redelivery_until
             .is_some_and(|until| Instant::now() < until);
-        let mut gaps = known.gaps.iter();
+        let (mut gaps, arrivals) = (known.gaps.iter(), self.arrivals.as_ref());
         gaps.any(|gap| claim.may_be_lost_in(gap, is_recent))
+            || arrivals.is_some_and(|it| it.listed.contains_key(&claim.notification.id))
     }
 
     /// Whether the ledger has a gap that may have lost writes. Unless `of_any_age`, one that was noticed within a day.
@@ -257,6 +260,7 @@ impl Ledger {
             },
             gaps: previous.gaps.clone(),
             redelivery_until: previous.redelivery_until,
+            noticed_at: previous.noticed_at,
             recent_until: previous.recent_until,
             digest: beat.digest,
         }))

@@ -13,7 +13,7 @@ use crate::doubt::absent::AbsenceCandidate;
 use crate::named_query::named_query;
 use crate::operator::bulk_action::BulkAction;
 use crate::{Ledger, LedgerError, age, count, seconds};
-use nuncio_domain::evidence::absence_hold::{AbsenceHold, RETRY_PERIOD};
+use nuncio_domain::evidence::absence_hold::HoldReason;
 use nuncio_domain::evidence::absent_resend::{DoubtHistory, MAX_DOUBT_AGE};
 use nuncio_domain::evidence::matching::Period;
 use nuncio_domain::phase::Phase;
@@ -36,10 +36,10 @@ pub struct GapDoubt {
     pub period: Period,
     /// When the last of them was noticed. `None` if an operator has confirmed that they lost nothing.
     pub noticed_at: Option<DateTime<Utc>>,
-    /// When the logs were last compared with it, since then.
+    /// When the last comparison of it with the logs began, since then.
     pub checked_at: Option<DateTime<Utc>>,
-    /// That comparison ended with a hold.
-    pub was_held: bool,
+    /// A listing of that comparison was incomplete.
+    pub was_unlisted: bool,
     pub expires_at: Option<DateTime<Utc>>,
     pub has_stream: bool,
     /// The providers that have accepted a later request, with which their logs can be tested.
@@ -53,13 +53,14 @@ pub struct GapSelection<'a> {
     pub with_queued: bool,
     /// The settle time of its slowest log.
     pub settle: Duration,
-    /// With `resend_absent`: its providers, and the shortest pause after which a row is compared again.
-    pub retry: Option<(&'a [String], Duration)>,
+    /// See [`ListingSchedule`](nuncio_domain::evidence::gap::ListingSchedule).
+    pub resend_within: Option<Duration>,
+    pub is_paid: bool,
 }
 
 impl Ledger {
-    /// The rows to compare now: their logs have settled, or they expire before that. Rows that are parked or not yet due
-    /// are selected only for a day.
+    /// The rows whose last comparison is no longer current. Queued rows are compared only once, when the logs have
+    /// settled. Rows that are parked or queued are selected only for a day.
     pub async fn due_gap_rows(&self, of: &GapSelection<'_>) -> Result<Vec<Uuid>, LedgerError> {
         let (mut ids, mut after) = (Vec::new(), Some(Uuid::nil()));
         while let Some(start) = after.filter(|_| ids.len() < MAX_COMPARED) {
@@ -68,17 +69,15 @@ impl Ledger {
                 {
                     "channel": "text" = of.channel,
                     "settle": "float8" = seconds(of.settle),
-                    "providers": "text[]" = of.retry.map(|(providers, _)| providers),
-                    "min_pause": "float8" = of.retry.map(|(_, pause)| seconds(pause)),
-                    "max_pause": "float8" = seconds(RETRY_PERIOD),
+                    "resend_within": "float8" = of.resend_within.map(seconds),
+                    "is_paid": "bool" = of.is_paid,
                     "max_age": "float8" = seconds(MAX_DOUBT_AGE),
                     "start": "uuid" = start,
                     "is_first_page": "bool" = start.is_nil(),
                     "page_size": "bigint" = if of.with_queued { PAGE as i64 } else { 1 },
                 },
                 r#", latest as materialized (
-                    select noticed_at, (select max(sends_end) from gap) as sends_end,
-                        survived is true and until - since < interval '1 minute' as is_short
+                    select noticed_at, (select max(sends_end) from gap) as sends_end
                     from gap where released is distinct from 'all' order by noticed_at desc limit 1
                 ), page as materialized (
                     select notification_id as id from gap_row
@@ -94,29 +93,22 @@ impl Ledger {
                     where arg.is_first_page and parked_at > now() - make_interval(secs => arg.max_age)
                         and (e.channel = arg.channel and doubt_generation = gap_generation()) is true
                     union
-                    select id from page where (
-                        -- `resend_absent` decides a row of a `strict` stream only when its turn has come.
-                        select phase = 'queued' and sends = 0 and (waits_since is null or arg.providers is null)
-                        from arg, entry where id = page.id)
+                    select id from page where (select phase = 'queued' and sends = 0 from entry where id = page.id)
                 )
                 select (select id from page order by id offset (select page_size - 1 from arg) limit 1) as "next?",
                     array(
                         select n.id from arg, latest, found
                         cross join lateral (select * from entry where id = found.id offset 0) n
-                        left join lateral (select absence_checked_at, absence_hold from request_scope
+                        left join lateral (select absence_checked_at from request_scope
                             where notification_id = n.id and generation = gap_generation() offset 0) s on true,
-                        lateral (select least(n.last_request_at, latest.sends_end) as ended_at) t
+                        lateral (select least(n.last_request_at, latest.sends_end) + make_interval(secs => arg.settle) as settles_at,
+                            latest.noticed_at + make_interval(secs => arg.resend_within) as resends_at) t
                         where n.channel = arg.channel and n.doubt_generation = gap_generation() and n.delivery is null
-                            and ended_at + make_interval(secs => arg.settle) <= greatest(now(),
-                                case when n.expires_at < ended_at + make_interval(secs => arg.settle)
-                                    then 'infinity'::timestamptz end)
-                            and ((s.absence_checked_at >= latest.noticed_at) is not true
-                                or arg.providers is not null and latest.is_short and n.possible_duplicates = 0
-                                    and coalesce(s.absence_hold not in ('replaced', 'unlisted'), true)
-                                    and s.absence_checked_at < now() - greatest(make_interval(secs => arg.min_pause),
-                                        least((now() - ended_at) / 4, make_interval(secs => arg.max_pause)))
-                                    and arg.providers <@ array(
-                                        select provider from last_acceptance where requested_at > ended_at))
+                            and coalesce(s.absence_checked_at, '-infinity') < case
+                                when settles_at <= now() then greatest(settles_at, latest.noticed_at)
+                                when arg.is_paid or n.phase = 'queued' then null
+                                when resends_at <= now() then resends_at
+                                else latest.noticed_at end
                     ) as "ids!""#
             );
             let page = self.fetch_one(query).await?;
@@ -138,8 +130,8 @@ impl Ledger {
                     n.stream is not null as "has_stream!",
                     first_at as "first_request_at!", n.last_request_at as "last_request_at!",
                     greatest(g.since, first_at) as "since!", least(g.sends_end, n.last_request_at) as "ended_at!",
-                    g.noticed_at as "noticed_at?", g.is_short is true as "is_short!",
-                    s.absence_checked_at as "checked_at?", s.absence_hold is not null as "was_held!",
+                    g.noticed_at as "noticed_at?",
+                    s.absence_checked_at as "checked_at?", (s.absence_hold = 'unlisted') is true as "was_unlisted!",
                     extract(epoch from now() - n.last_request_at)::float8 as "last_request_age!",
                     -- The wait for its `send_at` does not age the doubt.
                     extract(epoch from now() - greatest(n.doubt_since, n.send_at))::float8 as "doubt_age!",
@@ -154,8 +146,7 @@ impl Ledger {
                 cross join lateral (select least(n.first_request_at, case when n.generation > 1 then n.accepted_at end,
                     (select since from gap_row where notification_id = n.id), n.last_request_at) as first_at) t
                 cross join lateral (
-                    select min(since) as since, max(sends_end) as sends_end, max(noticed_at) as noticed_at,
-                        bool_and(survived is true and until - since < interval '1 minute') as is_short
+                    select min(since) as since, max(sends_end) as sends_end, max(noticed_at) as noticed_at
                     from gap where sends_end >= first_at and released is distinct from 'all') g
                 left join lateral (select absence_checked_at, absence_hold from request_scope
                     where notification_id = n.id and generation = gap_generation()
@@ -178,7 +169,6 @@ impl Ledger {
                         sends: count(row.sends),
                         possible_duplicates: count(row.possible_duplicates),
                         was_restored: true,
-                        is_gap_short: row.is_short,
                         was_unclassified: row.was_unclassified,
                         was_resent: row.possible_duplicates > 0,
                         is_outdated: row.is_outdated,
@@ -193,7 +183,7 @@ impl Ledger {
                 period: (row.since, row.ended_at),
                 noticed_at: row.noticed_at,
                 checked_at: row.checked_at,
-                was_held: row.was_held,
+                was_unlisted: row.was_unlisted,
                 expires_at: row.expires_at,
                 has_stream: row.has_stream,
                 accepting: row.accepting,
@@ -203,26 +193,23 @@ impl Ledger {
         Ok(all)
     }
 
-    /// Records that the logs have been compared with these rows, as they were `read_at`, and what kept `resend_absent` from
-    /// resending each.
+    /// Records that the logs have been compared with these rows, as they were `read_at`, and whether a listing was incomplete.
     pub async fn record_gap_checks(
         &self,
-        checks: &[(Uuid, Option<AbsenceHold>)],
+        ids: &[Uuid],
         read_at: DateTime<Utc>,
+        is_incomplete: bool,
     ) -> Result<(), LedgerError> {
-        for checks in checks.chunks(PAGE) {
-            let holds = || checks.iter().map(|(_, hold)| hold.as_ref());
+        for ids in ids.chunks(PAGE) {
             let query = sqlx::query!(
-                "insert into request_scope (notification_id, generation, scope, absence_hold, absence_record, absence_checked_at)
-                 select id, gap_generation(), 'mixed', hold, record, now()
-                 from unnest($1::uuid[], $2::text[], $3::text[]) as u(id, hold, record)
-                 where not exists (select from gap where noticed_at > $4 or not done)
+                "insert into request_scope (notification_id, generation, scope, absence_hold, absence_checked_at)
+                 select id, gap_generation(), 'mixed', $2, $3 from unnest($1::uuid[]) id
+                 where not exists (select from gap where noticed_at > $3 or not done)
                  order by id
                  on conflict (notification_id, generation) do update set absence_hold = excluded.absence_hold,
-                    absence_record = excluded.absence_record, absence_checked_at = now()",
-                &Vec::from_iter(checks.iter().map(|(id, _)| *id)),
-                &Vec::from_iter(holds().map(|it| Some(it?.reason.as_str()))) as &[Option<&str>],
-                &Vec::from_iter(holds().map(|it| it?.record.as_deref())) as &[Option<&str>],
+                    absence_record = null, absence_checked_at = excluded.absence_checked_at",
+                ids,
+                is_incomplete.then_some(HoldReason::Unlisted.as_str()),
                 read_at,
             );
             self.execute(query).await?;

@@ -245,9 +245,8 @@ impl Ledger {
                         (select array_agg(hash order by hash) from suppression_fit)) as digest,
                     not exists (select from gap where not done) as "is_done!",
                     (select extract(epoch from max(until) + interval '1 hour' - now()) from gap)::float8 as again_for,
-                    (select extract(epoch from max(noticed_at) + make_interval(secs => $1) - now()) from gap)::float8
-                        as recent_for
-                   from heartbeat"#,
+                    noticed_at, extract(epoch from noticed_at + make_interval(secs => $1) - now())::float8 as recent_for
+                   from heartbeat, (select max(noticed_at) as noticed_at from gap where released is distinct from 'all') g"#,
                 seconds(MAX_DOUBT_AGE),
             )
             .fetch_one(&mut *connection)
@@ -263,6 +262,7 @@ impl Ledger {
                 },
                 gaps,
                 redelivery_until: to_deadline(started, state.again_for),
+                noticed_at: state.noticed_at,
                 recent_until: to_deadline(started, state.recent_for),
                 digest: state.digest,
             };

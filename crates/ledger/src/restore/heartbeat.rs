@@ -64,7 +64,6 @@ pub(crate) async fn detect_gap(
         (RestoreCheck::Same, _) => {
             if let Some(last) = last.filter(|last| last.identity != here.identity) {
                 review(&mut transaction, last, here.now, lease).await?;
-                record_survivor(&mut transaction, last).await?;
             }
             return transaction.commit().await;
         }
@@ -90,9 +89,6 @@ pub(crate) async fn detect_gap(
         };
         let until = end(since, here.now, last);
         record_gap(&mut transaction, since, until, until + lease, sign).await?;
-        if let Some(last) = last {
-            record_survivor(&mut transaction, last).await?;
-        }
     } else if let Some(found) = newest {
         switchover::record(&mut transaction, found).await?;
         // If this server's clock is behind, other workers must not conclude that the ledger went back.
@@ -141,22 +137,6 @@ async fn review(
         }
     };
     record_gap(connection, since, until, until + lease, sign).await
-}
-
-/// Records that a process kept running through the gap in which it wrote its `last` heartbeat.
-async fn record_survivor(
-    connection: &mut PgConnection,
-    last: &Heartbeat,
-) -> Result<(), sqlx::Error> {
-    sqlx::query!(
-        "update gap set survived = true
-         where since <= $1 and until >= $2 and noticed_at = (select max(noticed_at) from gap)",
-        last.at + HEARTBEAT_SLACK,
-        last.at - HEARTBEAT_SLACK,
-    )
-    .execute(connection)
-    .await?;
-    Ok(())
 }
 
 pub(crate) async fn heartbeats(

@@ -1,4 +1,4 @@
-//! Gap reports and manually declared gaps, for `nuncio restored`.
+//! Gap reports, acknowledgements and manually declared gaps, for `nuncio restored` and the finding `ledger_gap`.
 
 use std::collections::HashSet;
 
@@ -45,13 +45,15 @@ pub struct RecordedGap {
     pub doubted: i64,
     /// An operator has confirmed that it lost nothing.
     pub nothing_lost: bool,
+    /// An operator has acknowledged it, and it has not grown since.
+    pub is_acknowledged: bool,
 }
 
 impl Ledger {
     /// The recorded gaps, most recently noticed first.
     pub async fn gaps(&self) -> Result<Vec<RecordedGap>, LedgerError> {
         let query = sqlx::query!(
-            "select since, until, sends_end, sign, noticed_at, doubted, released from gap
+            "select since, until, sends_end, sign, noticed_at, doubted, released, acknowledged_until from gap
              order by noticed_at desc, until desc"
         );
         let rows = self.fetch_all(query).await?;
@@ -66,8 +68,19 @@ impl Ledger {
             noticed_at: row.noticed_at,
             doubted: row.doubted,
             nothing_lost: row.released.as_deref() == Some("all"),
+            is_acknowledged: row.acknowledged_until >= Some(row.until),
         });
         Ok(recorded.collect())
+    }
+
+    /// Acknowledges the gaps that had ended by `until`.
+    pub async fn acknowledge_gaps(&self, until: DateTime<Utc>) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "update gap set acknowledged_until = until where until <= $1",
+            until
+        );
+        self.execute(query).await?;
+        Ok(())
     }
 
     /// Counts, by channel, the rows that may have been sent in a gap ending at `until`.
@@ -86,15 +99,10 @@ impl Ledger {
         Ok(counts.collect())
     }
 
-    /// Counts, by channel, the rows of a gap that are neither settled nor resent. On the channels `with_deadline`, those
-    /// that are scheduled for after a short gap go out by themselves, and are left out.
+    /// Counts, by channel, the rows of a gap that are neither settled nor resent.
     ///
     /// There can be millions, so it reads only [`MAX_COUNTED`] of each kind.
-    pub async fn count_held_by_gaps(
-        &self,
-        channels: &[String],
-        with_deadline: &[String],
-    ) -> Result<ByChannel, LedgerError> {
+    pub async fn count_held_by_gaps(&self, channels: &[String]) -> Result<ByChannel, LedgerError> {
         let query = sqlx::query!(
             r#"select e.channel as "channel!", count(*) as "rows!"
              from (
@@ -111,17 +119,14 @@ impl Ledger {
                     order by parked_at desc limit $2) parked
                 where doubt_generation = gap_generation()) sample
              cross join lateral (
-                select channel, phase, settled_at, doubt_generation, possible_duplicates, last_request_at, stream
+                select channel, settled_at, doubt_generation, possible_duplicates
                 from entry where id = sample.id offset 0) e
              where e.channel = any($1) and e.settled_at is null and e.doubt_generation = gap_generation()
                 and e.possible_duplicates = 0
-                and not (e.channel = any($3) and e.phase <> 'parked' and e.stream is null
-                    and is_scheduled_after_short_gaps(sample.id, e.last_request_at))
                 and exists (select from gap where released is distinct from 'all')
              group by 1"#,
             channels,
             MAX_COUNTED,
-            with_deadline,
         );
         let rows = self.fetch_all(query).await?.into_iter();
         Ok(rows.map(|row| (row.channel, to_usize(row.rows))).collect())

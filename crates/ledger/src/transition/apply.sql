@@ -34,7 +34,9 @@ moved as (
         provider_id = case when u.provider <> n.provider then u.provider_id
             else coalesce(u.provider_id, n.provider_id) end,
         provider = coalesce(u.provider, n.provider),
-        sends = n.sends - (u.uncounted is true)::int,
+        -- See `Move::possible_duplicate` for the request that an ended row gains.
+        sends = n.sends - (u.uncounted is true)::int
+            + ((u.possible_duplicate and u.was in ('failed', 'suppressed')) is true)::int,
         last_request_at = case when u.requested then now() else n.last_request_at end,
         -- A new send key has its own deduplication window and bytes.
         generation = n.generation + (u.new_key is true)::int,

@@ -234,7 +234,8 @@ impl Move {
         self
     }
 
-    /// It is sent again while in doubt.
+    /// It is sent again although an earlier request may have brought it. For a row that has ended, that request is a resend
+    /// which a gap may have lost. It is added to `sends`, because several rules assume a request for each possible duplicate.
     #[must_use]
     pub fn possible_duplicate(mut self) -> Self {
         self.change.possible_duplicate = true;

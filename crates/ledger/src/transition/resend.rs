@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use sqlx::Connection as _;
 use uuid::Uuid;
 
+use super::Move;
 use crate::claim::content::read_for_sending;
 use crate::operator::bulk_action::BulkAction;
 use crate::request::lock_rows;
@@ -12,37 +13,29 @@ use crate::{Ledger, LedgerError, count};
 use nuncio_domain::message::notification::Content;
 use nuncio_domain::phase::{Phase, transition};
 
-/// A notification to resend.
-#[derive(Clone, Copy, Debug)]
-pub struct OperatorResend<'a> {
-    pub id: Uuid,
-    /// The attempt shown to the operator.
-    pub attempt: u32,
-    /// The provider to use instead of the previous one.
-    pub provider: Option<&'a str>,
-}
-
 impl Ledger {
-    /// Requeues notifications under their next send keys and returns their ids. Skips those that have expired,
-    /// changed concurrently, or were reported as delivered.
+    /// Applies moves from `sent` to `queued` under the next send key, and returns the ids of those that took effect. Skips
+    /// the rows that have expired, changed concurrently, or were reported as delivered.
     ///
     /// Their delivery status is cleared, and receipts for earlier send keys no longer count. A delivery resend that
     /// waits after a failure is dropped.
     pub async fn requeue_undelivered(
         &self,
-        resends: &[OperatorResend<'_>],
-        by: &str,
-        detail: &str,
+        resends: &[Move],
         action: Option<&BulkAction>,
     ) -> Result<HashSet<Uuid>, LedgerError> {
-        let mut resends = resends.to_vec();
+        let mut resends = Vec::from_iter(resends);
         resends.sort_unstable_by_key(|one| one.id);
         let ids: Vec<Uuid> = resends.iter().map(|one| one.id).collect();
         let attempts = resends
             .iter()
             .map(|one| i32::try_from(one.attempt).unwrap_or(i32::MAX));
         let attempts: Vec<i32> = attempts.collect();
-        let providers: Vec<Option<&str>> = resends.iter().map(|one| one.provider).collect();
+        let providers = Vec::from_iter(resends.iter().map(|one| one.provider.as_deref()));
+        let notes = || resends.iter().map(|one| one.note.as_ref());
+        let actors = Vec::from_iter(notes().map(|note| note.map(|it| it.actor.as_str())));
+        let details = Vec::from_iter(notes().map(|note| note.map(|it| it.detail.as_str())));
+        let counted = Vec::from_iter(resends.iter().map(|one| one.change.possible_duplicate));
         let query = sqlx::query_scalar!(
             "with again as (
                 update entry e set
@@ -52,6 +45,8 @@ impl Ledger {
                     settled_by = null,
                     generation = e.generation + 1,
                     resent_generation = e.generation + 1,
+                    possible_duplicates = e.possible_duplicates + u.is_counted::int,
+                    sends = e.sends + u.is_counted::int,
                     first_request_at = null,
                     request_hash = null,
                     provider = coalesce(u.provider, e.provider),
@@ -60,15 +55,15 @@ impl Ledger {
                     delivery_at = null,
                     checks = 0,
                     empty_reads = 0
-                from notification n join unnest($1::uuid[], $2::int[], $3::text[]) as u(id, attempt, provider)
-                    on u.id = n.id
+                from notification n join unnest($1::uuid[], $2::int[], $3::text[], $4::text[], $5::text[], $8::bool[])
+                    as u(id, attempt, provider, actor, detail, is_counted) on u.id = n.id
                 where e.id = any($1) and n.id = e.id and e.attempt = u.attempt and n.phase = 'sent'
                     and (e.delivery in ('undelivered', 'bounced') or e.delivery in ('accepted', 'forwarded') and (
                         select bool_or(r.outcome = 'pending') and bool_or(r.delivery = 'undelivered')
                         from provider_request r where r.notification_id = e.id))
                     and coalesce(e.expires_at > now(), true)
                     and e.recipient <> no_recipient() and not is_content_erased(e.content)
-                returning e.id, e.attempt, n.provider_id as was
+                returning e.id, e.attempt, n.provider_id as was, u.actor, u.detail
              ), recorded as (
                 -- The function sees the request as it was before this statement.
                 insert into provider_request (notification_id, sends, provider, send_key, requested_at, ended_at,
@@ -88,17 +83,18 @@ impl Ledger {
                 on conflict do nothing
              ), logged as (
                 insert into history (notification_id, attempt, actor, event, detail, code)
-                select id, attempt, $4, 'person', $5, 'resent_by_operator' from again
+                select id, attempt, actor, 'person', detail, 'resent_by_operator' from again where detail is not null
                 returning id
              )
              select id from again, record_bulk_lines($7, 'history', array(select id from logged))",
             &ids,
             &attempts,
             &providers as &[Option<&str>],
-            by,
-            detail,
+            &actors as &[Option<&str>],
+            &details as &[Option<&str>],
             transition!(Sent => Queued) as Phase,
             action.map(BulkAction::param),
+            &counted,
         );
         self.run(async |connection| {
             let mut transaction = connection.begin().await?;

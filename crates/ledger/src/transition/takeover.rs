@@ -41,8 +41,6 @@ pub struct StaleRow {
     pub older_key_in_doubt: bool,
     /// It may have been sent in a gap of the ledger.
     pub in_gap: bool,
-    /// See [`Case::after_short_gap`](nuncio_domain::evidence::resolve::Case::after_short_gap).
-    pub after_short_gap: bool,
     /// The log scope of its requests. Earlier releases recorded none.
     pub scope: Option<String>,
     /// A newer notification of its stream has been claimed since.
@@ -349,8 +347,6 @@ async fn take(
             n.request_hash, n.doubt_cause as "cause!",
             n.doubt_generation < n.generation as "older_key_in_doubt!",
             n.doubt_generation = gap_generation() as "in_gap!",
-            n.doubt_generation = gap_generation() and is_scheduled_after_short_gaps(n.id, n.last_request_at)
-                as "after_short_gap!",
             coalesce((
                 select is_behind_stream(n.seq, n.id, s.seq, s.taken_by) from stream s
                 where s.channel = n.channel and s.name = n.stream), false) as "behind!",
@@ -405,7 +401,6 @@ async fn take(
             cause: Doubt::from_name(&row.cause).unwrap_or(Doubt::WorkerLost),
             older_key_in_doubt: row.older_key_in_doubt,
             in_gap: row.in_gap,
-            after_short_gap: row.after_short_gap,
             scope: row.scope,
             behind: row.behind,
             possible_duplicates: count(row.possible_duplicates),

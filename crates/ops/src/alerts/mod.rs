@@ -21,9 +21,13 @@ pub const POST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The request without `alerts.format`. The finding is nested, because Mattermost reads a top-level `channel` as the
 /// place to post in, and rejects a `type` that it does not know.
 pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Value {
+    let gap = incident
+        .and_then(|it| it.gap)
+        .filter(|_| change.finding.ended_at.is_none());
     let sentence = incident
         .and_then(Incident::describe_cause)
-        .map(|cause| format!(" Cause: {cause}."));
+        .map(|cause| format!(" Cause: {cause}."))
+        .or_else(|| gap.map(|it| format!(" {}", it.describe())));
     // Receivers of this format may match the released text.
     let command = change.next_command().replace("status", "list --stuck");
     json!({

@@ -62,6 +62,8 @@ impl Post {
         if is_last {
             parts.extend(cost.map(IncidentCost::describe));
             parts.extend(describe_remaining(incident));
+        } else if let Some(gap) = incident.gap {
+            parts.push(gap.describe());
         } else if incident.failing_provider().is_some() && incident.ended_at.is_none() {
             parts.extend(cost.map(IncidentCost::describe_waiting));
         } else if incident.fault.as_ref().is_some_and(|it| it.is_doubt())

@@ -10,7 +10,6 @@ use super::{BulkPlan, failures, resends};
 use crate::cancel::UNFINISHED;
 use crate::decision::{
     Decision, Declined, Remedy, cancelled_in_flight, decide_checked, is_too_late_to_cancel,
-    not_delivered,
 };
 use crate::resend::ResendCheck;
 use crate::resolve::advance_stream;
@@ -27,7 +26,6 @@ use nuncio_ledger::operator::decisions::{
 };
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::transition::Move;
-use nuncio_ledger::transition::resend::OperatorResend;
 
 /// Notifications per statement.
 pub(crate) const PAGE_SIZE: u32 = 500;
@@ -262,7 +260,11 @@ impl Applier<'_> {
                 tried.push((item, row));
                 continue;
             }
-            match (self.change(item, row)).and_then(|change| blocked.map_or(Ok(change), Err)) {
+            let change = self
+                .change(item, row)
+                .and_then(|change| blocked.map_or(Ok(change), Err))
+                .map(|change| check.count_duplicate(row, change, &self.decision.by, &self.reason));
+            match change {
                 Err(why) => {
                     results.push((
                         item.position,
@@ -271,11 +273,7 @@ impl Applier<'_> {
                     ));
                     continue;
                 }
-                Ok(_) if row.phase == Phase::Sent => again.push(OperatorResend {
-                    id: row.id,
-                    attempt: row.attempt,
-                    provider: row.replacement_provider(self.names),
-                }),
+                Ok(change) if row.phase == Phase::Sent => again.push(change),
                 Ok(change)
                     if item.action == Action::Sent
                         && earlier.contains(&(row.id, self.provider.clone())) =>
@@ -454,21 +452,16 @@ impl Applier<'_> {
         })
     }
 
-    async fn write(
-        &self,
-        moves: &[Move],
-        again: &[OperatorResend<'_>],
-    ) -> Result<HashSet<Uuid>, OpsError> {
+    async fn write(&self, moves: &[Move], again: &[Move]) -> Result<HashSet<Uuid>, OpsError> {
         let action = BulkAction::from(self.decision);
         let mut changed = match moves.is_empty() {
             true => HashSet::new(),
             false => self.ledger.apply_as(moves, Some(&action)).await?,
         };
         if !again.is_empty() {
-            let why = not_delivered(&self.reason);
             changed.extend(
                 self.ledger
-                    .requeue_undelivered(again, &self.decision.by, &why, Some(&action))
+                    .requeue_undelivered(again, Some(&action))
                     .await?,
             );
         }

@@ -13,7 +13,7 @@ use super::selection::{
 use super::{BulkAction, BulkPlan, BulkRequest, PlannedChange, RestAction, covers_ended};
 use crate::cancel::QuarantinedMatches;
 use crate::decision::{Decision, Declined, Remedy, decide_checked, is_too_late_to_cancel};
-use crate::resend::{ResendCheck, lost_resend_warning};
+use crate::resend::ResendCheck;
 use crate::restored::require_recorded;
 use crate::{OpsError, filter};
 use nuncio_config::ConfiguredNames;
@@ -25,6 +25,7 @@ use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::filter::Subset;
 use nuncio_ledger::query::row::Row;
+use nuncio_output::agree;
 use nuncio_output::format::number;
 use nuncio_provider::guarantees::describe_evidence;
 
@@ -126,13 +127,10 @@ pub async fn plan(
             plan_by_file(ledger, names, request, file, rows, &mut plan).await?;
         }
     }
-    plan.skip_blocked(ledger, names, request).await?;
+    plan.check_resends(ledger, names, request).await?;
     if plan.count(Action::Resend) > 0 {
         if incident.is_some() || request.filter.subset == Some(Subset::Offered) {
             plan.warn_of_unchecked_repeats(ledger).await?;
-        }
-        if let Some(warning) = lost_resend_warning(&ledger.gaps().await?, &plan.resends()) {
-            plan.warn(warning);
         }
         let pauses = ledger.availability_snapshot().await?.pauses;
         plan.has_paused_resends = plan.changes.iter().any(|change| {
@@ -206,8 +204,9 @@ impl BulkPlan {
         self.warning = Some(earlier + warning);
     }
 
-    /// Counts as refused the resends that the gate would stop, and those whose suppression has another cause.
-    async fn skip_blocked(
+    /// Counts as refused the resends that the gate would stop, and those whose suppression has another cause. Says how
+    /// many of the others count as possible duplicates because of a gap.
+    async fn check_resends(
         &mut self,
         ledger: &Ledger,
         names: &ConfiguredNames,
@@ -217,6 +216,16 @@ impl BulkPlan {
         let cause = request.suppressed_by.as_deref().unwrap_or_default();
         let check = ResendCheck::run(ledger, names, &self.resends(), Some(cause)).await?;
         (self.changes).retain(|it| !check.declined.contains_key(&it.row.id));
+        let mut counted = self.resends();
+        counted.retain(|row| check.may_repeat_lost_resend(row));
+        let count = counted.len();
+        if count > 0 {
+            self.warn(&format!(
+                "{} of these ended before a gap in the ledger, which may have lost an earlier resend, so {} as a possible duplicate.",
+                number(count),
+                agree(count, "it counts", "each counts")
+            ));
+        }
         for why in check.declined.into_values() {
             *self.refused.entry(why).or_default() += 1;
         }

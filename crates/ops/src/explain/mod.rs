@@ -16,7 +16,7 @@ use super::json::{HistoryJson, RowJson};
 use super::lookup;
 use super::next_step::{self, NextStep, StepKind};
 use super::outcome::waits_for_window;
-use super::resend::lost_resend_warning;
+use super::resend::precedes_gap;
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::suppress::{SUPPRESSED, blocks};
 use crate::status::findings::age;
@@ -87,6 +87,8 @@ pub struct Explanation {
     pub next_step: Option<NextStep>,
     /// Present only if an operator asked to see it. The recipient is then shown unmasked.
     pub content: Option<Content>,
+    /// A resend would count as a possible duplicate.
+    precedes_gap: bool,
     circumstances: Circumstances,
 }
 
@@ -121,9 +123,6 @@ struct Circumstances {
     /// The commands that may still find a parked notification in a provider's log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reconcile: Vec<String>,
-    /// It can be resent, but a gap may have lost an earlier resend.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    resend_warning: Option<&'static str>,
 }
 
 /// An unclassified response without the recipient and content that it may echo.
@@ -232,21 +231,17 @@ impl Explanation {
             } else {
                 reconcile_commands(names, &row)
             },
-            resend_warning: None,
         };
-        let mut this = Self {
+        Ok(Self {
             next_step: next_step::of_message(ledger, names, &row).await?,
             requests,
             history: ledger.history(row.id).await?,
             has_channel: names.channels.contains_key(&row.channel),
+            precedes_gap: precedes_gap(row.settled_at, &gaps),
             row,
             content,
             circumstances,
-        };
-        if status::offers_resend(&this) {
-            this.circumstances.resend_warning = lost_resend_warning(&gaps, &[&this.row]);
-        }
-        Ok(this)
+        })
     }
 
     /// [`timeline::details`], an email's Message-ID and simplifications, and an event's rule.

@@ -233,18 +233,15 @@ pub fn fence(row: &Row) -> (&'static str, u32) {
 
 /// What an operator can do. If the channel is not configured, the row can be closed but not sent again.
 pub fn actions(explanation: &Explanation) -> Vec<OperatorAction> {
-    let actions = actions_in_phase(explanation);
-    let warning = explanation.circumstances.resend_warning;
-    let warning = warning.map(|description| OperatorAction {
-        description,
-        decision: None,
-    });
-    warning.into_iter().chain(actions).collect()
-}
-
-pub(super) fn offers_resend(explanation: &Explanation) -> bool {
-    let actions = actions_in_phase(explanation);
-    actions.iter().any(|it| it.decision == Some("resend"))
+    let mut actions = actions_in_phase(explanation);
+    // The console's form and a fenced command ask for no confirmation, so the description is their preview.
+    for action in &mut actions {
+        if explanation.precedes_gap && action.decision == Some("resend") {
+            action.description = "A gap in the ledger may have lost an earlier resend, and the application may have resent it \
+                under another key. To send it again, which counts as a possible duplicate:";
+        }
+    }
+    actions
 }
 
 fn actions_in_phase(explanation: &Explanation) -> Vec<OperatorAction> {

@@ -21,7 +21,7 @@ use nuncio_ledger::query::row::Row;
 use nuncio_ledger::restore::doubts::GapDoubt;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::ProviderSettings;
-use nuncio_resolver::gap::{gap_resend, may_be_outdated};
+use nuncio_resolver::gap::may_be_outdated;
 
 pub(super) struct RowOutlook {
     pub outlook: Outlook,
@@ -81,13 +81,10 @@ pub(super) async fn read(
             .capability_of(&row.provider)
             .unwrap_or(Capability::NONE);
         let (first, last) = request_period(&row);
-        let stored = holds.get(&row.id);
-        let automatic = match gap.zip(channel) {
-            Some((gap, channel)) => gap_resend(gap, channel, settings.clone()),
-            None => candidates
-                .get(&row.id)
-                .and_then(|it| absence_case(names, it, &row.provider)),
-        };
+        let stored = holds.get(&row.id).filter(|_| gap.is_none());
+        let automatic = candidates
+            .get(&row.id)
+            .and_then(|it| absence_case(names, it, &row.provider));
         let automatic = automatic.map(|case| case.decides_in().map(|_| case.settle_time()));
         let can_prove = |provider: &ProviderSettings| {
             let times = provider.capability.and_then(|it| it.look_up.times());
@@ -109,7 +106,10 @@ pub(super) async fn read(
                 .collect(),
         });
         let has_own_evidence = match gap {
-            Some(gap) => gap.noticed_at.is_some() && gap.checked_at.is_none(),
+            Some(gap) => {
+                let settles_at = settings.clone().map(|it| gap.period.1 + it.listing_settle);
+                gap.noticed_at.is_some() && gap.checked_at < settles_at.max()
+            }
             None => capability.dedupe.window().is_some() || capability.look_up.proves_absence(),
         };
         let state = DoubtState {

@@ -48,6 +48,7 @@ impl StatusSnapshot {
             providers: self.provider_states(names),
             signs: self.fault_signs(names, findings),
             acknowledgements: self.health.acknowledgements.clone(),
+            gaps: self.health.gaps.unacknowledged.clone(),
             backlogs: names
                 .channels
                 .keys()

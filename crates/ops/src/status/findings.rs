@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use super::{
-    StatusSnapshot, database, evidence, losses, outboxes, pumping, repeats, resends, routes,
+    StatusSnapshot, database, evidence, gaps, losses, outboxes, pumping, repeats, resends, routes,
 };
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::capability::ReceiptSupport;
@@ -31,7 +31,7 @@ pub struct HealthFinding {
     pub prefix: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outbox: Option<String>,
-    /// The cause of the doubt, of the provider's outage, or of the loss.
+    /// The cause of the doubt, of the provider's outage, or of the loss. For a gap, `unacknowledged`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The file and line of the template or rule that failed.
@@ -107,6 +107,9 @@ impl HealthFinding {
     }
 
     pub fn is_acknowledgeable(&self) -> bool {
+        if self.code == FindingCode::LedgerGap {
+            return self.cause.as_deref() == Some(gaps::UNACKNOWLEDGED);
+        }
         // Held messages are a present state. Only the rate at which they arrive is about the past.
         self.code.definition().is_acknowledgeable
             && (self.code, self.level) != (FindingCode::Quarantined, Level::Warning)
@@ -238,6 +241,7 @@ impl StatusSnapshot {
                 .iter()
                 .map(evidence::unreliable_log),
         );
+        all.extend(self.health.gaps.finding(now));
         all.extend(self.health.is_prune_overdue.then(overdue_prune));
         // A process begins to collect them when it starts.
         let first_start = self.processes.iter().map(|one| one.started_at).min();

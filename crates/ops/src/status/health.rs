@@ -5,6 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
+use super::gaps::GapStatus;
 use super::outages::Outages;
 use super::stalls::TRIPPED_FAILING_FOR;
 use nuncio_config::ConfiguredNames;
@@ -31,7 +32,6 @@ use nuncio_ledger::incident::broker_incidents::BrokerIncident;
 use nuncio_ledger::process::consumers::ForeignConsumers;
 use nuncio_ledger::receipt::uptime::TimerRest;
 use nuncio_ledger::request::waiting::WaitingResends;
-use nuncio_ledger::restore::gaps::ByChannel;
 use nuncio_ledger::traffic::intake_failures::IntakeFailures;
 use nuncio_ledger::traffic::intake_refusals::{ChannelRefusals, RejectedRequests};
 use nuncio_ledger::traffic::losses::day_start;
@@ -85,7 +85,7 @@ pub struct HealthData {
     pub intake_failures: Vec<IntakeFailures>,
     pub rejected_requests: Vec<RejectedRequests>,
     pub is_prune_overdue: bool,
-    pub held_by_gaps: ByChannel,
+    pub(crate) gaps: GapStatus,
     /// The channels that some running process evaluates.
     pub monitored_channels: Vec<String>,
     /// Of the channels that may be silent.
@@ -164,9 +164,7 @@ impl HealthData {
                 }
                 None => false,
             },
-            held_by_gaps: ledger
-                .count_held_by_gaps(&channels, &with_deadline(names))
-                .await?,
+            gaps: GapStatus::read(ledger, &channels).await?,
             monitored_channels: ledger.monitored_channels().await?,
             now: Some(recent.now),
             routes: ledger.route_profiles().await?,
@@ -355,13 +353,4 @@ impl StatusSnapshot {
             Some(_) | None => 0,
         }
     }
-}
-
-/// The channels that resend a message in doubt by a deadline.
-fn with_deadline(names: &ConfiguredNames) -> Vec<String> {
-    let channels = names.channels.values();
-    channels
-        .filter(|it| it.allows_duplicates() && it.resends.within.is_some())
-        .map(|it| it.name.to_string())
-        .collect()
 }

@@ -1,7 +1,6 @@
 //! Findings about open notifications that make no progress.
 //!
-//! `ledger_gap` leaves out the messages that a short gap only delays. A count of 10,000 or more may be too low. For
-//! `long_pause`, messages in RabbitMQ are assumed to have waited since the pause began.
+//! For `long_pause`, messages in RabbitMQ are assumed to have waited since the pause began.
 
 use chrono::TimeDelta;
 
@@ -49,12 +48,6 @@ impl StatusSnapshot {
             all.extend(self.long_pause(names, counts));
             all.extend(self.in_doubt(counts));
         }
-        all.extend(
-            self.health
-                .held_by_gaps
-                .iter()
-                .map(|(channel, count)| held_by_gap(channel, *count)),
-        );
         all.extend(self.missing_templates.iter().map(unrenderable));
         all.extend(orphans::summarize(&self.orphans).iter().map(not_configured));
         all
@@ -162,32 +155,6 @@ fn parked(group: &StuckGroup) -> Option<HealthFinding> {
         cause: Some(group.cause.clone()),
         ..finding.on_channel(&group.channel, group.parked.unsigned_abs())
     })
-}
-
-fn held_by_gap(channel: &str, count: usize) -> HealthFinding {
-    let more = if count as i64 >= MAX_COUNTED {
-        " or more"
-    } else {
-        ""
-    };
-    let text = [
-        format!(
-            "{}{more} held by a gap in the ledger on {channel}",
-            number(count)
-        ),
-        format!(
-            "The database was restored, moved or failed over, so they may have been sent. Once the providers' logs have \
-             settled, workers mark as sent what a log has. At-least-once sends the rest as possible duplicates, and \
-             at-most-once usually parks it. \
-             First repeat the cancellations and opt-outs that were made during the gap. Then, if no producer uses \
-             `reschedule` in the gap or the hour after it, release the scheduled messages with \
-             `nuncio restored --nothing-rescheduled`. To resend what is still held after that comparison, use \
-             `nuncio resolve --channel {channel} --proof-listing --rest resend --reason TEXT`, with `--proof-complete` if a \
-             provider has sent nothing since the gap. If no write was lost at all, use `nuncio restored --nothing-lost`."
-        ),
-        "nuncio restored --dry-run".to_owned(),
-    ];
-    HealthFinding::new(FindingCode::LedgerGap, text).on_channel(channel, count as u64)
 }
 
 fn retrying(counts: &ChannelCounts) -> Option<HealthFinding> {

@@ -51,8 +51,10 @@ pub(crate) struct Absences {
     pub(crate) listed_at: DateTime<Utc>,
     /// The run may cover millions of messages and resends nothing, so it keeps neither `queues` nor `unexplained`.
     pub(super) is_for_report: bool,
-    /// The listing ended with an error.
+    /// The listing, or the lookup of a candidate, ended with an error.
     pub(crate) has_failed: bool,
+    /// The listing may lack records that the log has, or the log no longer reaches back to the period.
+    pub(crate) is_incomplete: bool,
     /// The rows of a gap that the run was made for. It finds no other row of a gap absent, because one log proves nothing
     /// about them.
     pub(super) gap_rows: HashSet<Uuid>,

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::absence::Absences;
 use super::assign::{Basis, assign};
 use super::judge::{Judgement, Presence, judge};
+use super::lost::{is_unclaimed_arrival, lost_records};
 use super::relay::correct_records;
 use super::scope::Scope;
 use super::segments::merge_segments;
@@ -120,6 +121,12 @@ impl Run<'_> {
                 judged.presence = Presence::MayBeQueued;
             }
             absences.add_judgement(scope, judged);
+        }
+        if let Some(gaps) = self.gap.as_ref().and_then(|it| it.recent.as_ref()) {
+            let lost = lost_records(scope, gaps, &judgements, &assignment.unassigned);
+            recorder.ledger.store_lost_records(gaps, &lost).await?;
+            // Their records first put them in doubt, because any provider may have sent them.
+            judgements.retain(|it| !is_unclaimed_arrival(gaps, it.row));
         }
         if matches!(self.purpose, Purpose::Settle | Purpose::Gap { .. }) {
             // The listing replaces this provider's lookups. Others that share its account have their own rules.

@@ -169,7 +169,11 @@ impl<'p> Assignment<'p> {
                 Some(Owner::Possible(_)) => None,
                 None => record.owner.filter(exists).or_else(by_provider_id),
             };
-            let Some(id) = identify(record.reference, exists, by_provider_id) else {
+            // Staging gives no owner to a record from a gap whose key has since been used for another recipient.
+            let may_name =
+                record.owner.is_some() || record.identity.is_empty() || scope.gaps.is_empty();
+            let reference = record.reference.filter(|_| may_name);
+            let Some(id) = identify(reference, exists, by_provider_id) else {
                 if is_sent {
                     left.push(record);
                 } else {

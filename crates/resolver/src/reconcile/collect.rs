@@ -171,6 +171,10 @@ impl Run<'_> {
                 continue;
             }
             let mut record = new_record(record, state.export.map(|_| state.records), repeats_ids);
+            // A gap's listing is kept for hours, and the send key is all that identifies this record.
+            record
+                .content
+                .take_if(|_| self.gap.is_some() && record.reference.is_some());
             if state.export.is_some_and(|export| export.is_relay_log) {
                 // Its lines are merged already, and another email may have the same queue id.
                 record.identity = format!("{}\n{}", record.identity, state.records);

@@ -1,7 +1,8 @@
 //! Lists a provider's log for the rows of a gap, and keeps the listing for rows that arrive later.
 //!
 //! A kept listing is a run that is never finished. The next comparison resumes it, and so stages only the ledger's new
-//! rows. Like any interrupted run it is deleted after six idle hours, and is then made again if a row needs it.
+//! rows. Like any interrupted run it is deleted after six idle hours, and is then made again if a row needs it. A
+//! listing without send keys needs its texts, so it is not kept if one of the provider's channels has `keep_content`.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -17,6 +18,7 @@ use super::{Purpose, ReconcileError, ReconcileRequest, Reconciler, RecordSource}
 use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
 use nuncio_domain::evidence::matching::Period;
 use nuncio_ledger::restore::doubts::GapDoubt;
+use nuncio_ledger::restore::listings::RecentGaps;
 use nuncio_provider::Provider;
 
 /// What to list, and for which rows.
@@ -24,8 +26,11 @@ use nuncio_provider::Provider;
 pub(crate) struct GapListing {
     pub(crate) period: Range<DateTime<Utc>>,
     pub(super) rows: HashSet<Uuid>,
-    /// The listing is kept, and one that began at this time or later is reused. `None` for an operator's.
+    /// The gaps whose lost records it stores.
+    pub(super) recent: Option<RecentGaps>,
+    /// A listing that began at this time or later is reused. `None` for an operator's.
     pub(crate) keep_from: Option<DateTime<Utc>>,
+    pub(crate) is_kept: bool,
     /// The listing fails if a page takes longer.
     pub(crate) page_time: Duration,
     is_dry_run: bool,
@@ -40,13 +45,24 @@ pub struct GapEvidence {
 }
 
 impl GapListing {
-    /// For a `period` of each row. `None` if there are no rows.
-    pub(crate) fn of(doubts: &[GapDoubt], period: fn(&GapDoubt) -> Period) -> Option<Self> {
-        let periods = || doubts.iter().map(period);
+    /// For a `period` of each row, and the `recent` gaps. `None` if there are neither.
+    pub(crate) fn of(
+        doubts: &[GapDoubt],
+        period: fn(&GapDoubt) -> Period,
+        recent: Option<RecentGaps>,
+    ) -> Option<Self> {
+        let periods = || {
+            doubts
+                .iter()
+                .map(period)
+                .chain(recent.map(|it| (it.since, it.until)))
+        };
         Some(Self {
             period: periods().map(|it| it.0).min()?..periods().map(|it| it.1).max()?,
             rows: doubts.iter().map(|it| it.row.id).collect(),
+            recent,
             keep_from: None,
+            is_kept: false,
             page_time: Duration::MAX,
             is_dry_run: false,
         })
@@ -95,7 +111,7 @@ impl Reconciler {
         is_dry_run: bool,
     ) -> Result<GapEvidence, ReconcileError> {
         let (mut found, mut holds) = (HashSet::new(), HashMap::new());
-        let Some(mut listing) = GapListing::of(doubts, |it| it.row.requests) else {
+        let Some(mut listing) = GapListing::of(doubts, |it| it.row.requests, None) else {
             return Ok(GapEvidence { found, holds });
         };
         listing.is_dry_run = is_dry_run;

@@ -11,13 +11,14 @@
 //!
 //! The last four steps work on one page of recipients at a time. They are idempotent, so a resumed run repeats them.
 //! `lookup` applies the same matching to the result of one lookup by recipient. `final_lookup` precedes a resend of what a
-//! listing lacks. `gap` lists a log for the rows of a gap.
+//! listing lacks. `gap` lists a log for a gap, with `confirm` for its rows, and `lost` for the rows that it has lost.
 
 mod absence;
 mod apply;
 mod assign;
 mod checkpoint;
 mod collect;
+mod confirm;
 mod continuous;
 mod export;
 mod final_lookup;
@@ -25,6 +26,7 @@ mod gap;
 mod judge;
 mod keywords;
 mod lookup;
+mod lost;
 mod pager;
 mod queued;
 mod refusals;
@@ -441,6 +443,8 @@ impl Run<'_> {
         absences.is_for_report = self.purpose.has_report();
         absences.gap_rows = self.gap.iter().flat_map(|it| it.rows.clone()).collect();
         absences.has_failed = scope.failure.is_some();
+        absences.is_incomplete =
+            !scope.is_whole() || scope.retained_from > Some(scope.period.start);
         if let Some(error) = scope.failure.as_ref().filter(|_| self.gap.is_some()) {
             tracing::warn!(provider = %self.provider.name, error, "cannot list the log for a gap in the ledger");
         }
@@ -451,6 +455,7 @@ impl Run<'_> {
             state
                 .withheld
                 .restore(&mut page.records, scope.is_relay_log);
+            absences.has_failed |= !Box::pin(self.confirm_candidates(&mut page, &scope)).await?;
             let unconfirmed = self
                 .fetch_queued(&mut page, &scope, &mut fetches_left)
                 .await;
@@ -485,7 +490,7 @@ impl Run<'_> {
             scan_from: state.earliest,
         };
         let result = is_stored.then_some(result);
-        let is_valid = if self.gap.as_ref().is_some_and(|it| it.keep_from.is_some()) {
+        let is_valid = if self.gap.as_ref().is_some_and(|it| it.is_kept) {
             ledger.suspend_run(self.claim).await?
         } else {
             ledger.finish_run(self.claim, result).await?

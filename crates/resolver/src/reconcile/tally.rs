@@ -33,7 +33,7 @@ const UNIDENTIFIED: &str = "Lines have neither a known id nor a readable recipie
     notification. Use --proof-column to=COLUMN or id=COLUMN, or --region for national numbers.";
 
 const UNSETTLED_GAP: &str = "The log may not show recent messages yet, including those from a gap in the ledger. \
-    Before you resend anything, run it again after";
+    Run it again after";
 
 type Country = Option<&'static str>;
 

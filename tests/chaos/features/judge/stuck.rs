@@ -75,7 +75,7 @@ impl Judge<'_> {
                 .iter()
                 .any(|at| period.contains(at) && self.is_past_grace(*at, period.end))
         });
-        let allowed = if follows_restore && !self.has_short_gap() && self.operator_resends() == 0 {
+        let allowed = if follows_restore && self.operator_resends() == 0 {
             0
         } else {
             self.counted_absent_resends()
@@ -128,18 +128,13 @@ impl Judge<'_> {
             .saturating_sub(self.operator_resends())
     }
 
-    /// The resends on absence that at-most-once may have made: one, and another if a short gap may have lost its record.
+    /// The resends on absence that at-most-once may have made.
     pub(super) fn counted_absent_resends(self) -> usize {
         if self.case.has("at-most-once") && self.case.has("resend-absent") {
-            self.counted_duplicates()
-                .min(1 + usize::from(self.has_short_gap()))
+            self.counted_duplicates().min(1)
         } else {
             0
         }
-    }
-
-    fn has_short_gap(self) -> bool {
-        self.own.timeline.first(&Fact::GapSurvived).is_some()
     }
 
     fn operator_resends(self) -> usize {

@@ -96,17 +96,21 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
     ),
     ("the resolver is stalled", &[("reconcile", "exit 0")]),
     (
-        "the ledger was restored",
+        "restore a backup",
         &[
             ("dropdb", ""),
             ("migrate", "The schema is up to date"),
-            ("nuncio suppress", "Added 1 recipient"),
-            ("--until", "Marked 12 notifications as in doubt."),
-            ("--in-advance", "Cancelled 2 keys in advance."),
-            ("--nothing-rescheduled", "Released 0 notifications."),
-            ("--nothing-lost", "Released 12 notifications."),
             ("psql", "TRUNCATE TABLE"),
             ("pg_restore", ""),
+        ],
+    ),
+    (
+        "the ledger was restored",
+        &[
+            ("--until", "Marked 12 notifications as in doubt."),
+            ("nuncio suppress", "Added 1 recipient"),
+            ("--in-advance", "Cancelled 2 keys in advance."),
+            ("nuncio ack", "Acknowledged: The ledger has a gap"),
         ],
     ),
     (
@@ -193,13 +197,6 @@ const EXPECTED: &[(&str, &[(&str, &str)])] = &[
         &[
             ("--dry-run", "This does not erase"),
             ("9\"$", "Erased 3 notifications by ann."),
-        ],
-    ),
-    (
-        "a gap holds messages",
-        &[
-            ("cancel", "reminder/7"),
-            ("nuncio suppress", "Added 1 recipient"),
         ],
     ),
     (

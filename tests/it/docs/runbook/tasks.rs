@@ -116,17 +116,7 @@ pub async fn prepare(task: &str, system: &mut System) {
             let id = ledger.accept(notification("old-sms", "order/13")).await;
             ledger.park(id, 1, Doubt::Timeout).await;
         }
-        "move the ledger" | "a gap holds messages" => {
-            incidents::schedule(ledger, "sms", (1..=50).map(|n| format!("reminder/{n}"))).await;
-            ledger.ledger.beat().await.expect("the query succeeds");
-            let database = &system.world.database;
-            database.restore(&database.dump().await).await;
-            if task != "move the ledger" {
-                system.run("nuncio restored").await;
-                system.write("optouts.csv", "+442079460019\n");
-                system.keys = vec!["reminder/7"];
-            }
-        }
+        "move the ledger" => restore_reminders(system, 50).await,
         "messages failed during an outage" => {
             crate::ops::alerts::record_outage(ledger).await;
             for (count, phase) in [(11, "expired"), (3, "failed")] {
@@ -143,7 +133,15 @@ pub async fn prepare(task: &str, system: &mut System) {
                 .await
                 .expect("the reasons are inserted");
         }
-        "the ledger was restored" => take_backup(system).await,
+        "restore a backup" => take_backup(system).await,
+        "the ledger was restored" => {
+            restore_reminders(system, 12).await;
+            let backdate = "update heartbeat set at = at - interval '35 minutes'";
+            execute(&system.world, backdate).await;
+            system.write("optouts.csv", "+442079460019\n");
+            system.write("cancelled.txt", "order/1\norder/2\n");
+            system.substitutions.push(("\"04:20\"", "1s".to_owned()));
+        }
         "no request can be built for messages" => {
             for order in 42..54 {
                 let id = ledger.sending(&format!("order/{order}")).await;
@@ -261,23 +259,17 @@ pub async fn prepare(task: &str, system: &mut System) {
     }
 }
 
-/// Populates the ledger and takes the backup that the task restores.
+/// Restores a backup that has this many scheduled messages. No process has recorded the gap.
+async fn restore_reminders(system: &System, count: u32) {
+    let ledger = &system.ledger;
+    incidents::schedule(ledger, "sms", (1..=count).map(|n| format!("reminder/{n}"))).await;
+    ledger.ledger.beat().await.expect("the query succeeds");
+    let database = &system.world.database;
+    database.restore(&database.dump().await).await;
+}
+
+/// Takes the backup that the task restores. It has a suppression key.
 async fn take_backup(system: &mut System) {
-    incidents::schedule(
-        &system.ledger,
-        "sms",
-        (1..=12).map(|n| format!("order/{n}")),
-    )
-    .await;
-    execute(&system.ledger, "update entry set due_at = now()").await;
-    system
-        .ledger
-        .ledger
-        .beat()
-        .await
-        .expect("the query succeeds");
-    system.write("optouts.csv", "+442079460019\n");
-    system.write("cancelled.txt", "reminder/1\nreminder/2\n");
     system
         .run("nuncio suppress add +442079460018 --reason asked")
         .await;
@@ -304,7 +296,6 @@ async fn take_backup(system: &mut System) {
     system
         .substitutions
         .push(("-d nuncio ", format!("-d {name} ")));
-    system.substitutions.push(("\"04:20\"", "1s".to_owned()));
 }
 
 /// Quarantines messages with the ids that the runbook uses.

@@ -28,7 +28,9 @@ async fn a_stored_post_whose_confirmation_is_lost_is_no_duplicate() {
     };
     ledger::open(&world, 1).declare_gap(gap).await.unwrap();
     let proxy = Proxy::for_postgres(&world.database.url).await;
-    let strict = Channel::new("sms", AtMostOnce, Supports::Nothing).setting("ordering = 'strict'");
+    let strict = Channel::new("sms", AtMostOnce, Supports::Nothing)
+        .without_listing()
+        .setting("ordering = 'strict'");
     let mut proxied = world.config().channel(strict).database_via(proxy.address);
     proxied.end = config(&world).end;
     // Without the role `worker`, nothing is claimed at once.

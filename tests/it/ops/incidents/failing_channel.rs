@@ -4,7 +4,6 @@ use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
-use super::offers::LOST_RESEND;
 use super::shop::Shop;
 use crate::harness::ledger::harness;
 use crate::harness::ledger::stats::{Sent, collect};
@@ -138,11 +137,6 @@ async fn the_incident_of_a_failing_channel_offers_its_refusals_in_place_of_the_c
     let resend = incidents[0]["next_step"]["resend"].as_str().unwrap();
     let list = shop.nuncio("list --phase failed").await;
     assert!(list.contains(resend), "{list}");
-    assert!(!list.contains(LOST_RESEND), "{list}");
-    shop.nuncio("restored --since 1s --yes --by ann").await;
-    let status = shop.nuncio("status").await;
-    assert!(status.contains(LOST_RESEND), "{status}");
-    shop.nuncio("restored --nothing-lost --yes --by ann").await;
 
     shop.fail(None);
     let resend = resend.trim_start_matches("nuncio ");

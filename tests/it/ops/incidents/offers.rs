@@ -9,7 +9,6 @@ use crate::harness::{HttpClient, execute, recipient};
 
 const RESEND: &str = "resolve --channel orders --phase offered --resend --reason TEXT";
 const ACK: &str = "ack offered --channel orders --reason TEXT";
-pub(super) const LOST_RESEND: &str = "may have lost an earlier resend";
 
 /// Twilio's codes.
 const COUNTRY_DISABLED: u32 = 21408;
@@ -128,28 +127,6 @@ async fn an_acknowledgement_ends_the_offer_only_of_what_has_failed_so_far() {
     order(&mut shop, "after", "b", Some(COUNTRY_DISABLED)).await;
     assert_eq!(offered_keys(&shop).await, ["after"]);
     assert_eq!(shop.posted(), [] as [Value; 0]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_offer_warns_only_if_a_later_gap_may_have_lost_a_resend() {
-    let mut shop = Shop::open("format = 'slack'", "").await;
-    let overview = shop.url("console listening").await;
-    let expect_warning = async |shop: &Shop, is_expected: bool| {
-        let mut outputs = vec![HttpClient::new().get(&overview).await.text];
-        for command in ["status", "status --json", "list --phase failed"] {
-            outputs.push(shop.nuncio(command).await);
-        }
-        for text in outputs {
-            assert!(text.contains("1 failed message on orders"), "{text}");
-            assert_eq!(text.contains(LOST_RESEND), is_expected, "{text}");
-        }
-    };
-    order(&mut shop, "before", "a", Some(COUNTRY_DISABLED)).await;
-    shop.nuncio("restored --since 2h --until 1h --yes --by ann")
-        .await;
-    expect_warning(&shop, false).await;
-    shop.nuncio("restored --since 1s --yes --by ann").await;
-    expect_warning(&shop, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,6 @@ use nuncio::domain::send::settle::Source;
 use nuncio::domain::stats::{Dimension, GroupKey};
 use nuncio::ledger::stats::{StatsPass, StatsQuery};
 use nuncio::ledger::transition::Move;
-use nuncio::ledger::transition::resend::OperatorResend;
 use sqlx::Connection;
 use uuid::Uuid;
 
@@ -46,15 +45,8 @@ async fn random_change(h: &Harness, random: &mut fastrand::Rng, claims: &mut Vec
         (Phase::Failed, 0..3) => to(Phase::Queued).wait(DAY).with("backup".into()),
         (Phase::Queued, 0..3) => to(Phase::Cancelled),
         (Phase::Sent, 0..2) if row.not_delivered() => {
-            let again = OperatorResend {
-                id,
-                attempt: row.attempt,
-                provider: Some("backup"),
-            };
-            h.ledger
-                .requeue_undelivered(&[again], "anna", "again", None)
-                .await
-                .unwrap();
+            let again = to(Phase::Queued).with("backup".into());
+            h.ledger.requeue_undelivered(&[again], None).await.unwrap();
             return;
         }
         (_, _) if row.attempt > 0 => {

@@ -84,6 +84,23 @@ async fn one_run_proves_an_old_backlog_sent_through_a_throttling_log() {
 }
 
 #[tokio::test]
+async fn an_interrupted_single_run_says_so_and_exits_with_2() {
+    let world = World::new().await;
+    let mut channel = logged(Channel::new("sms", AtMostOnce, Supports::Lookup));
+    channel.provider_extra += "lookup_rate = \"2/s\"";
+    let config = world.config().channel(channel);
+    seed(&world, "sms", 500).await;
+    let job = world.spawn_command(&config, &["reconcile"]);
+    wait_until("the first lookup is made", async || {
+        (lookups(&world.sandbox).await > 0).then_some(())
+    })
+    .await;
+    let exit = job.stop().await;
+    assert_eq!(exit.code, Some(2), "{exit:?}");
+    assert!(exit.stderr.contains("reconcile: interrupted"), "{exit:?}");
+}
+
+#[tokio::test]
 async fn resends_stay_within_max_resends_and_follow_two_lookups_each() {
     let world = World::new().await;
     let mut config = world.config().channel(logged(Channel::new(

@@ -32,6 +32,20 @@ async fn a_listing_survives_throttling_and_server_errors() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_full_run_says_so_and_exits_with_2() {
+    let world = World::new().await;
+    let config = world.config().channel(sms());
+    send(&world, &config, "worker", &["a"]).await;
+    plan(&world, json!({"log_latency": "10m"})).await;
+    let job = world.spawn_command(&config, &FULL);
+    let has_begun = async || (count(&world, "reconcile_run").await > 0).then_some(());
+    wait_until("the run has begun", has_begun).await;
+    let exit = job.stop().await;
+    assert_eq!(exit.code, Some(2), "{exit:?}");
+    assert!(exit.stderr.contains("reconcile: interrupted"), "{exit:?}");
+}
+
 #[tokio::test]
 async fn a_killed_run_resumes_at_its_page_and_forget_erases_its_records() {
     let world = World::new().await;

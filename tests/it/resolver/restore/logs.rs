@@ -82,7 +82,8 @@ impl Shop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scheduled_campaign_is_decided_when_the_logs_have_settled_and_leaves_at_its_time() {
+async fn a_scheduled_campaign_waits_for_the_operator_despite_resend_absent_and_then_leaves_at_its_time()
+ {
     let shop = Shop::new(AtMostOnce, |it| {
         it.fallbacks.clear();
         it.provider_extra += "resend_absent = true";
@@ -104,15 +105,12 @@ async fn a_scheduled_campaign_is_decided_when_the_logs_have_settled_and_leaves_a
     })
     .await;
     let status = shop.run("status").await;
-    assert!(
-        status.contains("2 held by a gap"),
-        "no worker survived it: {status}"
-    );
+    assert!(status.contains("2 held by a gap"), "{status}");
 
-    execute(
-        world,
-        "update gap set survived = true, since = until - interval '5 seconds'",
-    )
+    wait_until("the operator has decided from the log", async || {
+        shop.resend_absent("--yes --expect 2").await;
+        (world.row("sms", "later").await.possible_duplicates == 1).then_some(())
+    })
     .await;
     for key in ["later", "cancelled"] {
         let row = world.wait_for_row("decided", "sms", key, |it| it.possible_duplicates == 1);

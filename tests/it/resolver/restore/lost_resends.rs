@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use chrono::{SecondsFormat, TimeDelta, Utc};
 use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::message::identity::of_generation;
-use nuncio::domain::phase::Phase::{self, Failed, Sending, Sent, Suppressed};
+use nuncio::domain::phase::Phase::{self, Failed, Queued, Sending, Sent, Suppressed};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::receipts::record::ReceiptRecorder;
 use nuncio::simulation::sandbox::Fault;
@@ -17,6 +16,8 @@ use crate::harness::receipts::receipt;
 use crate::harness::{
     Backup, Channel, Config, Row, Supports, World, execute, recipient, wait_until,
 };
+
+const LOST_RESEND: &str = "may have lost an earlier resend";
 
 async fn run(world: &World, config: &Config, line: &str) -> String {
     let exit = world.nuncio(config, &Vec::from_iter(line.split(' '))).await;
@@ -84,10 +85,7 @@ async fn the_log_settles_a_resend_that_a_gap_has_lost() {
     let world = World::new().await;
     let (config, sent) = lose_resend(&world).await;
 
-    let checklist = run(&world, &config, "restored --dry-run").await;
-    let mut lines = checklist.lines();
-    let since = lines.find_map(|line| line.strip_prefix("  nuncio reconcile --full --since "));
-    let reconcile = format!("reconcile --full --since {} --json", since.unwrap());
+    let reconcile = "reconcile --full --since 30m --json";
 
     // The second run compares what the first has written.
     for (sends_end, code) in [("now() + interval '1 hour'", 2), ("until", 0)] {
@@ -102,7 +100,7 @@ async fn the_log_settles_a_resend_that_a_gap_has_lost() {
             .nuncio(&config, &Vec::from_iter(reconcile.split(' ')))
             .await;
         assert_eq!(exit.code, Some(code), "{exit:?}");
-        assert_eq!(exit.stdout.contains("Before you resend"), code == 2);
+        assert_eq!(exit.stdout.contains("Run it again after"), code == 2);
         let report: Value = serde_json::from_str(&exit.stdout).unwrap();
         let counts = &report["providers"][0]["counts"];
         let counts = ["matched", "contradicted"].map(|name| counts[name].as_u64());
@@ -118,79 +116,73 @@ async fn the_log_settles_a_resend_that_a_gap_has_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resend_warns_only_while_a_later_gap_may_have_lost_an_earlier_one() {
+async fn a_preview_announces_a_possible_duplicate_only_after_a_gap_that_may_have_lost_a_resend() {
     let world = World::new().await;
     let (config, _) = end_unsent(&world).await;
-    let expect_warning = async |is_expected: bool| {
+    let expect_count = async |is_expected: bool| {
         let preview = "--channel sms --resend --reason test --by ann --dry-run";
         for command in [
             format!("resolve failed {preview}"),
             format!("resolve --phase failed {preview}"),
             format!("resolve --phase failed {preview} --json"),
             "explain failed --channel sms".to_owned(),
-            "explain failed --channel sms --json".to_owned(),
         ] {
             let output = run(&world, &config, &command).await;
-            let has_warning = output.contains("Warning: the ledger has a gap");
-            assert_eq!(has_warning, is_expected, "{command}: {output}");
-            let is_explain_json = command.starts_with("explain") && command.ends_with("--json");
-            assert!(
-                is_explain_json || output.contains("under another key"),
-                "{output}"
-            );
+            for text in ["counts as a possible duplicate", LOST_RESEND] {
+                assert_eq!(output.contains(text), is_expected, "{command}: {output}");
+            }
+            assert!(output.contains("under another key"), "{output}");
         }
     };
-    let declare_gap = "restored --since 1s --yes --by ann";
-    expect_warning(false).await;
-    run(&world, &config, declare_gap).await;
-    expect_warning(true).await;
+    expect_count(false).await;
+    run(&world, &config, "restored --since 1s --yes --by ann").await;
+    expect_count(true).await;
     run(&world, &config, "restored --nothing-lost --yes --by ann").await;
-    expect_warning(false).await;
-
-    run(&world, &config, declare_gap).await;
-    expect_warning(true).await;
-    execute(&world, "update entry set settled_at = now()").await;
-    expect_warning(false).await;
+    expect_count(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gap_may_have_lost_the_resend_of_an_undelivered_message() {
+async fn repeating_a_lost_resend_is_a_counted_copy() {
+    let world = World::new().await;
+    let (config, _) = lose_resend(&world).await;
+    let resend = "resolve failed --channel sms --resend --by ann --reason test --yes";
+    run(&world, &config, resend).await;
+    // Without a resolver, no listing finds the lost resend first.
+    let worker = world.start_with_roles(&config, "worker").await;
+    let sent = world.wait_for_row("resent", "sms", "failed", |row| row.phase == Sent);
+    assert_eq!(sent.await.possible_duplicates, 1);
+    worker.stop().await;
+    assert_eq!(world.sandbox.counts().await.values().sum::<u64>(), 2);
+    let history = run(&world, &config, "explain failed --channel sms").await;
+    assert!(history.contains(LOST_RESEND), "{history}");
+
+    let reconcile = ["reconcile", "--full", "--since", "30m", "--json"];
+    let report = wait_until("the log shows both copies", async || {
+        let exit = world.nuncio(&config, &reconcile).await;
+        let report: Value = serde_json::from_str(&exit.stdout).unwrap();
+        (report["providers"][0]["counts"]["extra_copies"] == 1).then_some(report)
+    })
+    .await;
+    let uncounted = &report["providers"][0]["counts"]["uncounted_copies"];
+    assert_eq!(uncounted.as_u64(), Some(0), "{report}");
+    world.audit(&config).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bulk_resend_counts_a_message_that_was_undelivered_before_a_gap() {
     let world = World::new().await;
     let (config, _) = lose_resend(&world).await;
     receive(&world, 2, Delivery::Undelivered).await;
-    assert_eq!(world.row("sms", "failed").await.phase, Sent);
+    let before = world.row("sms", "failed").await;
+    assert_eq!((before.phase, before.possible_duplicates), (Sent, 0));
     run(&world, &config, "restored --since 1s --yes --by ann").await;
-    let output = run(&world, &config, "explain failed --channel sms").await;
-    assert!(output.contains("Warning: the ledger has a gap"), "{output}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_checklist_gives_the_start_of_an_earlier_gap() {
-    let world = World::new().await;
-    let (config, _) = end_unsent(&world).await;
-    let first = (Utc::now() - TimeDelta::hours(1)).to_rfc3339_opts(SecondsFormat::Secs, true);
-    let hint = format!("an earlier gap, reconcile since its start: {first}\n");
-    for (options, has_hint) in [
-        (format!("--since {first} --yes"), false),
-        ("--since 1m --yes".to_owned(), true),
-        ("--dry-run".to_owned(), true),
-    ] {
-        let output = run(&world, &config, &format!("restored --by ann {options}")).await;
-        assert_eq!(output.contains(&hint), has_hint, "{options}: {output}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_cannot_be_resent_has_no_resend_warning() {
-    let world = World::new().await;
-    let (config, _) = lose_resend(&world).await;
-    let explain = "explain failed --channel sms --json";
-    let output = run(&world, &config, explain).await;
-    assert!(output.contains("resend_warning"), "{output}");
-
-    let other = Channel::new("other", AtLeastOnce, Supports::Lookup);
-    let output = run(&world, &world.config().channel(other), explain).await;
-    assert!(!output.contains("resend_warning"), "{output}");
+    let resend = "resolve --channel sms --delivery undelivered --resend --again --by ann --reason test --yes --expect 1";
+    run(&world, &config, resend).await;
+    let row = world.row("sms", "failed").await;
+    assert_eq!(
+        (row.phase, row.possible_duplicates, row.sends),
+        (Queued, 1, before.sends + 1)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,13 +2,15 @@
 
 mod aurora;
 mod command;
+mod deadline;
 mod early_worker;
+mod incident;
 mod logs;
 mod lost_changes;
 mod lost_resends;
+mod new_messages;
 mod release;
 mod same_text;
-mod short_gap;
 mod strict_order;
 mod switchover;
 

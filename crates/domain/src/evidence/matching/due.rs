@@ -12,7 +12,7 @@ use super::Period;
 pub struct DueTimes {
     /// The earliest time to send it.
     pub send_at: Option<DateTime<Utc>>,
-    /// The last possible request of a gap in which it was not due.
+    /// The last possible request of a gap in which it was not due, or may not have existed.
     pub after_gap: Option<DateTime<Utc>>,
 }
 

@@ -17,7 +17,7 @@ impl Likeness {
     #[must_use]
     pub fn new(recipient: Option<&str>, text: Option<&str>) -> Self {
         Self {
-            recipient: recipient.and_then(readable_recipient),
+            recipient: recipient.and_then(stable_recipient),
             text: text.and_then(readable_text),
         }
     }
@@ -31,7 +31,9 @@ impl Likeness {
     }
 }
 
-fn readable_recipient(recipient: &str) -> Option<String> {
+/// The part of a recipient that providers do not rewrite. `None` if it is redacted or unreadable.
+#[must_use]
+pub fn stable_recipient(recipient: &str) -> Option<String> {
     if recipient.contains('@') {
         return (!recipient.contains('*')).then(|| recipient.to_lowercase());
     }

@@ -18,10 +18,10 @@ use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
 pub use self::due::DueTimes;
-pub use self::likeness::Likeness;
+pub use self::likeness::{Likeness, stable_recipient};
 pub use self::recipient::{MatchCandidate, MatchGroup, RecipientMatches, by_recipient};
 pub use self::rules::{MatchRules, Ownership, SenderMatch, Senders, UnnamedRecord};
-pub use self::text::plain;
+pub use self::text::{exact_text, plain};
 use crate::message::identity::notification_of;
 
 /// How far a provider's clock may be from the database's.

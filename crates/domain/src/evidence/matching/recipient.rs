@@ -19,8 +19,8 @@ pub struct MatchCandidate<'a> {
     pub expected: usize,
     /// A match would settle it.
     pub is_in_doubt: bool,
-    /// It may have been sent in a gap, which has also lost the notifications that would explain other records. So only its
-    /// exact text is a match.
+    /// It may have been sent in a gap, which has also lost the notifications that would explain other records. So only the
+    /// exact text of an SMS is a match. The subject of an email is not, because different emails share it.
     pub is_in_gap: bool,
 }
 
@@ -180,7 +180,7 @@ fn is_proof(
             let window = rules.window(candidate.period, rules.queue_wait);
             let matches = |record: &UnnamedRecord<'_>| {
                 rules.compare(record, candidate.text, period) == Ownership::Matches
-                    && (!candidate.is_in_gap || has_exact_text(record, candidate.text))
+                    && (!candidate.is_in_gap || has_exact_text(record, candidate))
             };
             records.iter().any(|it| it.is_in(window))
                 && (!compared.insert((candidate.text, candidate.is_in_gap))
@@ -188,9 +188,9 @@ fn is_proof(
         })
 }
 
-fn has_exact_text(record: &UnnamedRecord<'_>, text: Option<&str>) -> bool {
-    let [ours, logged] = [text, record.text].map(|it| it.and_then(ComparableText::new));
-    TextMatch::of(ours.as_ref(), logged.as_ref()) == TextMatch::Exact
+fn has_exact_text(record: &UnnamedRecord<'_>, candidate: &MatchCandidate<'_>) -> bool {
+    let [ours, logged] = [candidate.text, record.text].map(|it| it.and_then(ComparableText::new));
+    !candidate.to.contains('@') && TextMatch::of(ours.as_ref(), logged.as_ref()) == TextMatch::Exact
 }
 
 /// The candidates of the records' recipients, each list sorted by time.

@@ -54,6 +54,12 @@ impl ComparableText {
     }
 }
 
+/// The part of a text that is equal for texts that match exactly. `None` for a redacted text.
+#[must_use]
+pub fn exact_text(text: &str) -> Option<String> {
+    ComparableText::new(text).map(|it| it.stable)
+}
+
 /// Lower case, with single spaces between words.
 #[must_use]
 pub fn plain(text: &str) -> String {

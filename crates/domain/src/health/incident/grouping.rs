@@ -54,7 +54,7 @@ impl Evaluation {
         }
         self.add_faults_without_findings(incidents, now);
         let shown = self.shown_incidents(records);
-        for record in records.iter() {
+        for record in records.iter().filter(|it| it.ended_at.is_none()) {
             if record.tracking.is_confirmed && self.findings.contains_key(&record.key) {
                 self.adopt(incidents, record, &shown, now);
             }
@@ -66,6 +66,11 @@ impl Evaluation {
             }
             self.refresh(incident);
             self.update_command(incident);
+            if incident.key.is_ledger_gap()
+                && let Some(gap) = self.gaps.last()
+            {
+                incident.add_gap(*gap, now);
+            }
             let is_failing =
                 incident.failing_provider().is_some() && incident.recovered_at.is_none();
             let mut levels = Vec::new();

@@ -29,6 +29,7 @@ use self::cause::{Cause, CauseKind};
 use self::fault::{Fault, FaultSign};
 use super::alert::plain_name;
 use super::failing_channel::Reason;
+use super::gap::GapPeriod;
 use super::history::{FindingEvent, FindingKey, FindingRecord};
 use super::{FindingCode, Level};
 
@@ -95,6 +96,9 @@ pub struct Incident {
     /// The HTTP and SMTP requests that a database outage refused. Their messages have no row.
     #[serde(default)]
     pub refused_requests: u64,
+    /// The latest gap that `ledger_gap` has reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gap: Option<GapPeriod>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,6 +181,7 @@ impl Incident {
             reported: None,
             messages: BTreeSet::new(),
             refused_requests: 0,
+            gap: None,
         }
     }
 
@@ -351,6 +356,18 @@ impl Incident {
         };
         (self.level, self.highest_level) = (level, level.min(self.highest_level));
         self.record(event, now);
+    }
+
+    /// A later gap is posted, and a gap that has only grown is not.
+    fn add_gap(&mut self, gap: GapPeriod, now: DateTime<Utc>) {
+        if self.gap.is_some_and(|known| gap.since > known.until) {
+            self.record(FindingEvent::Began, now);
+        }
+        // A process may have read the gaps before another process recorded a later one.
+        self.gap = self
+            .gap
+            .filter(|known| known.until > gap.until)
+            .or(Some(gap));
     }
 
     fn add_sign(&mut self, sign: &FaultSign) {

@@ -19,6 +19,7 @@ const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
 /// is the channel's doubt. `notable` and `decisions=COUNT@MINUTE` describe the last sign.
 /// `@STAGE` is the commonest reason of the last finding, and `tolerated` says that it is not worth a post.
 /// `revoked` is the cause at `twilio` and `second`, and `same-key` says that the two share their credentials.
+/// `gap=SINCE-UNTIL` is an unacknowledged gap, in minutes, and comes before its finding.
 fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
     let (mut evaluation, mut twilio) = (Evaluation::default(), ProviderState::default());
     twilio
@@ -58,6 +59,12 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
                     requested_at: Some(START + TimeDelta::minutes(minute.parse().unwrap())),
                 });
             }
+            _ if word.starts_with("gap=") => {
+                let (since, until) = word.trim_start_matches("gap=").split_once('-').unwrap();
+                let [since, until] =
+                    [since, until].map(|it| START + TimeDelta::minutes(it.parse().unwrap()));
+                evaluation.gaps.push(GapPeriod { since, until });
+            }
             "acknowledged" => evaluation.acknowledgements.push(Acknowledgement {
                 code: FindingCode::Undelivered,
                 channel: Some("sms".into()),
@@ -94,6 +101,7 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
                     ..FindingKey::default()
                 };
                 last.clone_from(&key);
+                let since = evaluation.gaps.last().map(|it| it.since);
                 let level = if word.ends_with('!') {
                     Level::Critical
                 } else {
@@ -105,7 +113,7 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
                         level,
                         count: 1,
                         total: 1,
-                        since: None,
+                        since,
                         sources: [].into(),
                     },
                 );
@@ -631,11 +639,54 @@ fn a_database_outage_adds_up_its_refused_requests_and_names_the_gap_that_it_left
         (1, "refused"),
         (5, "database refused"),
         (6, "refused"),
-        (7, "ledger_gap/sms"),
+        (7, "gap=0-1 ledger_gap"),
     ];
     let outage = play(&steps, 20).0.remove(0);
     assert_eq!(outage.refused_requests, 30);
     assert_eq!(outage.remaining[0].code, "ledger_gap");
+}
+
+#[test]
+fn a_gap_is_one_incident_while_it_grows_or_holds_messages() {
+    let steps = [
+        (10, "gap=8-9 ledger_gap"),
+        (12, "gap=7-11 ledger_gap"),
+        (20, "ledger_gap"),
+        (30, ""),
+    ];
+    check(
+        &steps,
+        &["ledger_gap from 10, with 1: began warning 11, ended warning 35"],
+    );
+    let gap = play(&steps, 200).0[0].gap.unwrap();
+    assert_eq!(gap.until - gap.since, TimeDelta::minutes(4));
+}
+
+#[test]
+fn a_later_gap_is_a_new_incident_if_the_earlier_one_is_acknowledged() {
+    // Whether or not the earlier gap still holds messages.
+    for acknowledged in ["", "ledger_gap"] {
+        check(
+            &[
+                (10, "gap=8-9 ledger_gap"),
+                (20, acknowledged),
+                (22, "gap=21-22 ledger_gap"),
+            ],
+            &[
+                "ledger_gap from 10, with 1: began warning 11, ended warning 22",
+                "ledger_gap from 23, with 1: began warning 24",
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_later_gap_is_posted_once_in_the_incident_of_an_unacknowledged_one() {
+    let (first, both) = ("gap=8-9 ledger_gap", "gap=8-9 gap=21-22 ledger_gap");
+    check(
+        &[(10, first), (22, both), (23, first), (24, both)],
+        &["ledger_gap from 10, with 1: began warning 11, began warning 22"],
+    );
 }
 
 #[test]

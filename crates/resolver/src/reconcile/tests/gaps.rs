@@ -1,7 +1,9 @@
 //! Records from a period that the ledger has lost.
 
 use super::*;
+use crate::reconcile::lost::lost_records;
 use nuncio_domain::evidence::reconciliation::Limitation;
+use nuncio_ledger::restore::listings::RecentGaps;
 
 #[test]
 fn a_record_from_a_gap_contradicts_a_failed_message_only_by_its_send_key() {
@@ -48,5 +50,100 @@ fn a_period_does_not_match_while_the_log_may_still_lack_what_its_gap_sent() {
         let Limitation { reason, detail, .. } = &report.not_compared[0];
         assert_eq!(*reason, Reason::SettleTime);
         assert!(detail.ends_with(&format!("{wait} UTC.")), "{detail}");
+    }
+}
+
+#[test]
+fn a_subject_does_not_prove_an_email_of_a_gap() {
+    for (to, expected) in [(TO, true), ("ann@example.org", false)] {
+        let row = ComparedRow {
+            recipient: to.into(),
+            gap_providers: vec!["p".into()],
+            ..row("a", Phase::Parked)
+        };
+        let record = StagedRecord {
+            recipient: Some(to.into()),
+            ..record("id")
+        };
+        let page = page(&[row], &[record]);
+        assert_eq!(judgements(&page)[0].proof.is_some(), expected, "{to}");
+    }
+}
+
+#[test]
+fn a_record_is_lost_if_no_request_in_the_ledger_accounts_for_it() {
+    let gaps = RecentGaps {
+        since: minute(25),
+        until: minute(30),
+        noticed_at: minute(29),
+        tried_at: None,
+        listed_at: None,
+        now: minute(40),
+    };
+    let unclaimed = ComparedRow {
+        sends: 0,
+        first_request_at: None,
+        last_request_at: None,
+        ..row("a", Phase::Queued)
+    };
+    let older = ComparedRow {
+        accepted_at: minute(20),
+        ..row("a", Phase::Sent)
+    };
+    let at = |at| StagedRecord {
+        at: minute(at),
+        ..record("id")
+    };
+    // For each lost record, whether its send key names a row.
+    for (case, row, record, expected) in [
+        ("unknown key", None, referenced("id", "a", 1), vec![false]),
+        ("text in the gap", None, at(26), vec![false]),
+        ("text before the gap", None, at(20), vec![]),
+        ("text after the gap", None, at(35), vec![]),
+        (
+            "own record",
+            Some(row("a", Phase::Sent)),
+            referenced("a", "a", 1),
+            vec![],
+        ),
+        (
+            "other id",
+            Some(row("a", Phase::Sent)),
+            referenced("id", "a", 1),
+            vec![true],
+        ),
+        (
+            "other id and no key",
+            Some(row("a", Phase::Sent)),
+            at(30),
+            vec![false],
+        ),
+        (
+            "row from before the gap",
+            Some(older),
+            referenced("id", "a", 1),
+            vec![],
+        ),
+        (
+            "row in flight",
+            Some(row("a", Phase::Sending)),
+            referenced("id", "a", 1),
+            vec![],
+        ),
+        (
+            "unclaimed row",
+            Some(unclaimed),
+            referenced("id", "a", 1),
+            vec![true],
+        ),
+    ] {
+        let page = page(row.as_slice(), &[record]);
+        let unassigned = assign(&scope(), &page).unassigned;
+        let lost = lost_records(&scope(), &gaps, &judgements(&page), &unassigned);
+        assert_eq!(
+            Vec::from_iter(lost.iter().map(|it| it.has_row)),
+            expected,
+            "{case}"
+        );
     }
 }

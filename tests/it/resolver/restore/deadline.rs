@@ -1,11 +1,13 @@
-//! Scheduled notifications after a failover that lost only seconds.
+//! After a gap, at-least-once keeps its deadline, and at-most-once waits for an operator.
 
+use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Parked, Sent};
 use nuncio::domain::policy::Policy::{AtLeastOnce, AtMostOnce};
+use serde_json::json;
 
 use super::switchover::wait_for_heartbeats;
-use super::{make_due, schedule, sends, wait_for_gap};
-use crate::harness::{Channel, Config, Server, Supports, World, execute};
+use super::{dated, make_due, schedule, sends, wait_for_gap};
+use crate::harness::{Channel, Config, Server, Supports, World, execute, wait_until};
 
 /// Without its deadline, `reminders` waits half an hour for the log, and `blind` as long for its first resend.
 fn config(world: &World) -> Config {
@@ -25,7 +27,7 @@ fn config(world: &World) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_short_failover_reminders_are_sent_and_counted_and_a_campaign_is_held() {
+async fn after_a_failover_reminders_are_sent_and_counted_and_a_campaign_is_held() {
     let mut world = World::new().await;
     let primary = Server::primary().await;
     let route_to = primary.host(&mut world).await;
@@ -52,18 +54,9 @@ async fn after_a_short_failover_reminders_are_sent_and_counted_and_a_campaign_is
     primary.stop("immediate").await;
     route_to(&standby);
     wait_for_gap(&world).await;
-    // The gap must be short on a slow machine too.
-    execute(
-        &world,
-        "update gap set since = greatest(since, until - interval '30 seconds')",
-    )
-    .await;
 
     let stuck = world.nuncio(&config, &["list", "--stuck"]).await.stdout;
-    assert!(
-        stuck.contains("2 held by a gap in the ledger on campaign"),
-        "{stuck}"
-    );
+    assert!(stuck.contains("2 on campaign"), "{stuck}");
     let steps = ["cancellations", "--nothing-rescheduled"].map(|step| stuck.find(step));
     assert!(steps[0].is_some() && steps[0] < steps[1], "{stuck}");
 
@@ -85,40 +78,58 @@ async fn after_a_short_failover_reminders_are_sent_and_counted_and_a_campaign_is
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deadline_needs_a_scheduled_row_whose_gaps_were_all_short_and_survived() {
+async fn a_resend_at_its_deadline_waits_for_a_listing_unless_it_would_expire_first() {
     let world = World::new().await;
     let config = config(&world);
     let worker = world.start(&config).await;
-    schedule(&world, &config, "reminders", ["later"]).await;
-    worker.stop().await;
     let backup = world.database.dump().await;
-    world.database.restore(&backup).await;
-    world.start(&config).await.stop().await;
+    let [sent, order, mut code] = ["sent", "order", "code"].map(|key| dated("reminders", key));
+    code["expires_at"] = json!(Utc::now() + TimeDelta::minutes(5));
+    let publisher = world.publisher(&config).await;
+    publisher.json("reminders", &sent).await;
+    world.wait_until_terminal(1).await;
+    worker.stop().await;
 
-    let second_gap =
-        "insert into gap (since, until, sends_end, sign) values (now(), now(), now(), 'by_hand')";
-    for (change, expected) in [
-        ("update gap set since = until - interval '5 seconds'", false),
-        ("update gap set survived = true", true),
-        (
-            "update gap set since = until - interval '60 seconds'",
-            false,
-        ),
-        ("update gap set since = until - interval '59 seconds'", true),
-        ("update gap_row set scheduled = false", false),
-        ("update gap_row set scheduled = true", true),
-        (second_gap, false),
-        (
-            "update gap set released = 'all' where sign = 'by_hand'",
-            true,
-        ),
-        ("update entry set last_request_at = now()", false),
-    ] {
-        execute(&world, change).await;
-        let query = sqlx::query_scalar(
-            "select is_scheduled_after_short_gaps(id, last_request_at) from entry",
+    world.database.restore(&backup).await;
+    world
+        .nuncio(&config, &["restored", "--yes", "--by", "ann"])
+        .await;
+    // Another process appears to be listing the log.
+    let listing = "insert into reconcile_run (id, provider, name, owner, lease_ends, checkpoint)
+        values (gen_random_uuid(), 'reminders', 'gap blind campaign reminders', gen_random_uuid(), 'infinity', '{}')";
+    execute(&world, listing).await;
+    let _worker = world.start(&config).await;
+    for message in [&sent, &order, &code] {
+        publisher.json("reminders", message).await;
+    }
+    let row = world.wait_for_row("sent", "reminders", "code", |it| it.phase == Sent);
+    assert_eq!(row.await.possible_duplicates, 1);
+    wait_until("the order is overdue, and waits", async || {
+        let history = world.history("reminders", "order").await;
+        let waits = history
+            .iter()
+            .filter(|it| it.detail.contains("yet to be listed"));
+        (waits.count() >= 3).then_some(())
+    })
+    .await;
+    assert_eq!(sends(&world, "reminders", "order").await, 0);
+
+    execute(
+        &world,
+        "delete from reconcile_run where lease_ends = 'infinity'",
+    )
+    .await;
+    for (key, counted) in [("sent", 0), ("order", 1)] {
+        let row = world.wait_for_row("sent", "reminders", key, |it| it.phase == Sent);
+        let seen = (
+            row.await.possible_duplicates,
+            sends(&world, "reminders", key).await,
         );
-        let has_deadline: bool = query.fetch_one(&world.database.pool).await.unwrap();
-        assert_eq!(has_deadline, expected, "{change}");
+        assert_eq!(seen, (counted, 1), "{key}");
+    }
+    for (key, is_looked_up) in [("code", true), ("order", false)] {
+        let history = world.history("reminders", key).await;
+        let has_lookup = history.iter().any(|it| it.detail.starts_with("asked"));
+        assert_eq!(has_lookup, is_looked_up, "{key}");
     }
 }

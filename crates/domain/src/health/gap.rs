@@ -1,0 +1,104 @@
+//! How gaps in the ledger become one finding, `ledger_gap`, and when that is reported again.
+//!
+//! The finding lasts while a gap is unacknowledged or holds messages. Several workers may each record the same failover,
+//! so gaps that overlap count as one. A later gap is always reported:
+//!
+//! - If the earlier gaps are acknowledged, their finding ends at once, and the later gap begins a new one.
+//! - Otherwise the open finding is reported again, with the times of the later gap.
+
+use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
+
+use super::FindingCode;
+use super::history::{FindingEvent, FindingKey, FindingRecord};
+
+/// What a gap may have cost. It follows a sentence with the gap's times.
+pub const POSSIBLE_LOSSES: &str = "Messages, cancellations and opt-outs from that time may be lost, so a new campaign can \
+    reach someone who has opted out.";
+
+/// A period whose writes the ledger may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct GapPeriod {
+    pub since: DateTime<Utc>,
+    pub until: DateTime<Utc>,
+}
+
+impl GapPeriod {
+    /// Joins the periods that overlap, and sorts the result oldest first.
+    #[must_use]
+    pub fn merge(mut periods: Vec<Self>) -> Vec<Self> {
+        periods.sort_unstable();
+        let mut merged: Vec<Self> = Vec::new();
+        for period in periods {
+            match merged.last_mut() {
+                Some(last) if period.since <= last.until => {
+                    last.until = last.until.max(period.until);
+                }
+                Some(_) | None => merged.push(period),
+            }
+        }
+        merged
+    }
+
+    /// Its times and its possible losses, for a post.
+    #[must_use]
+    pub fn describe(self) -> String {
+        let [since, until] = [self.since, self.until].map(|at| at.format("%F %T").to_string());
+        format!("The gap lasted from {since} to {until} UTC. {POSSIBLE_LOSSES}")
+    }
+}
+
+impl FindingKey {
+    /// Whether it stands for the gaps of the whole ledger. Releases up to 0.10.0 stored a finding for each channel.
+    pub(super) fn is_ledger_gap(&self) -> bool {
+        self.code == FindingCode::LedgerGap.as_str() && self.channel.is_none()
+    }
+}
+
+impl FindingRecord {
+    /// The event that a later gap causes. `counted_since` is the start of the last gap that this record has reported.
+    pub(super) fn follow_gaps(
+        &mut self,
+        unacknowledged: &[GapPeriod],
+        now: DateTime<Utc>,
+    ) -> Option<FindingEvent> {
+        let (first, last) = (unacknowledged.first()?, unacknowledged.last()?);
+        let reported = self.tracking.counted_since;
+        if !self.key.is_ledger_gap() || Some(last.since) <= reported {
+            return None;
+        }
+        if Some(first.since) > reported {
+            self.ended_at = Some(*self.tracking.absent_since.get_or_insert(now));
+            return Some(FindingEvent::Ended);
+        }
+        self.tracking.counted_since = Some(last.since);
+        Some(FindingEvent::Began)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+
+    use super::*;
+
+    fn periods(seconds: &[(i64, i64)]) -> Vec<GapPeriod> {
+        let at = |second| DateTime::UNIX_EPOCH + TimeDelta::seconds(second);
+        Vec::from_iter(seconds.iter().map(|&(since, until)| GapPeriod {
+            since: at(since),
+            until: at(until),
+        }))
+    }
+
+    #[test]
+    fn overlapping_gaps_are_one_period() {
+        for (recorded, expected) in [
+            (vec![], vec![]),
+            (vec![(10, 15), (10, 17), (8, 12)], vec![(8, 17)]),
+            (vec![(10, 30), (12, 15), (30, 31)], vec![(10, 31)]),
+            (vec![(20, 25), (10, 15)], vec![(10, 15), (20, 25)]),
+        ] {
+            assert_eq!(GapPeriod::merge(periods(&recorded)), periods(&expected));
+        }
+    }
+}

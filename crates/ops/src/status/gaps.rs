@@ -1,0 +1,164 @@
+//! The finding `ledger_gap`, for the whole ledger. [`nuncio_domain::health::gap`] says when it is reported.
+//!
+//! A count of 10,000 or more may be too low.
+
+use chrono::{DateTime, Utc};
+
+use super::findings::HealthFinding;
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::health::gap::{GapPeriod, POSSIBLE_LOSSES};
+use nuncio_ledger::restore::gaps::ByChannel;
+use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
+use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_output::format::number;
+use nuncio_output::rich_text::{RichText, text};
+
+/// The finding's cause while a gap awaits an acknowledgement. After that, only its messages keep the finding open.
+pub(super) const UNACKNOWLEDGED: &str = "unacknowledged";
+
+const HOW_TO_DECIDE: &str = "Workers mark as sent what a provider's log has. An at-least-once channel sends the rest as \
+    possible duplicates, and an at-most-once channel waits for you. Once you have repeated the gap's cancellations and \
+    opt-outs, use `nuncio resolve --channel NAME --proof-listing --rest resend --reason TEXT`, with `--proof-complete` \
+    if a provider has sent nothing since the gap. If no producer uses `reschedule` in the gap or the hour after it, \
+    release the scheduled messages with `nuncio restored --nothing-rescheduled`.";
+
+/// What the ledger's gaps still need from an operator.
+#[derive(Default)]
+pub(crate) struct GapStatus {
+    /// Oldest first, and without overlaps.
+    pub unacknowledged: Vec<GapPeriod>,
+    /// The undecided messages of all gaps.
+    held: ByChannel,
+}
+
+impl GapStatus {
+    pub(super) async fn read(ledger: &Ledger, channels: &[String]) -> Result<Self, LedgerError> {
+        let mut gaps = ledger.gaps().await?;
+        gaps.retain(|it| !it.nothing_lost);
+        if gaps.is_empty() {
+            return Ok(Self::default());
+        }
+        let periods = gaps
+            .iter()
+            .filter(|it| !it.is_acknowledged)
+            .map(|it| GapPeriod {
+                since: it.gap.since,
+                until: it.gap.until,
+            });
+        let unacknowledged = GapPeriod::merge(periods.collect());
+        Ok(Self {
+            unacknowledged,
+            held: ledger.count_held_by_gaps(channels).await?,
+        })
+    }
+
+    pub(super) fn finding(&self, now: DateTime<Utc>) -> Option<HealthFinding> {
+        let latest = self.unacknowledged.last();
+        let count: usize = self.held.values().sum();
+        let headline = match (count, latest) {
+            (0, None) => return None,
+            (0, Some(_)) => FindingCode::LedgerGap.definition().title.to_owned(),
+            (_, _) => format!("{} held by a gap in the ledger", format_count(count)),
+        };
+        let details = text![
+            self.describe_periods(now),
+            self.describe_held(),
+            " If no write was lost at all, use `nuncio restored --nothing-lost`."
+        ];
+        let command = "nuncio restored --dry-run".to_owned();
+        Some(HealthFinding {
+            cause: latest.map(|_| UNACKNOWLEDGED.to_owned()),
+            count: count as u64,
+            total: count as u64,
+            since: latest.map(|it| it.since),
+            ..HealthFinding::with_times(FindingCode::LedgerGap, headline, details, command)
+        })
+    }
+
+    fn describe_periods(&self, now: DateTime<Utc>) -> RichText {
+        let cause = "The database was restored, moved or failed over";
+        if self.unacknowledged.is_empty() {
+            return format!("{cause}. This finding ends once the gap's messages are decided.")
+                .into();
+        }
+        let mut sentence = RichText::from(format!("{cause}, which left a gap"));
+        for (index, period) in self.unacknowledged.iter().enumerate() {
+            sentence = sentence
+                .then(if index == 0 { " from " } else { ", and from " })
+                .then(RichText::time(period.since, now))
+                .then(" to ")
+                .then(RichText::time(period.until, now));
+        }
+        sentence.then(format!(". {POSSIBLE_LOSSES}"))
+    }
+
+    fn describe_held(&self) -> String {
+        if self.held.is_empty() {
+            return String::new();
+        }
+        let counts = self
+            .held
+            .iter()
+            .map(|(channel, count)| format!("{} on {channel}", format_count(*count)));
+        let counts = Vec::from_iter(counts).join(", ");
+        format!(" Held because they may have been sent: {counts}. {HOW_TO_DECIDE}")
+    }
+}
+
+fn format_count(count: usize) -> String {
+    if count as i64 >= MAX_COUNTED {
+        format!("{} or more", number(count))
+    } else {
+        number(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+
+    use super::*;
+
+    const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
+
+    /// Each unacknowledged gap begins in one of these `minutes`, and lasts five seconds.
+    fn finding(minutes: &[i64], held: &[(&str, usize)]) -> Option<HealthFinding> {
+        let periods = minutes.iter().map(|minute| GapPeriod {
+            since: NOW + TimeDelta::minutes(*minute),
+            until: NOW + TimeDelta::seconds(minute * 60 + 5),
+        });
+        let held = held.iter().map(|&(name, count)| (name.to_owned(), count));
+        let status = GapStatus {
+            unacknowledged: periods.collect(),
+            held: held.collect(),
+        };
+        status.finding(NOW)
+    }
+
+    #[test]
+    fn a_gap_is_a_finding_until_it_is_acknowledged_and_holds_nothing() {
+        for (minutes, held, expected) in [
+            (vec![1], vec![], Some((0, true))),
+            (vec![1], vec![("mail", 3), ("sms", 2)], Some((5, true))),
+            (vec![], vec![("sms", 2)], Some((2, false))),
+            (vec![], vec![], None),
+        ] {
+            let found = finding(&minutes, &held).map(|it| (it.count, it.is_acknowledgeable()));
+            assert_eq!(found, expected, "{minutes:?} {held:?}");
+        }
+    }
+
+    #[test]
+    fn the_finding_gives_the_times_the_possible_losses_and_the_counts_by_channel() {
+        let found = finding(&[1, 9], &[("mail", 3), ("sms", 2)]).unwrap();
+        assert_eq!(found.headline, "5 held by a gap in the ledger");
+        let details = found.details.to_string();
+        for part in [
+            "from 00:01:00 to 00:01:05, and from 00:09:00 to 00:09:05.",
+            POSSIBLE_LOSSES,
+            "3 on mail, 2 on sms.",
+        ] {
+            assert!(details.contains(part), "{part:?}: {details}");
+        }
+    }
+}
