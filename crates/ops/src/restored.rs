@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Timelike as _, Utc};
 use tokio::time::{Instant, sleep};
 
 use super::OpsError;
@@ -55,7 +55,7 @@ pub async fn plan_gap(
             )),
         };
     };
-    let until = until.map_or(now, |until| until.at(now));
+    let until = until.map_or(now, |until| gap_end(until, now));
     if since > until || until > now {
         return Err(OpsError::Usage(format!(
             "--since, --until and now must be in that order: {since}, {until}, {now}"
@@ -67,6 +67,17 @@ pub async fn plan_gap(
         counts: ledger.count_gap_candidates(until).await?,
         now,
     }))
+}
+
+/// A time without seconds covers its whole minute. A message that was sent after the gap's end would count as new.
+fn gap_end(until: Moment, now: DateTime<Utc>) -> DateTime<Utc> {
+    let at = until.at(now);
+    let is_minute = matches!(until, Moment::At(_)) && at.second() == 0 && at.nanosecond() == 0;
+    if is_minute && at <= now {
+        now.min(at + TimeDelta::minutes(1))
+    } else {
+        at
+    }
 }
 
 /// Recorded gaps to release.
@@ -147,4 +158,23 @@ pub async fn require_recorded(ledger: &Ledger) -> Result<(), OpsError> {
     Err(OpsError::Usage(format!(
         "the ledger has a gap {problem}: run `nuncio restored` first"
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_that_ends_at_a_whole_minute_includes_that_minute() {
+        let second = |second| DateTime::UNIX_EPOCH + TimeDelta::seconds(second);
+        for (until, expected) in [
+            (Moment::At(second(60)), 120),
+            (Moment::At(second(65)), 65),
+            (Moment::At(second(180)), 200),
+            (Moment::At(second(240)), 240),
+            (Moment::Ago(Duration::from_secs(20)), 180),
+        ] {
+            assert_eq!(gap_end(until, second(200)), second(expected), "{until:?}");
+        }
+    }
 }
