@@ -190,7 +190,10 @@ async fn a_kept_listing_of_each_log_serves_a_producer_that_publishes_again() {
     }
     // At once, and when the log has settled. The channel has no `resend.within`.
     let summary = round.spare.summary().await;
-    assert!(summary["listings"].as_u64() <= Some(2), "{summary}");
+    assert!(
+        matches!(summary["listings"].as_u64(), Some(1 | 2)),
+        "{summary}"
+    );
     assert_eq!(summary["lookups"], 0);
 }
 

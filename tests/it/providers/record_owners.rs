@@ -137,20 +137,24 @@ impl Account {
             .collect()
     }
 
-    /// Runs the resolver until it has looked up every row in doubt. A listing takes the place of that after a gap.
+    /// Runs the resolver until it has looked up every row in doubt.
     async fn look_up(&self) {
         self.world.skip_worker_grace().await;
+        // The rows of a gap are looked up only if its listing is incomplete. No other listing may then settle them.
+        let unlisted = "
+            insert into request_scope (notification_id, generation, scope, absence_hold, absence_checked_at)
+            select id, gap_generation(), 'mixed', 'unlisted', now() from entry where doubt_generation = gap_generation()
+            on conflict (notification_id, generation) do update set absence_hold = 'unlisted', absence_checked_at = now();
+            insert into reconcile_run (id, provider, name, owner, lease_ends, checkpoint)
+            select gen_random_uuid(), provider, 'gap c d', gen_random_uuid(), 'infinity', '{}'
+            from unnest(array['c', 'd']) provider";
+        execute(&self.world, unlisted).await;
         let resolver = self.world.start_with_roles(&self.config, "resolver").await;
         for row in self.world.rows().await {
             wait_until("it is looked up", async || {
                 let history = self.world.history(&row.channel, &row.key).await;
                 let is_asked = history.iter().any(|line| line.detail.starts_with("asked"));
-                let is_listed = "select exists (select from request_scope where notification_id = $1 and generation = 0
-                    and absence_checked_at is not null)";
-                let is_listed = sqlx::query_scalar(is_listed).bind(row.id);
-                let is_listed: bool = is_listed.fetch_one(&self.world.database.pool).await.unwrap();
-                let phase = self.world.row(&row.channel, &row.key).await.phase;
-                (is_asked || is_listed || phase != Sending).then_some(())
+                (is_asked || row.phase != Sending).then_some(())
             })
             .await;
         }

@@ -81,6 +81,19 @@ async fn receive(world: &World, generation: u32, delivery: Delivery) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_worker_finds_a_lost_resend_although_no_row_is_in_doubt() {
+    let world = World::new().await;
+    let (config, sent) = lose_resend(&world).await;
+    let _worker = world.start(&config).await;
+    let row = world.wait_for_row("sent", "sms", "failed", |row| row.phase == Sent);
+    let row = row.await;
+    assert_eq!(
+        (row.provider_id, row.possible_duplicates),
+        (sent.provider_id, 0)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_log_settles_a_resend_that_a_gap_has_lost() {
     let world = World::new().await;
     let (config, sent) = lose_resend(&world).await;

@@ -1,6 +1,6 @@
 //! For a day after a gap, new messages are compared with the listing of the providers' logs.
 
-use chrono::{TimeDelta, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{Queued, Sent};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::simulation::sandbox::FaultPlan;
@@ -79,6 +79,22 @@ impl Lost {
             (self.count("select count(listed_at) from gap_listing").await == 1).then_some(())
         })
         .await;
+    }
+
+    async fn wait_for_deletion(&self) {
+        wait_until("the listing is deleted", async || {
+            let query =
+                "select (select count(*) from gap_listing) + (select count(*) from gap_record)
+            + (select count(*) from reconcile_record)";
+            (self.count(query).await == 0).then_some(())
+        })
+        .await;
+    }
+
+    async fn run(&self, line: &str) {
+        let arguments = Vec::from_iter(line.split(' '));
+        let exit = self.world.nuncio(&self.config, &arguments).await;
+        assert_eq!(exit.code, Some(0), "{exit:?}");
     }
 
     async fn copies(&self) -> u64 {
@@ -195,8 +211,7 @@ async fn a_later_gap_does_not_hide_the_records_of_an_earlier_one() {
     let since = "select (extract(epoch from min(since)) * 1000)::bigint from gap";
     let first = lost.count(since).await;
     execute(&lost.world, "update gap_listing set is_final = true").await;
-    let second = ["restored", "--since", "1s", "--yes", "--by", "ann"];
-    lost.world.nuncio(&lost.config, &second).await;
+    lost.run("restored --since 1s --yes --by ann").await;
 
     let _worker = lost.world.start_with_roles(&lost.config, "worker").await;
     lost.publish(&body("sms", "lost")).await;
@@ -283,12 +298,7 @@ async fn forget_erases_a_recipient_from_the_listing_and_the_rest_is_deleted_afte
         update gap_record set noticed_at = noticed_at - interval '1 day'";
     execute(&lost.world, a_day_passes).await;
     let _worker = lost.world.start(&lost.config).await;
-    wait_until("the listing is deleted", async || {
-        let query = "select (select count(*) from gap_listing) + (select count(*) from gap_record)
-            + (select count(*) from reconcile_record)";
-        (lost.count(query).await == 0).then_some(())
-    })
-    .await;
+    lost.wait_for_deletion().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -304,4 +314,35 @@ async fn a_listing_keeps_no_text_of_a_channel_with_keep_content() {
             .await;
         assert_eq!(texts, 0, "{log:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_text_does_not_prove_a_message_that_is_dated_between_the_gap_and_its_detection() {
+    let channel = channel().setting("resend.within = \"1s\"");
+    let lost = Lost::new(Log::Texts, channel, &[body("sms", "door")]).await;
+    lost.run("restored --yes --by ann").await;
+    let query = sqlx::query_scalar("update gap set until = since returning noticed_at");
+    let noticed_at: DateTime<Utc> = query.fetch_one(&lost.world.database.pool).await.unwrap();
+    let _worker = lost.world.start(&lost.config).await;
+    lost.wait_for_listing().await;
+
+    let mut again = repeat("door", "again");
+    again["occurred_at"] = json!(noticed_at);
+    lost.publish(&again).await;
+    let row = lost.wait_for("again", |it| it.phase == Sent).await;
+    assert_eq!((row.possible_duplicates, lost.copies().await), (1, 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_listing_is_deleted_once_the_gap_is_declared_to_have_lost_nothing() {
+    let lost = Lost::new(Log::SendKeys, channel(), &[body("sms", "ann")]).await;
+    let _worker = lost.world.start(&lost.config).await;
+    wait_until("the settled log is listed", async || {
+        let query = "select count(*) from gap_listing where is_final";
+        (lost.count(query).await == 1).then_some(())
+    })
+    .await;
+    assert_eq!(lost.count("select count(*) from gap_record").await, 1);
+    lost.run("restored --nothing-lost --yes --by ann").await;
+    lost.wait_for_deletion().await;
 }

@@ -146,4 +146,19 @@ fn a_record_is_lost_if_no_request_in_the_ledger_accounts_for_it() {
             "{case}"
         );
     }
+
+    // A lost response leaves no id by which to tell the row's own record from the earlier one.
+    let unanswered = ComparedRow {
+        is_answered: false,
+        ..row("a", Phase::Sent)
+    };
+    let page = page(
+        &[unanswered],
+        &[referenced("a", "a", 1), referenced("id", "a", 1)],
+    );
+    let lost = lost_records(&scope(), &gaps, &judgements(&page), &[]);
+    assert_eq!(
+        Vec::from_iter(lost.iter().map(|it| it.has_row)),
+        [true, true]
+    );
 }
