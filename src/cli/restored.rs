@@ -29,7 +29,7 @@ pub struct RestoredArgs {
     /// When the backup was made, such as 5m or "2026-02-11 04:12:00" (UTC). [default: the ledger's last heartbeat]
     #[arg(long, value_name = "TIME", value_parser = time::parse_past)]
     since: Option<Moment>,
-    /// When the last worker stopped; nothing later is in doubt. [default: now]
+    /// When the last worker stopped. A time without seconds includes its whole minute. [default: now]
     #[arg(long, value_name = "TIME", value_parser = time::parse_past)]
     until: Option<Moment>,
     /// The last gap lost no writes: acknowledge it, and release what was neither claimed nor in doubt before it. With

@@ -35,7 +35,7 @@ impl Run<'_> {
         }));
         let (mut confirmed, mut is_complete) = (Vec::new(), true);
         for rows in candidates.chunks(CONCURRENCY) {
-            let lookups = Vec::from_iter(rows.iter().map(|row| self.look_up(pager, row)));
+            let lookups = Vec::from_iter(rows.iter().map(|row| self.find_by_send_key(pager, row)));
             let results = try_join_all(lookups).await?;
             is_complete = results.iter().all(Option::is_some);
             confirmed.extend(results.into_iter().flatten().flatten());
@@ -54,7 +54,7 @@ impl Run<'_> {
     }
 
     /// The messages under a row's send key. `None` if the lookup fails.
-    async fn look_up(
+    async fn find_by_send_key(
         &self,
         pager: LogPager<'_>,
         row: &ComparedRow,
