@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use calamine::{Data, Reader as _, SheetType, SheetVisible, Xlsx};
 use zip::ZipArchive;
 
+use crate::memory::file_budget;
 use nuncio_output::format;
 
 /// The signature of a zip archive.
@@ -14,6 +15,10 @@ pub(super) const MAGIC: &[u8] = b"PK\x03\x04";
 
 /// The limit for the file, its unpacked parts and the text, in bytes. 100,000 rows of 30 columns unpack to about half.
 const MAX_SIZE: usize = 256 << 20;
+
+/// Sheets are streamed, but the file, its shared strings and the text stay in memory, where they take up to a few times
+/// their size. Each gets this fraction of the memory budget, which also leaves room for the reader of the text.
+const RETAINED_COST: usize = 4;
 
 /// The first delimiter that [`super::rows`] tries.
 const DELIMITER: char = '\x1f';
@@ -23,29 +28,45 @@ const MAX_EXACT: f64 = 1e15;
 
 /// The only visible sheet that has data.
 pub(super) fn to_text(file: impl Read) -> io::Result<String> {
-    convert(file, MAX_SIZE).map_err(|error| {
-        let cause = format::text(&error.to_string(), "");
-        io::Error::other(format!(
-            "cannot be read as an xlsx workbook ({cause}): save the sheet as CSV, or unpack it if it is a zip archive"
-        ))
-    })
+    to_text_within(file, file_budget())
 }
 
-fn convert(file: impl Read, max_size: usize) -> Result<String> {
+fn to_text_within(file: impl Read, budget: usize) -> io::Result<String> {
+    let problem = match convert(file, budget) {
+        Ok(Some(text)) => return Ok(text),
+        Ok(None) if budget / RETAINED_COST < MAX_SIZE => {
+            "is too large a workbook for this process's memory limit: save the sheet as CSV, or raise the limit".to_owned()
+        }
+        Ok(None) => format!(
+            "is a workbook that unpacks to more than {} MB: save the sheet as CSV",
+            MAX_SIZE >> 20
+        ),
+        Err(error) => format!(
+            "cannot be read as an xlsx workbook ({}): save the sheet as CSV, or unpack it if it is a zip archive",
+            format::text(&error.to_string(), "")
+        ),
+    };
+    Err(io::Error::other(problem))
+}
+
+/// `None` if the workbook is too large.
+fn convert(file: impl Read, budget: usize) -> Result<Option<String>> {
+    let max_retained = MAX_SIZE.min(budget / RETAINED_COST);
     let mut bytes = Vec::new();
-    file.take(max_size as u64).read_to_end(&mut bytes)?;
-    ensure!(
-        bytes.len() < max_size && unpacks_within(&bytes, max_size as u64)?,
-        "it unpacks to more than {} MB",
-        max_size >> 20
-    );
+    file.take(max_retained as u64).read_to_end(&mut bytes)?;
+    bytes.shrink_to_fit();
+    if bytes.len() == max_retained || !unpacks_within(&bytes, MAX_SIZE.min(budget), max_retained)? {
+        return Ok(None);
+    }
     let mut workbook = Xlsx::new(Cursor::new(bytes))?;
     let mut found = String::new();
     for sheet in workbook.sheets_metadata().to_owned() {
         if sheet.visible != SheetVisible::Visible || sheet.typ != SheetType::WorkSheet {
             continue;
         }
-        let text = sheet_text(&mut workbook, &sheet.name, max_size)?;
+        let Some(text) = sheet_text(&mut workbook, &sheet.name, max_retained)? else {
+            return Ok(None);
+        };
         ensure!(
             found.is_empty() || text.is_empty(),
             "several sheets have data"
@@ -54,20 +75,32 @@ fn convert(file: impl Read, max_size: usize) -> Result<String> {
             found = text;
         }
     }
-    Ok(found)
+    found.shrink_to_fit();
+    Ok(Some(found))
 }
 
 /// Unpacks every part, since the sizes that an archive declares may be wrong.
-fn unpacks_within(bytes: &[u8], mut budget: u64) -> Result<bool> {
+fn unpacks_within(bytes: &[u8], max_total: usize, max_strings: usize) -> Result<bool> {
     let mut archive = ZipArchive::new(Cursor::new(bytes))?;
+    let mut left = max_total as u64;
     for index in 0..archive.len() {
-        budget -= io::copy(&mut archive.by_index(index)?.take(budget), &mut io::sink())?;
+        let part = archive.by_index(index)?;
+        let is_strings = part.name()?.to_lowercase().ends_with("sharedstrings.xml");
+        let size = io::copy(&mut part.take(left), &mut io::sink())?;
+        left -= size;
+        if left == 0 || is_strings && size > max_strings as u64 {
+            return Ok(false);
+        }
     }
-    Ok(budget > 0)
+    Ok(true)
 }
 
-/// Streams the cells: a range would allocate the whole rectangle between two distant ones.
-fn sheet_text(workbook: &mut Xlsx<Cursor<Vec<u8>>>, name: &str, max_size: usize) -> Result<String> {
+/// Streams the cells: a range would allocate the whole rectangle between two distant ones. `None` at `max_size` bytes.
+fn sheet_text(
+    workbook: &mut Xlsx<Cursor<Vec<u8>>>,
+    name: &str,
+    max_size: usize,
+) -> Result<Option<String>> {
     let mut cells = workbook.worksheet_cells_reader(name)?;
     let (mut text, mut previous) = (String::new(), None);
     while let Some(cell) = cells.next_cell()? {
@@ -80,11 +113,9 @@ fn sheet_text(workbook: &mut Xlsx<Cursor<Vec<u8>>>, name: &str, max_size: usize)
         let (last_row, last_column) = previous.replace((row, column)).unwrap_or_default();
         let down = (row - last_row) as usize;
         let right = (column - if down == 0 { last_column } else { 0 }) as usize;
-        ensure!(
-            text.len() + down + right + value.len() < max_size,
-            "it has more than {} MB of text",
-            max_size >> 20
-        );
+        if text.len() + down + right + value.len() >= max_size {
+            return Ok(None);
+        }
         text.extend(repeat_n('\n', down).chain(repeat_n(DELIMITER, right)));
         text.extend([
             "\"",
@@ -92,7 +123,7 @@ fn sheet_text(workbook: &mut Xlsx<Cursor<Vec<u8>>>, name: &str, max_size: usize)
             "\"",
         ]);
     }
-    Ok(text)
+    Ok(Some(text))
 }
 
 fn format_cell(value: &Data) -> String {
@@ -115,7 +146,11 @@ fn format_cell(value: &Data) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+
     use calamine::{ExcelDateTime, ExcelDateTimeType};
+    use zip::ZipWriter;
+    use zip::write::SimpleFileOptions;
 
     use super::super::lines::Lines;
     use super::super::rows::RowReader;
@@ -143,11 +178,35 @@ mod tests {
         assert!(read.map(|row| (row.line, row.cells)).eq((2..).zip(written)));
     }
 
+    /// A workbook with one more part, of 300 kB.
+    fn with_part(name: &str) -> Vec<u8> {
+        let mut archive = ZipWriter::new_append(Cursor::new(workbook(&[]))).expect("an archive");
+        archive
+            .start_file(name, SimpleFileOptions::default())
+            .expect("a part");
+        archive.write_all(&vec![b' '; 300_000]).expect("written");
+        archive.finish().expect("an archive").into_inner()
+    }
+
     #[test]
-    fn a_workbook_that_unpacks_to_more_than_the_limit_is_refused() {
-        let bytes = workbook(&vec![vec!["x".repeat(1000); 3]; 100]);
-        let error = convert(&*bytes, bytes.len() * 2).expect_err("too large");
-        assert!(error.to_string().contains("unpacks"), "{error}");
+    fn a_workbook_beyond_the_memory_budget_is_refused_with_a_remedy() {
+        let long_text = workbook(&vec![vec!["x".repeat(1000); 3]; 100]);
+        for (bytes, too_little, enough) in [
+            (with_part("xl/media/a.bin"), 200_000, 400_000),
+            (with_part("xl/more/sharedStrings.xml"), 1_100_000, 1_300_000),
+            (long_text, 1_100_000, 1_300_000),
+        ] {
+            to_text_within(&*bytes, enough).expect("within the budget");
+            for budget in [too_little, bytes.len()] {
+                let error = to_text_within(&*bytes, budget)
+                    .expect_err("too large")
+                    .to_string();
+                assert!(
+                    error.contains("memory limit: save the sheet as CSV"),
+                    "{error}"
+                );
+            }
+        }
     }
 
     #[test]
