@@ -30,6 +30,14 @@ pub type KnownKeys = HashMap<String, Vec<Uuid>>;
 /// The non-blank lines of a key file. Never empty.
 pub struct KeyFile(Vec<TextLine>);
 
+/// The keys of a file.
+pub struct KeyColumn {
+    /// The line number and cell of each row that is not empty, including the heading.
+    pub rows: Vec<(u64, String)>,
+    /// How many rows above the heading were skipped.
+    pub titles: usize,
+}
+
 impl KeyFile {
     /// Fails if the file has too many lines, or does not fit into this process's memory.
     pub fn read(file: Box<dyn BufRead + '_>) -> io::Result<Self> {
@@ -67,24 +75,29 @@ impl KeyFile {
         lines.flat_map(|line| possible_cells(&line.text)).collect()
     }
 
-    /// The line number and cell of each row in the key column, including its heading.
+    /// Finds the key column. Skips empty rows, and those above a heading "key".
     ///
     /// # Errors
     /// If two columns have keys of different notifications.
-    pub fn keys(self, known: &KnownKeys) -> io::Result<Vec<(u64, String)>> {
+    pub fn keys(self, known: &KnownKeys) -> io::Result<KeyColumn> {
         let mut rows = self.rows(|cell| known.contains_key(cell) || is_heading(cell))?;
-        let sample = rows.sample(SAMPLE)?;
+        let mut sample = rows.sample(SAMPLE)?;
+        sample.retain(|row| !is_empty(row));
+        let titles = count_titles(&sample, known);
+        sample.drain(..titles);
         let column = key_column(&sample, known).map_err(io::Error::other)?;
         rows.push_back(sample);
         // One row at a time, because the other columns would take most of the memory.
         let mut keys = Vec::new();
         while let Some(row) = rows.next()? {
-            keys.push((
-                row.line,
-                row.cells.into_iter().nth(column).unwrap_or_default(),
-            ));
+            if !is_empty(&row) {
+                keys.push((
+                    row.line,
+                    row.cells.into_iter().nth(column).unwrap_or_default(),
+                ));
+            }
         }
-        Ok(keys)
+        Ok(KeyColumn { rows: keys, titles })
     }
 
     /// Every possible key, for messages that are not in the ledger: the cells under a heading "key", or else all cells.
@@ -98,7 +111,7 @@ impl KeyFile {
             .iter()
             .any(|cell| is_heading(cell))
         {
-            for (_, cell) in self.keys(&KnownKeys::new())?.iter().skip(1) {
+            for (_, cell) in self.keys(&KnownKeys::new())?.rows.iter().skip(1) {
                 add(cell);
             }
         } else {
@@ -135,6 +148,21 @@ pub fn spellings(cell: &str) -> [&str; 3] {
     [cell, cell.trim(), unescape(cell)]
 }
 
+/// A spreadsheet writes an empty row as delimiters, which stay in the cell if no other row shows them to be any.
+fn is_empty(row: &SheetRow) -> bool {
+    let mut chars = row.cells.iter().flat_map(|cell| cell.chars());
+    chars.all(|c| c.is_whitespace() || ",;|".contains(c))
+}
+
+/// The number of rows above the heading. After a known key, "key" is only data, or the heading of a concatenated file.
+fn count_titles(rows: &[SheetRow], known: &KnownKeys) -> usize {
+    let is_known = |cell: &String| known.contains_key(cell);
+    rows.iter()
+        .take_while(|row| !row.cells.iter().any(is_known))
+        .position(|row| row.cells.iter().any(|cell| is_heading(cell)))
+        .unwrap_or(0)
+}
+
 fn key_column(rows: &[SheetRow], known: &KnownKeys) -> Result<usize, String> {
     let columns = ColumnSet::new(rows.first().map_or(&[][..], |row| &row.cells[..]), rows);
     if let Some(column) = columns.named(HEADING).next() {
@@ -159,6 +187,38 @@ fn key_column(rows: &[SheetRow], known: &KnownKeys) -> Result<usize, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_empty_rows_and_those_above_the_heading_are_skipped() {
+        let known = KnownKeys::from([("known/1".to_owned(), vec![Uuid::nil()])]);
+        for (text, titles, expected) in [
+            ("#1042\n\n\"\"\n;;\n#1043", 0, "1=#1042 5=#1043"),
+            ("name,key\n,\nAnn,a/1\n , \nBob,", 0, "1=key 3=a/1 5="),
+            (";\nWithdrawn, 2026;\n;\nname;Key\nAnn;#1", 1, "4=Key 5=#1"),
+            (
+                "Offers\nof May\nkey\na/1\nkey\na/2",
+                2,
+                "3=key 4=a/1 5=key 6=a/2",
+            ),
+            ("a/1\nknown/1\nkey\na/2", 0, "1=a/1 2=known/1 3=key 4=a/2"),
+            ("id,type\nknown/1,key\na/2,door", 0, "1=id 2=known/1 3=a/2"),
+            ("Offers\na/1", 0, "1=Offers 2=a/1"),
+        ] {
+            let file = KeyFile::read(Box::new(text.as_bytes())).expect("readable");
+            let column = file.keys(&known).expect("one column");
+            let rows = Vec::from_iter(
+                column
+                    .rows
+                    .iter()
+                    .map(|(line, cell)| format!("{line}={cell}")),
+            );
+            assert_eq!(
+                (column.titles, &*rows.join(" ")),
+                (titles, expected),
+                "{text}"
+            );
+        }
+    }
 
     #[test]
     fn a_file_beyond_the_memory_budget_is_refused_with_a_remedy() {

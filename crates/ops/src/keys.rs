@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::OpsError;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::identity::{notification_id, notification_of};
-use nuncio_import::keys::{KeyFile, KnownKeys, may_be_heading, spellings};
+use nuncio_import::keys::{KeyColumn, KeyFile, KnownKeys, may_be_heading, spellings};
 use nuncio_import::sheet::rows::is_rounded;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::{agree, format, plural};
@@ -30,7 +30,7 @@ pub struct KeyMatches {
     pub first_line: u64,
     /// The ids of the emails from SMTP that it names by key, and that can still get recipients.
     pub envelopes: BTreeSet<Uuid>,
-    /// About lines that match nothing, and copies that are left out.
+    /// About lines that match nothing or are skipped, and copies that are left out.
     pub warning: Option<String>,
 }
 
@@ -60,7 +60,7 @@ pub async fn find_ids(
         with_copies,
     };
     let (known, _) = index.look_up(&Vec::from_iter(&file.sample())).await?;
-    let keys = file
+    let KeyColumn { rows: keys, titles } = file
         .keys(&known)
         .map_err(|error| OpsError::Usage(format!("{name}: {error}")))?;
     let (known, envelopes) = index
@@ -76,6 +76,10 @@ pub async fn find_ids(
         }
     }
     let mut warnings = Vec::from_iter(describe_unknown(&unknown, found.len(), channel));
+    if titles > 0 {
+        let rows = plural(titles, "row");
+        warnings.push(format!("skipped {rows} above the heading \"key\""));
+    }
     let ids: Vec<Uuid> = found.iter().copied().collect();
     if !with_copies {
         let copies = ledger.copies_of(&ids, usize::MAX).await?;

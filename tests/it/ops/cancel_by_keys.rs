@@ -183,7 +183,7 @@ fn the_unknown_keys_of_a_file_are_counted_apart_from_its_notifications() {
     on_a_fresh_ledger(async |h| {
         scheduled(&h, "r/600").await;
         // More than a page, and no key of the sample identifies the column.
-        let mut file = "name,key\n".to_owned();
+        let mut file = "Reminders,\n,\nname,key\n,\n".to_owned();
         file.extend((0..=600).map(|n| format!("Ann,r/{n}\n")));
         let fields = ["fit", "changed", "unknown_keys", "cancelled_in_advance"];
         for (flags, expected) in [
