@@ -80,7 +80,8 @@ impl StatusMap {
         self.statuses.get(&name.to_lowercase()).copied()
     }
 
-    /// The error code is more specific than the status.
+    /// The error code is more specific than the status. A code that has no cause may be a refusal, but `undelivered` without
+    /// any code is unclear.
     fn cause(&self, name: Option<&str>, code: Option<&str>) -> Option<FailureCause> {
         let listed = |name: &str| self.causes.get(&name.to_lowercase()).copied();
         // The phrases of mail servers mean something else at an SMS gateway.
@@ -88,6 +89,11 @@ impl StatusMap {
         code.and_then(listed)
             .or_else(|| reply.and_then(smtp_reply::cause))
             .or_else(|| name.and_then(listed))
+            .or_else(|| {
+                let is_undelivered =
+                    self.get(name?) == Some(Status::Delivery(Delivery::Undelivered));
+                (is_undelivered && code.is_none()).then_some(FailureCause::Unclear)
+            })
     }
 }
 
