@@ -161,6 +161,9 @@ fn in_doubt(channel: &Channel, provider: &Provider, outcome: &Outcome) -> String
         }
     );
     let end = match channel.policy {
+        Policy::AtLeastOnce if is_unclassified && channel.providers.len() > 1 => {
+            "a healthy spare sends it once more, perhaps as a duplicate; without one it is parked"
+        }
         _ if is_unclassified => "it is parked for an operator until a rule matches the response",
         Policy::AtMostOnce => "it is parked for an operator",
         Policy::AtLeastOnce => "it is sent again, perhaps as a duplicate",

@@ -126,7 +126,7 @@ fn violated_guarantee(
     in_gap: bool,
 ) -> Option<&'static str> {
     let (sent, is_sent) = (row.sent, row.phase == Phase::Sent);
-    // After an unclassified response, nothing is resent without evidence.
+    // After an unclassified response, only a spare may resend without evidence, and these channels have none.
     let unclassified = row.doubt_cause.as_deref() == Some("unintelligible");
     match &*row.channel {
         // At-most-once without evidence: sent, or parked for an operator.

@@ -178,6 +178,20 @@ fn every_property_holds_with_unclassified_responses() {
 }
 
 #[test]
+fn every_property_holds_with_unclassified_responses_and_a_spare() {
+    assert_all_hold(scenarios(|scenario| {
+        (scenario.dedupe != Deduplication::Tombstone && scenario.log == Log::Nothing).then_some(
+            Scenario {
+                unclassified: true,
+                fails_over: true,
+                redeliveries: 0,
+                ..scenario
+            },
+        )
+    }));
+}
+
+#[test]
 fn delivery_is_exactly_once_when_evidence_is_available() {
     assert_all_hold(scenarios(|scenario| {
         let evidence =

@@ -16,8 +16,7 @@ pub const COUNTED: &str =
 pub const UNSENT_HAS_REASON: &str = "at-least-once: every unsent message has a documented reason";
 pub const BOUNDED: &str =
     "at-least-once: possible duplicates stay within the limit, except for an operator's resends";
-pub const UNCLASSIFIED: &str =
-    "only an operator may risk a duplicate after an unclassified response";
+pub const UNCLASSIFIED: &str = "after an unclassified response, only an operator or a first resend through a spare may risk a duplicate";
 pub const PROOF_KEPT: &str = "a known acceptance is eventually recorded as sent";
 pub const EXACTLY_ONE: &str =
     "with evidence available: sent exactly once, without falling back on the policy";
@@ -72,8 +71,11 @@ pub fn all() -> Vec<Property<Protocol>> {
                     + s.history.forced
                     + extra_resends(m, s)
         }),
-        always(UNCLASSIFIED, |_, s| {
-            let again = s.row.filter(|row| row.phase == Phase::Queued);
+        always(UNCLASSIFIED, |m, s| {
+            let uses_spare = m.policy == Policy::AtLeastOnce && m.fails_over;
+            let again = s.row.filter(|row| {
+                row.phase == Phase::Queued && !(uses_spare && row.possible_duplicates == 1)
+            });
             let cause = again.and_then(|row| Some(row.doubt?.cause));
             cause != Some(Doubt::Unclassified) || s.history.forced > 0
         }),
@@ -167,7 +169,7 @@ fn has_valid_reason(scenario: &Scenario, state: &State) -> bool {
                 || row.possible_duplicates >= limit
                 || state.provider.several
                 || state.provider.reported_mismatch
-                || state.provider.unclassified
+                || (state.provider.unclassified && (!scenario.fails_over || row.possible_duplicates > 0))
                 // Its provider was removed from the channel, and the row may not move to another.
                 || (scenario.may_move && row.provider != state.provider_in_use(scenario))
         }

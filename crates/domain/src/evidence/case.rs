@@ -284,8 +284,10 @@ impl Case {
             && !self.is_over()
             && self.sends_left
             && self.scheduled_resends() < self.resends.max
-            // A resend would get the same response.
-            && !matches!(self.cause, Doubt::KeyMismatch | Doubt::Unclassified)
+            && self.cause != Doubt::KeyMismatch
+            // Its own provider would give the same response, which may mean success. Allowing only a first resend keeps two
+            // such providers from taking turns.
+            && (self.cause != Doubt::Unclassified || self.has_spare && self.possible_duplicates == 0)
     }
 
     /// Whether no further request may be made, whatever the evidence.

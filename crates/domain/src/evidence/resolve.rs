@@ -28,7 +28,7 @@
 //! | 13 | policy | no evidence is obtainable | at-most-once parks. At-least-once resends on its schedule and counts it, and parks at `max_possible_duplicates` or `max_sends` |
 //! | 14 | stopped | expiry or another guard ends it | look up but never send. If absent, the guard's phase; if unsettled, unconfirmed |
 //! | 15 | receipt pending | receipts carry the send key | wait for one before *policy*, *stopped* or at-most-once's *proved absent* |
-//! | 16 | unclassified | no rule matches the response | replay or look up, otherwise park |
+//! | 16 | unclassified | no rule matches the response | replay or look up. Otherwise park, unless at-least-once has not resent it yet and a spare is healthy: then *policy* |
 //! | 17 | paused | a pause prevents a replay, a counted resend or a later control | look up, then wait |
 //! | 18 | resend limit | `resolver.max_resends` is exhausted | *policy* resends in the next period |
 //! | 19 | unproved absence | there is no later control, or `trust_absence` is `"never"` | *policy*; at-most-once first keeps looking until `resolve_within` after its last request |

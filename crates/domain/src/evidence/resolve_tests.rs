@@ -424,7 +424,7 @@ fn row_13_at_least_once_resends_with_backoff_up_to_a_limit() {
 }
 
 #[test]
-fn row_16_an_unclassified_response_never_leads_to_a_possible_duplicate() {
+fn row_16_without_a_spare_an_unclassified_response_never_leads_to_a_possible_duplicate() {
     let unclassified = |p, dedupe, look_up, evidence| Case {
         cause: Doubt::Unclassified,
         ..case(p, dedupe, look_up, evidence)
@@ -465,6 +465,32 @@ fn row_16_an_unclassified_response_never_leads_to_a_possible_duplicate() {
     both(&Verdict::Requeue { new_key: false }, |p| {
         unclassified(p, Dedupe::None, EXACT, ABSENT)
     });
+}
+
+#[test]
+fn row_16_at_least_once_resends_once_through_a_healthy_spare() {
+    let with_spare = |dedupe, look_up| Case {
+        cause: Doubt::Unclassified,
+        has_spare: true,
+        ..case(Policy::AtLeastOnce, dedupe, look_up, Evidence::None)
+    };
+    let plain = || with_spare(Dedupe::None, Lookup::None);
+    let replayed = || with_spare(REPLAY, Lookup::None);
+    #[rustfmt::skip]
+    let table = [
+        (plain(), Verdict::SendAgain { new_key: false }),
+        (Case { possible_duplicates: 1, ..plain() }, Verdict::Park),
+        (Case { policy: Policy::AtMostOnce, ..plain() }, Verdict::Park),
+        (Case { cause: Doubt::KeyMismatch, ..plain() }, Verdict::Park),
+        (Case { expired: true, ..plain() }, Verdict::Unconfirmed),
+        (with_spare(Dedupe::None, EXACT), Verdict::LookUp),
+        (replayed(), Verdict::Replay),
+        // Under the old key, the resend would stay with the provider that deduplicates it.
+        (Case { replay_exhausted: true, ..replayed() }, Verdict::SendAgain { new_key: true }),
+    ];
+    for (case, expected) in table {
+        assert_eq!(decide(&case), expected, "{case:?}");
+    }
 }
 
 #[test]

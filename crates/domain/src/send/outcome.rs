@@ -184,7 +184,7 @@ codes! {
         /// A response that says nothing about the message, such as 500, 502 or 504.
         ServerError = "server_error",
         /// A response that no rule matches: a success status without the required proof, or an unknown refusal. This is
-        /// a configuration fault that a resend would meet again, so neither policy risks a duplicate.
+        /// a configuration fault that a resend would meet again, so at-least-once resends only through a spare, and once.
         Unclassified = "unintelligible",
         /// The provider says an earlier request under this key is still being worked on.
         InProgress = "in_progress",

@@ -42,8 +42,8 @@
 //! `request_timeout`, and a recovery is noticed only once per `resolver.every`. Pauses, send limits and
 //! `resolver.max_resends` can also delay it.
 //!
-//! `resend.within` is ignored after an unclassified response. After a restore, a resend also waits for a listing of the
-//! providers' logs.
+//! Only the first resend can follow an unclassified response, and only with a healthy spare. After a restore, a resend also
+//! waits for a listing of the providers' logs.
 
 use std::ops::Deref;
 use std::time::Duration;

@@ -197,7 +197,7 @@ pub fn report_unclassified(
         tracing::error!(
             provider = %provider.name,
             status = response.status,
-            "no rule matches the response {body:?}; until a matching rule is configured, messages that get it are resent only if that cannot cause a duplicate"
+            "no rule matches the response {body:?}; until a matching rule is configured, messages that get it are in doubt, and may be parked"
         );
     }
 }

@@ -260,7 +260,7 @@ impl Ledger {
                 where case
                     when delivery is not null then arg.step = 'policy'
                     when arg.resends[c] and is_current and (arg.has_spare[c] or not can_replay)
-                        and doubt_cause <> 'unintelligible'
+                        and (doubt_cause <> 'unintelligible' or arg.has_spare[c] and possible_duplicates = 0)
                         and coalesce(
                             (select w.deadline <= now() from recovery_wait w
                                 where w.notification_id = due.id and w.attempt = due.attempt),

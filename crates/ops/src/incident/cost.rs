@@ -118,7 +118,7 @@ impl IncidentCost {
         }))
     }
 
-    /// "18 messages wait on sms-codes, and 9 on sms-transactional."
+    /// "18 messages wait on sms-codes, 9 on sms-transactional, and 3 are parked."
     pub(crate) fn describe_waiting(&self) -> String {
         let mut channels = Vec::from_iter(
             self.waiting
@@ -142,26 +142,19 @@ impl IncidentCost {
                     (0, _) => format!("{} messages wait on {name}", number(count)),
                     (_, _) => format!("{} on {name}", number(count)),
                 });
-        self.sentence(parts.collect(), "No messages wait.")
+        let mut parts = Vec::from_iter(parts);
+        parts.extend(self.describe_effect(Effect::Parked, parts.is_empty()));
+        self.sentence(parts, "No messages wait.")
     }
 
     /// "16 messages were sent late, 11 were lost (expired), and 2 may have arrived twice."
     pub fn describe(&self) -> String {
-        let counts = Effect::ALL
-            .into_iter()
-            .zip(&self.counts)
-            .filter(|(_, it)| it.count > 0);
-        let counts = counts.filter_map(|(effect, it)| Some((it.count, wording(effect).1?)));
-        let parts = counts
-            .enumerate()
-            .map(|(index, (count, [one, many]))| match (index, count) {
-                (0, 1) => format!("1 message {one}"),
-                (0, _) => format!("{} messages {many}", number(count)),
-                (_, 1) => format!("1 {one}"),
-                (_, _) => format!("{} {many}", number(count)),
-            });
+        let mut parts = Vec::new();
+        for effect in Effect::ALL {
+            parts.extend(self.describe_effect(effect, parts.is_empty()));
+        }
         if !self.was_intake_down {
-            return self.sentence(parts.collect(), "No message was late or lost.");
+            return self.sentence(parts, "No message was late or lost.");
         }
         // A process that ended during the outage has lost its count.
         let refused = match self.refused_requests {
@@ -172,8 +165,25 @@ impl IncidentCost {
                 number(count)
             ),
         };
-        let accepted = self.sentence(parts.collect(), "No accepted message was late or lost.");
+        let accepted = self.sentence(parts, "No accepted message was late or lost.");
         format!("{refused}{accepted} This omits what waited in your applications.")
+    }
+
+    /// "3 are parked", or as the first part of a sentence "3 messages are parked". `None` if there is nothing to report.
+    fn describe_effect(&self, effect: Effect, is_first: bool) -> Option<String> {
+        let count = self
+            .counts
+            .iter()
+            .find(|it| it.effect == effect.as_str())?
+            .count;
+        let [one, many] = wording(effect).1?;
+        Some(match (is_first, count) {
+            (_, 0) => return None,
+            (true, 1) => format!("1 message {one}"),
+            (true, _) => format!("{} messages {many}", number(count)),
+            (false, 1) => format!("1 {one}"),
+            (false, _) => format!("{} {many}", number(count)),
+        })
     }
 
     fn sentence(&self, mut parts: Vec<String>, if_empty: &str) -> String {
@@ -232,30 +242,46 @@ const fn wording(effect: Effect) -> (&'static str, Option<[&'static str; 2]>) {
 mod tests {
     use super::*;
 
+    /// Two messages have this effect.
+    fn cost(present: Effect) -> IncidentCost {
+        let counts = Effect::ALL.map(|effect| EffectCount {
+            effect: effect.as_str(),
+            label: "",
+            count: if effect == present { 2 } else { 0 },
+            command: String::new(),
+            href: String::new(),
+        });
+        IncidentCost {
+            counts: counts.into(),
+            waiting: BTreeMap::new(),
+            in_queue: 0,
+            is_partial: false,
+            refused_requests: 0,
+            was_intake_down: false,
+            resend: None,
+            remaining: RemainingWork::default(),
+        }
+    }
+
     #[test]
     fn nothing_is_reported_as_lost_only_if_nothing_was() {
         for (present, expected) in [
             (Effect::Cancelled, "No message was late or lost."),
             (Effect::Refused, "2 messages were refused or undeliverable."),
         ] {
-            let counts = Effect::ALL.map(|effect| EffectCount {
-                effect: effect.as_str(),
-                label: "",
-                count: if effect == present { 2 } else { 0 },
-                command: String::new(),
-                href: String::new(),
-            });
-            let cost = IncidentCost {
-                counts: counts.into(),
-                waiting: BTreeMap::new(),
-                in_queue: 0,
-                is_partial: false,
-                refused_requests: 0,
-                was_intake_down: false,
-                resend: None,
-                remaining: RemainingWork::default(),
-            };
-            assert_eq!(cost.describe(), expected);
+            assert_eq!(cost(present).describe(), expected);
         }
+    }
+
+    #[test]
+    fn parked_messages_are_reported_with_those_that_wait() {
+        assert_eq!(cost(Effect::Late).describe_waiting(), "No messages wait.");
+        let mut cost = cost(Effect::Parked);
+        assert_eq!(cost.describe_waiting(), "2 messages are parked.");
+        cost.waiting.insert("sms".to_owned(), 1);
+        assert_eq!(
+            cost.describe_waiting(),
+            "1 message waits on sms, and 2 are parked."
+        );
     }
 }

@@ -123,7 +123,7 @@ metrics! {
     pub spare_resends: Family<ByResult, Counter> => "spare_resends",
         "Possible duplicates that went to a spare: accepted by it while in doubt (in_doubt), or resent after a failed or late delivery (undelivered)";
     pub unread_answers: Family<ByProvider, Counter> => "unread_answers",
-        "Responses that match no rule in the configuration; their messages are not sent again";
+        "Responses that match no rule in the configuration; their messages are in doubt";
     pub consumer_attached: Family<ByChannel, Gauge> => "consumer_attached",
         "1 while the channel's queue is consumed, or intentionally left alone (see channel_paused and ledger_ready)";
     pub outbox_rows_read: Family<ByOutbox, Counter> => "outbox_rows_read",

@@ -196,6 +196,21 @@ async fn a_receipt_during_an_attempt_that_sends_nothing_settles_the_message_with
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unclassified_response_is_followed_by_one_counted_resend_at_the_spare() {
+    for (spare_faults, phase) in [(vec![], Sent), (vec![Fault::Html200], Parked)] {
+        let (world, spare, config) = with_spare(with_deadline(Supports::Nothing)).await;
+        world.sandbox.script([("*", vec![Fault::ErrorIn200])]).await;
+        spare.script([("*", spare_faults)]).await;
+        let row = &run(&world, &config, 1).await[0];
+        assert_eq!(
+            (row.phase, &*row.provider, row.possible_duplicates),
+            (phase, "spare", 1)
+        );
+        assert_eq!((sent(&world.sandbox).await, sent(&spare).await), (0, 1));
+    }
+}
+
 /// One lookup at a time would take longer than a test waits.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_without_capacity_delays_no_resend_beyond_one_request_timeout() {
