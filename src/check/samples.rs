@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use super::CheckReport;
 use crate::preview::{self, PreviewInput};
 use nuncio_config::{Channel, Config, Sample, SampleResult};
-use nuncio_domain::message::notification::RenderedBy;
+use nuncio_domain::message::notification::{Notification, RenderedBy};
+use nuncio_engine::intake::decode::DecodedMessage;
 use nuncio_engine::intake::manual;
+use nuncio_engine::worker::gate::region_fault;
 use nuncio_rules::{EventOrigin, Rules, advice, unused};
 
 pub(super) fn check(config: &Config, report: &mut CheckReport) {
@@ -81,13 +83,21 @@ fn run(
     sample: &Sample,
 ) -> Result<PassedSample, String> {
     let event = sample.read_event()?;
-    let (result, RenderedBy { rule, language }) = apply_rules(channel, &event, &sample.origin)?;
+    let (result, RenderedBy { rule, language }, copies) =
+        apply_rules(channel, &event, &sample.origin)?;
     if result != sample.expected {
         let (result, expected) = (result.as_str(), sample.expected.as_str());
         return Err(format!(
             "expected to be {expected}, but it would be {result} by {rule}"
         ));
     }
+    if result != SampleResult::Skipped {
+        check_binding(channel, &sample.origin.routing_key)?;
+    }
+    if let Some(fault) = copies.iter().find_map(|copy| region_fault(channel, copy)) {
+        return Err(format!("it would not be sent: {fault}"));
+    }
+    check_texts(&copies, &sample.expected_texts)?;
     let matched = rules.rules.iter().find(|it| it.location == rule);
     let sending = matched.filter(|_| result == SampleResult::Sent);
     let languages = sending.map_or(Vec::new(), |rule| rules.possible_languages(rule));
@@ -110,15 +120,17 @@ fn run(
     })
 }
 
+/// Also returns the notification of each recipient.
 fn apply_rules(
     channel: &Channel,
     event: &str,
     origin: &EventOrigin,
-) -> Result<(SampleResult, RenderedBy), String> {
+) -> Result<(SampleResult, RenderedBy, Vec<Notification>), String> {
     let rejection = match manual::read(channel, event.as_bytes(), origin.clone()) {
         Ok((_, decoded)) => {
+            let copies = copies(&decoded);
             let rendered_by = decoded.notification.content.rendered_by;
-            return Ok((SampleResult::Sent, rendered_by.unwrap_or_default()));
+            return Ok((SampleResult::Sent, rendered_by.unwrap_or_default(), copies));
         }
         Err(rejection) => rejection,
     };
@@ -130,7 +142,71 @@ fn apply_rules(
         return Err(format!("it {}", manual::quarantined(&rejection)));
     };
     let (rule, language) = (rejection.detail, String::new());
-    Ok((result, RenderedBy { rule, language }))
+    Ok((result, RenderedBy { rule, language }, Vec::new()))
+}
+
+fn copies(message: &DecodedMessage) -> Vec<Notification> {
+    let copies = message.recipients.all.iter().map(|recipient| {
+        let mut copy = message.notification.clone();
+        message.recipients.address(recipient, &mut copy);
+        copy
+    });
+    copies.collect()
+}
+
+/// Fails if the channel's queue would not get an event with this routing key. Without `bind`, the queue's bindings are
+/// unknown. So is an exchange's type: an empty key stands for a fanout, and a topic pattern covers a direct exchange.
+fn check_binding(channel: &Channel, routing_key: &str) -> Result<(), String> {
+    let words = Vec::from_iter(routing_key.split('.'));
+    let is_bound = |pattern: &str| {
+        pattern.is_empty() || matches_topic(&Vec::from_iter(pattern.split('.')), &words)
+    };
+    if channel.bind.is_empty()
+        || ["", &*channel.name, &*channel.queue].contains(&routing_key)
+        || channel.bind.iter().any(|it| is_bound(&it.routing_key))
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "it would never arrive, because no entry of `bind` matches the routing key {routing_key:?}: \
+         add one, with an empty routing key for a fanout exchange"
+    ))
+}
+
+/// As in a topic exchange, `*` is one word and `#` is any number of words.
+fn matches_topic(pattern: &[&str], words: &[&str]) -> bool {
+    match (pattern, words) {
+        (["#", rest @ ..], _) => {
+            (0..=words.len()).any(|start| matches_topic(rest, &words[start..]))
+        }
+        ([first, rest @ ..], [word, others @ ..]) => {
+            (*first == "*" || first == word) && matches_topic(rest, others)
+        }
+        _ => pattern.is_empty() && words.is_empty(),
+    }
+}
+
+/// Ignores the whitespace around a text, which a multi-line TOML string adds.
+fn check_texts(copies: &[Notification], expected: &[String]) -> Result<(), String> {
+    let texts = BTreeSet::from_iter(copies.iter().map(|copy| {
+        let whole = copy.content.with_whole_bodies();
+        let text = whole.as_ref().and_then(|it| it.text.as_deref());
+        text.unwrap_or_default().trim().to_owned()
+    }));
+    if expected.is_empty()
+        || texts
+            == expected
+                .iter()
+                .map(|it| it.trim().to_owned())
+                .collect::<BTreeSet<_>>()
+    {
+        return Ok(());
+    }
+    let texts = Vec::from_iter(texts.iter().map(|text| format!("{text:?}")));
+    Err(format!(
+        "`expect_text` differs from what would be sent: {}",
+        texts.join(" and ")
+    ))
 }
 
 fn language_name(tag: &str) -> &str {

@@ -12,6 +12,12 @@ const LAYOUT: &str = "<h1>Shop</h1>{% block content %}{% endblock %}";
 
 /// `settings` continue the table of the email channel `c`.
 fn check(settings: &str, files: &[(&str, &str)]) -> Result<CheckReport, String> {
+    let channel = "providers.p = { kind = 'postmark', server_token = 't' }\n\
+        [channels.c]\nkind = 'email'\npolicy = 'at-most-once'\nproviders = ['p']\nfrom = 'shop@example.com'\n";
+    check_channel(&format!("{channel}{settings}"), files)
+}
+
+fn check_channel(channel: &str, files: &[(&str, &str)]) -> Result<CheckReport, String> {
     let directory = std::env::temp_dir().join(format!("nuncio-samples-{}", uuid::Uuid::new_v4()));
     std::fs::create_dir(&directory).unwrap();
     for (name, text) in [("event.json", EVENT), ("layout.html", LAYOUT)]
@@ -21,9 +27,7 @@ fn check(settings: &str, files: &[(&str, &str)]) -> Result<CheckReport, String> 
         std::fs::write(directory.join(name), text).unwrap();
     }
     let text = format!(
-        "broker.enabled = false\ndatabase.url = 'postgres://localhost/nuncio'\n\
-         providers.p = {{ kind = 'postmark', server_token = 't' }}\n\
-         [channels.c]\nkind = 'email'\npolicy = 'at-most-once'\nproviders = ['p']\nfrom = 'shop@example.com'\n{settings}"
+        "broker.url = 'amqp://localhost'\ndatabase.url = 'postgres://localhost/nuncio'\n{channel}"
     );
     let file = directory.join("nuncio.toml");
     let report = config::parse(file.to_str().unwrap(), &text, &|_| None).map(|config| {
@@ -112,6 +116,62 @@ fn a_sample_must_have_its_expected_result_and_unreached_rules_are_named() {
 }
 
 #[test]
+fn a_sample_must_arrive_be_within_the_regions_and_have_its_expected_text() {
+    let bind = "bind = [{ exchange = 'shop', routing_key = 'order.*' }]";
+    let fanout = "bind = [{ exchange = 'shop', routing_key = '' }]";
+    #[rustfmt::skip]
+    let table = [
+        (bind, "routing_key = 'order.paid'", None),
+        (bind, "routing_key = 'c'", None),
+        (bind, "", None),
+        (bind, "routing_key = 'test'\nexpect = 'skipped'", None),
+        (fanout, "routing_key = 'invoice.paid'", None),
+        (bind, "routing_key = 'invoice.paid'", Some("matches the routing key \"invoice.paid\"")),
+        ("regions = ['GB']", "", None),
+        ("regions = ['FR']", "", Some("`regions` of this channel excludes GB")),
+        ("", "expect_text = \"Order 42\\n\"", None),
+        ("", "expect_text = 'Order 43'", Some("would be sent: \"Order 42\"")),
+        ("", "expect_text = ['Order 42', 'Auftrag 42']", Some("`expect_text` differs")),
+    ];
+    for (settings, more, expected) in table {
+        let channel = format!(
+            "providers.p = {{ kind = 'twilio', account_sid = 'AC0123456789abcdef0123456789abcdef', secret = 't' }}\n\
+             [channels.c]\nkind = 'sms'\npolicy = 'at-most-once'\nproviders = ['p']\nfrom = '+15005550006'\n{settings}\n\
+             [[channels.c.rules]]\nwhen = \"routing_key == 'test'\"\nskip = true\n\
+             [[channels.c.rules]]\nkey = 'k/{{{{ event.id }}}}'\noccurred_at = '{{{{ event.time }}}}'\n\
+             to = '+442079460018'\ntext = 'Order {{{{ event.id }}}}'\n{SAMPLE}{more}"
+        );
+        let report = check_channel(&channel, &[]).unwrap();
+        let error = report.tests[0].error.clone().unwrap_or_default();
+        assert_eq!(report.ok, expected.is_none(), "{settings} {more}: {error}");
+        assert!(error.contains(expected.unwrap_or_default()), "{error}");
+    }
+}
+
+#[test]
+fn a_binding_matches_as_in_a_topic_exchange() {
+    for (pattern, key, expected) in [
+        ("order.paid", "order.paid", true),
+        ("order.paid", "order.Paid", false),
+        ("order", "order.paid", false),
+        ("order.*", "order", false),
+        ("vehicle.*", "vehicle.17.zone", false),
+        ("vehicle.*.zone", "vehicle.17.zone", true),
+        ("vehicle.1*", "vehicle.17", false),
+        ("order.#", "order", true),
+        ("#.zone", "vehicle.17.zone", true),
+        ("#.zone", "vehicle.zone.17", false),
+    ] {
+        let [words, key_words] = [pattern, key].map(|it| Vec::from_iter(it.split('.')));
+        assert_eq!(
+            super::matches_topic(&words, &key_words),
+            expected,
+            "{pattern} {key}"
+        );
+    }
+}
+
+#[test]
 fn samples_need_rules_and_only_headers_that_rules_see() {
     for (settings, problem) in [
         (SAMPLE.to_owned(), "needs `rules`"),
@@ -122,6 +182,10 @@ fn samples_need_rules_and_only_headers_that_rules_see() {
         (
             format!("{RULE}{SAMPLE}expect = 'send'"),
             "expected \"sent\"",
+        ),
+        (
+            format!("{RULE}{SAMPLE}expect = 'skipped'\nexpect_text = 'Hello'"),
+            "needs expect = \"sent\"",
         ),
     ] {
         let errors = check(&settings, &[("mail.txt", "Hello")]).err().unwrap();

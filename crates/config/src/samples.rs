@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use nuncio_rules::{CLOUD_EVENT_PREFIXES, EventOrigin, Rules};
-use nuncio_toml::values::{choice, line, raw_string};
+use nuncio_toml::values::{choice, line, one_or_more, raw_string};
 use nuncio_toml::{Section, inner};
 
 /// An event, and what the rules should do with it.
@@ -14,6 +14,8 @@ pub struct Sample {
     pub path: PathBuf,
     pub origin: EventOrigin,
     pub expected: SampleResult,
+    /// The distinct texts of its copies, in any order. Empty if any text will do.
+    pub expected_texts: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,6 +62,11 @@ fn sample(mut section: Section<'_, '_>, rules: &Rules) -> Option<Sample> {
     let context = section.context;
     let file = section.required("file", line);
     let expected = section.optional("expect", choice(RESULTS));
+    let expected = expected.unwrap_or(SampleResult::Sent);
+    let texts = section.optional("expect_text", |value| one_or_more(value, raw_string));
+    if texts.is_some() && expected != SampleResult::Sent {
+        section.error("expect_text", "needs expect = \"sent\"");
+    }
     let mut origin = EventOrigin {
         routing_key: section
             .optional("routing_key", raw_string)
@@ -80,7 +87,8 @@ fn sample(mut section: Section<'_, '_>, rules: &Rules) -> Option<Sample> {
         location,
         path: context.locate(&file?),
         origin,
-        expected: expected.unwrap_or(SampleResult::Sent),
+        expected,
+        expected_texts: texts.unwrap_or_default(),
     })
 }
 
