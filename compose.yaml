@@ -8,6 +8,7 @@
 # The console is at http://127.0.0.1:8083, with the same token, nuncio-trial. It is public, so keep every port on 127.0.0.1.
 # The sandbox stands in for the provider, so nothing is sent to anyone.
 # scripts/services uses only postgres and rabbitmq, on machines where it cannot install packages.
+# Volumes from nuncio 0.10.0 or earlier must be replaced: see docs/operations/upgrading.md#compose-volumes.
 
 x-nuncio: &nuncio
   image: nuncio # the sandbox builds it for all
@@ -21,7 +22,7 @@ x-nuncio: &nuncio
 
 services:
   postgres:
-    image: postgres:15
+    image: postgres:18
     # fsync and synchronous_commit stay on: the delivery guarantees depend on a durable ledger.
     command: ["postgres", "-c", "max_connections=200", "-c", "shared_buffers=256MB"]
     environment:
@@ -29,7 +30,7 @@ services:
       # Reachable only from this machine and the other containers. Use a password anywhere else.
       POSTGRES_HOST_AUTH_METHOD: trust
     ports: ["127.0.0.1::5432"] # any free port; `docker compose port postgres 5432` names it
-    volumes: ["postgres:/var/lib/postgresql/data"]
+    volumes: ["postgres:/var/lib/postgresql"] # the data is in 18/docker
     healthcheck:
       # Over TCP, because the Unix socket already responds while the image is initialising the database.
       test: ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "postgres", "-d", "nuncio"]
@@ -38,7 +39,7 @@ services:
       retries: 30
 
   rabbitmq:
-    image: rabbitmq:3.13
+    image: rabbitmq:4.3
     hostname: rabbitmq # part of the node name, which locates its data after a restart
     ports: ["127.0.0.1::5672"]
     volumes: ["rabbitmq:/var/lib/rabbitmq"]

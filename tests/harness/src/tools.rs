@@ -34,17 +34,21 @@ pub async fn python() -> Command {
     python
 }
 
-/// Mailpit as installed for the tests, or else from the `PATH`.
-pub async fn mailpit() -> Command {
-    require("mailpit").await;
-    let installed = paths::repository().join("target/mailpit/bin/mailpit");
-    let mut mailpit = Command::new(if installed.exists() {
+/// A tool such as Mailpit or kustomize, as installed for the tests, or else from the `PATH`.
+pub async fn program(tool: &str) -> Command {
+    require(tool).await;
+    let installed = paths::repository().join(format!("target/{tool}/bin/{tool}"));
+    let mut program = Command::new(if installed.exists() {
         installed
     } else {
-        "mailpit".into()
+        tool.into()
     });
-    mailpit.stdin(Stdio::null()).kill_on_drop(true);
-    mailpit
+    program.stdin(Stdio::null()).kill_on_drop(true);
+    program
+}
+
+pub async fn mailpit() -> Command {
+    program("mailpit").await
 }
 
 /// A command that runs a Node.js module, which can import the tests' npm packages.

@@ -1,7 +1,8 @@
-//! The deployment files: alert rules, dashboard, Kubernetes manifest and image.
+//! The deployment files: alert rules, dashboard, kustomize base and image.
 
 mod image;
 mod installations;
+mod kubernetes;
 mod metric_names;
 mod outages;
 mod outcomes;
@@ -10,7 +11,6 @@ mod served_metrics;
 
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use nuncio::domain::health::FindingCode;
 use nuncio::domain::health::urgency::Urgency;
@@ -20,7 +20,6 @@ use crate::docs::references::link_resolves;
 
 const ALERTS: &str = include_str!("../../../../deploy/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../../deploy/dashboard.json");
-const MANIFEST: &str = include_str!("../../../../deploy/kubernetes.yaml");
 
 fn run(command: &mut Command) -> Output {
     let root = env!("CARGO_MANIFEST_DIR");
@@ -103,68 +102,4 @@ fn every_critical_finding_pages() {
 /// The text of each alert rule, including its annotations.
 fn rules() -> impl Iterator<Item = &'static str> {
     ALERTS.split("- alert: ").skip(1)
-}
-
-#[tokio::test]
-async fn the_manifest_is_valid_for_kubernetes_and_nuncio() {
-    let validate = ["-m", "kubernetes_validate", "--strict", "--no-warn"];
-    let output = run(crate::harness::tools::python()
-        .await
-        .as_std_mut()
-        .args(validate)
-        .arg("deploy/kubernetes.yaml"));
-    assert!(output.status.success(), "{output:?}");
-
-    let (_, rest) = MANIFEST
-        .split_once("nuncio.toml: |\n")
-        .expect("a configuration");
-    let (block, _) = rest
-        .split_once("\n---\n")
-        .expect("the end of the ConfigMap");
-    let toml: String = block
-        .lines()
-        .flat_map(|line| [line.strip_prefix("    ").unwrap_or(line), "\n"])
-        .collect();
-    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("kubernetes.toml");
-    std::fs::write(&file, toml).expect("the file is written");
-    let secret = |name: &str| {
-        let url = match name {
-            "NUNCIO_DATABASE_URL" => "postgres://nuncio@db/nuncio?sslmode=verify-full",
-            "NUNCIO_AMQP_URL" => "amqps://nuncio@broker/nuncio",
-            "NUNCIO_SUPPRESSION_KEY" => "0123456789abcdef0123456789abcdef",
-            _ => "secret",
-        };
-        Some(url.to_owned())
-    };
-    let config = nuncio::config::load(&file, &secret).unwrap_or_else(|errors| panic!("{errors}"));
-    assert!(config.suppression_key.len() == 1);
-    let grace = MANIFEST
-        .split("terminationGracePeriodSeconds: ")
-        .nth(1)
-        .and_then(|rest| rest.lines().next()?.parse().ok())
-        .map(Duration::from_secs);
-    assert!(
-        grace > Some(config.shutdown_delay + config.shutdown_grace + Duration::from_secs(2)),
-        "Kubernetes would kill a worker that is still draining"
-    );
-    assert!(
-        !config.shutdown_delay.is_zero(),
-        "a rollout would refuse requests"
-    );
-    let probe_port = format!("containerPort: {}", config.http.listen.port());
-    assert!(
-        MANIFEST.contains(&probe_port),
-        "the probes use another port"
-    );
-    let console = config.console.expect("the console is configured");
-    let port_forward = format!("port-forward deployment/nuncio {}", console.listen.port());
-    for text in [
-        MANIFEST,
-        crate::harness::manual::page("docs/operations/deploy.md"),
-    ] {
-        assert!(
-            console.listen.ip().is_loopback() && text.contains(&port_forward),
-            "{port_forward}"
-        );
-    }
 }

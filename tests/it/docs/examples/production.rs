@@ -23,9 +23,6 @@ async fn no_file_for_production_gets_a_warning() {
         providers.unwrap(),
         1,
     ) + &blocks(checklist, "toml").concat();
-    let (_, manifest) = page("deploy/kubernetes.yaml")
-        .split_once("nuncio.toml: |\n")
-        .unwrap();
     let first_block = |path| blocks(page(path), "toml")[0];
     let variables = [
         ("NUNCIO_SUPPRESSION_KEY", "k".repeat(32)),
@@ -39,7 +36,6 @@ async fn no_file_for_production_gets_a_warning() {
         first_block("README.md"),
         first_block("docs/guides/platforms.md"),
         first_block("docs/operations/deploy.md"),
-        manifest.split_once("\n---\n").unwrap().0,
         page("examples/nuncio.toml"),
     ] {
         std::fs::write(directory.join("production.toml"), text).unwrap();
