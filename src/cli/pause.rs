@@ -13,7 +13,7 @@ use nuncio_config::{ConfigErrors, ConfiguredNames};
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 use nuncio_ledger::unsent::waiting::capped;
-use nuncio_ops::pause::{PausePlan, affected_channels, check_exists};
+use nuncio_ops::pause::{PausePlan, affected_channels, check_exists, outlasts};
 use nuncio_ops::status::EXPIRY_HORIZON;
 use nuncio_ops::status::outages::Outages;
 use nuncio_ops::status::queues::{self, BrokerConfigLoader, ChannelQueues, QueueDepths};
@@ -26,7 +26,7 @@ use nuncio_output::terminal::print_stderr;
 ///
 /// A paused channel sends nothing and stops consuming its queue. Notifications from HTTP or an outbox are accepted and
 /// wait. A paused provider receives no requests; channels fail over to their other providers. Requests in flight are
-/// completed. The pause takes effect within 2 seconds, or one database statement if that takes longer.
+/// completed. If it is already paused, the later end applies. The pause takes effect within 2 seconds, or one database statement if that takes longer.
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true))]
 pub struct PauseArgs {
@@ -97,7 +97,11 @@ impl TargetArgs {
 struct PauseOutput<'a> {
     part: &'static str,
     name: &'a str,
+    /// When sending resumes.
     until: Option<DateTime<Utc>>,
+    /// The operator whose longer pause sets `until`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outlasted_by: Option<&'a str>,
     by: &'a str,
     reason: &'a str,
     paused: bool,
@@ -134,8 +138,12 @@ pub(super) async fn pause(
     };
     let end = args.until.or(args.duration.map(TimeSpec::Offset));
     let plan = PausePlan::new(ledger, names, (part, name), end).await?;
+    let outages = Outages::read(ledger).await?;
+    let present = outages.pause(part, name);
+    let longer = present.filter(|it| outlasts(it, plan.until));
+    let until = longer.map_or(plan.until, |it| it.until);
     let channels = affected_channels(names, part, name);
-    let horizon = plan.until.unwrap_or(plan.now + EXPIRY_HORIZON);
+    let horizon = until.unwrap_or(plan.now + EXPIRY_HORIZON);
     let queues = QueueDepths::from(queues::fetch(config, &channels).await);
     let mut waiting = Vec::new();
     for counts in ledger.waiting(&channels, horizon).await? {
@@ -149,8 +157,7 @@ pub(super) async fn pause(
         });
     }
     if !args.json {
-        let outages = Outages::read(ledger).await?;
-        terminal.print(&render(&plan, &waiting, &queues, outages.pause(part, name)))?;
+        terminal.print(&render(&plan, until, &waiting, &queues, present))?;
     }
     let target = format!("{} {}", part.as_str(), format::name(name));
     if !args.dry_run {
@@ -170,7 +177,8 @@ pub(super) async fn pause(
         terminal.print_json(&PauseOutput {
             part: part.as_str(),
             name,
-            until: plan.until,
+            until,
+            outlasted_by: longer.map(|it| &*it.by),
             by: &args.operator.by,
             reason: &args.reason,
             paused: !args.dry_run,
@@ -189,12 +197,13 @@ pub(super) async fn pause(
 
 fn render(
     plan: &PausePlan<'_>,
+    until: Option<DateTime<Utc>>,
     waiting: &[AffectedChannel],
     queues: &QueueDepths,
-    replaced: Option<&Pause>,
+    present: Option<&Pause>,
 ) -> String {
     let (name, now) = (format::name(plan.name), plan.now);
-    let (until, horizon) = match plan.until {
+    let (until, horizon) = match until {
         Some(until) => (
             format!("until {} (UTC)", format::ago(until, now)),
             format!("before {}", format::time(until, now)),
@@ -261,9 +270,14 @@ fn render(
             "Messages in RabbitMQ could not be counted: {error}"
         ));
     }
-    if let Some(pause) = replaced.filter(|it| it.category_change.is_none()) {
+    if let Some(pause) = present.filter(|it| it.category_change.is_none()) {
+        let effect = if outlasts(pause, plan.until) {
+            "The later end applies, so this does not shorten"
+        } else {
+            "This extends"
+        };
         lines.push(format!(
-            "This replaces the pause set at {} by {}: {}",
+            "{effect} the pause set at {} by {}: {}",
             format::since(pause.since, now),
             format::name(&pause.by),
             format::name(&pause.reason)
@@ -306,7 +320,7 @@ pub(super) async fn resume(
     if let Some((part, name)) = target {
         let subject = format!("The {} {}", part.as_str(), format::name(name));
         let (by, reason) = (&args.operator.by, args.reason.as_deref());
-        if nuncio_ops::pause::resume(ledger, (part, name), by, reason).await? {
+        if nuncio_ops::pause::resume(ledger, (part, name), None, by, reason).await? {
             let part = part.as_str();
             resumed = Some(ResumedTarget { part, name });
             message = format!("{subject} resumes within 2 seconds, unless the database is slow.\n");

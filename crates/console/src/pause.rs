@@ -44,7 +44,8 @@ pub(super) async fn resume(
 ) -> Result<Response, ConsoleError> {
     let (part, name) = target(&form)?;
     let (by, ledger) = (&form.user.name, &console.ledger);
-    let ended = nuncio_ops::pause::resume(ledger, (part, name), by, form.get("reason")).await?;
+    let ended =
+        nuncio_ops::pause::resume(ledger, (part, name), None, by, form.get("reason")).await?;
     let done = if ended { "resumed" } else { "not-paused" };
     respond(&console, &headers, done).await
 }

@@ -6,7 +6,7 @@ use super::status::outages::{Outages, describe_pause_with_command};
 use super::time::TimeSpec;
 use super::{OpsError, names};
 use nuncio_config::ConfiguredNames;
-use nuncio_ledger::operator::pauses::PauseTarget;
+use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::format;
 
@@ -51,11 +51,19 @@ impl<'a> PausePlan<'a> {
     }
 }
 
-/// Ends an operator's pause, and returns whether there was one. Refuses a channel that is held for its category.
+/// Whether `present` lasts longer than a pause that ends at `until`, which then does not change when sending resumes.
+pub fn outlasts(present: &Pause, until: Option<DateTime<Utc>>) -> bool {
+    present.category_change.is_none()
+        && until.is_some_and(|until| present.until.is_none_or(|end| end > until))
+}
+
+/// Ends operators' pauses, except those that began after `shown_at`, and returns whether there was one. Refuses a channel
+/// that is held for its category.
 #[nuncio_runtime::boxed]
 pub async fn resume(
     ledger: &Ledger,
     (part, name): (PauseTarget, &str),
+    shown_at: Option<DateTime<Utc>>,
     by: &str,
     reason: Option<&str>,
 ) -> Result<bool, OpsError> {
@@ -68,7 +76,9 @@ pub async fn resume(
             describe_pause_with_command(hold).to_string(),
         ));
     }
-    Ok(ledger.resume(part, name, by, reason).await?)
+    Ok(ledger
+        .resume_shown((part, name), shown_at, by, reason)
+        .await?)
 }
 
 /// Fails with a usage error if neither the configuration nor the ledger has this channel or provider.

@@ -41,7 +41,7 @@ macro_rules! availability_query {
                 select distinct on (part, name) part, name, since, case when old_category is null then until end as until,
                     paused_by, reason, old_category, new_category
                 from pause where ended_at is null and coalesce(until > now(), true)
-                order by part, name, old_category is null, since desc
+                order by part, name, old_category is null, until desc nulls first, since desc
             )
             select now() as "now!",
                 array(select (provider, cause, detail, closed_since, times,

@@ -1,9 +1,12 @@
 //! Operators' pauses of channels and providers. See `nuncio_engine::worker::breakers` for their effect.
+//!
+//! Pauses of one target overlap instead of replacing each other, so the latest end wins and no pause shortens another.
 
 use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use uuid::Uuid;
 
 use crate::suppression::categories::{CategoryChange, HOLD_LEASE};
 use crate::{Ledger, LedgerError, seconds};
@@ -20,7 +23,7 @@ codes! {
     }
 }
 
-/// An active pause.
+/// The active pause of a target. Of several, it is the one that ends last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pause {
     pub part: PauseTarget,
@@ -48,11 +51,8 @@ impl Pause {
     }
 }
 
-/// `ended_for` of a pause that another replaced.
-const REPLACED: &str = "paused anew";
-
 impl Ledger {
-    /// Pauses a channel or provider for every worker, replacing any earlier pause of it.
+    /// Pauses a channel or provider for every worker.
     /// Safe to retry after an error.
     pub async fn pause(
         &self,
@@ -62,24 +62,35 @@ impl Ledger {
         by: &str,
         reason: &str,
     ) -> Result<(), LedgerError> {
-        let query = sqlx::query!(
-            "with replaced as (
-                update pause set ended_at = now(), ended_by = $4, ended_for = $6
-                where part = $1 and name = $2 and ended_at is null and old_category is null
-             )
-             insert into pause (part, name, until, paused_by, reason) values ($1, $2, $3, $4, $5)",
-            part.as_str(), // $1
-            name,          // $2
-            until,         // $3
-            by,            // $4
-            reason,        // $5
-            REPLACED,      // $6
-        );
-        self.execute(query).await?;
+        self.pause_once(Uuid::new_v4(), (part, name), until, by, reason)
+            .await?;
         Ok(())
     }
 
-    /// Ends an operator's pause for every worker. Returns whether there was one. A provider's `Retry-After` keeps running.
+    /// Like [`Ledger::pause`], unless a pause with this `id` exists. Returns the end that its first call has set.
+    pub async fn pause_once(
+        &self,
+        id: Uuid,
+        (part, name): (PauseTarget, &str),
+        until: Option<DateTime<Utc>>,
+        by: &str,
+        reason: &str,
+    ) -> Result<Option<DateTime<Utc>>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "insert into pause (row_id, part, name, until, paused_by, reason) values ($1, $2, $3, $4, $5, $6)
+             on conflict (row_id) do update set until = pause.until
+             returning until",
+            id,
+            part.as_str(),
+            name,
+            until,
+            by,
+            reason,
+        );
+        self.fetch_one(query).await
+    }
+
+    /// Ends operators' pauses for every worker. Returns whether there was one. A provider's `Retry-After` keeps running.
     /// Safe to retry after an error.
     pub async fn resume(
         &self,
@@ -88,10 +99,22 @@ impl Ledger {
         by: &str,
         reason: Option<&str>,
     ) -> Result<bool, LedgerError> {
+        self.resume_shown((part, name), None, by, reason).await
+    }
+
+    /// Like [`Ledger::resume`], but keeps the pauses that began after `shown_at`.
+    pub async fn resume_shown(
+        &self,
+        (part, name): (PauseTarget, &str),
+        shown_at: Option<DateTime<Utc>>,
+        by: &str,
+        reason: Option<&str>,
+    ) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"with ended as (
                 update pause set ended_at = now(), ended_by = $3, ended_for = $4
                 where part = $1 and name = $2 and ended_at is null and old_category is null and coalesce(until > now(), true)
+                    and coalesce(since <= $5, true)
                 returning part, name
              ),
              -- Probe a provider that was unavailable anyway, because the operator may have fixed the cause. Once
@@ -106,6 +129,7 @@ impl Ledger {
             name,
             by,
             reason,
+            shown_at,
         );
         let was_paused = self.fetch_one(query).await?;
         self.wake_waiting_resends(ResendWait::Pause).await?;
