@@ -53,7 +53,7 @@ pub(super) async fn run(
 ) -> Result<u8, OpsError> {
     if let Some(id) = args.incident {
         let is_done =
-            acknowledge_incident(ledger, names, id, &args.operator.by, &args.reason).await?;
+            acknowledge_incident(ledger, names, id, None, &args.operator.by, &args.reason).await?;
         let (text, code) = if is_done {
             (
                 "Acknowledged. `nuncio findings` still shows how to resend its messages.\n",
@@ -76,6 +76,7 @@ pub(super) async fn run(
         code: args.code.as_deref().unwrap_or_default(),
         channel: args.channel.as_deref(),
         provider: args.provider.as_deref(),
+        shown_at: None,
         by: &args.operator.by,
         reason: &args.reason,
     };
@@ -106,8 +107,15 @@ async fn acknowledge_offer(
         return Err(OpsError::Usage(problem));
     };
     names::require_exist(ledger, names, Some(channel), None).await?;
-    let offer =
-        offers::acknowledge(ledger, names, channel, &args.operator.by, &args.reason).await?;
+    let offer = offers::acknowledge(
+        ledger,
+        names,
+        channel,
+        None,
+        &args.operator.by,
+        &args.reason,
+    )
+    .await?;
     let (text, code) = if offer.is_some() {
         (
             "Acknowledged. `nuncio resolve --phase failed` can still resend them.\n",

@@ -28,21 +28,23 @@ pub(super) async fn acknowledge(
         let id = id
             .parse()
             .map_err(|_| ConsoleError::bad_request("`incident` must be an incident's id."))?;
-        let done = if acknowledge_incident(&console.ledger, &console.names, id, by, reason).await? {
-            "incident-acknowledged"
-        } else {
-            "no-resend"
-        };
+        let done =
+            if acknowledge_incident(&console.ledger, &console.names, id, None, by, reason).await? {
+                "incident-acknowledged"
+            } else {
+                "no-resend"
+            };
         return respond(&console, &headers, done).await;
     }
     if let (Some(OFFER_CODE), Some(channel)) = (form.get("code"), form.get("channel")) {
-        offers::acknowledge(&console.ledger, &console.names, channel, by, reason).await?;
+        offers::acknowledge(&console.ledger, &console.names, channel, None, by, reason).await?;
         return respond(&console, &headers, "offer-acknowledged").await;
     }
     let request = AckRequest {
         code: form.get("code").unwrap_or_default(),
         channel: form.get("channel"),
         provider: form.get("provider"),
+        shown_at: None,
         by,
         reason,
     };

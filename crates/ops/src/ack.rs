@@ -1,5 +1,6 @@
 //! Acknowledges findings that an operator has handled, and ended incidents that need no resend.
 
+use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::incident::resend;
@@ -17,6 +18,8 @@ pub struct AckRequest<'a> {
     pub code: &'a str,
     pub channel: Option<&'a str>,
     pub provider: Option<&'a str>,
+    /// When the operator saw them. What has happened since is not acknowledged.
+    pub shown_at: Option<DateTime<Utc>>,
     pub by: &'a str,
     pub reason: &'a str,
 }
@@ -37,7 +40,12 @@ impl AckRequest<'_> {
             StatusSection::Health,
         ];
         let status = StatusSnapshot::read(ledger, names, &Filter::default(), &sections).await?;
-        let gap_end = status.health.gaps.unacknowledged.last().map(|it| it.until);
+        let now = status.health.now.unwrap_or_default();
+        let at = self.shown_at.map_or(now, |at| at.min(now));
+        let was_shown = |since: DateTime<Utc>| self.shown_at.is_none_or(|at| since <= at);
+        let mut gaps = ledger.gaps().await?;
+        gaps.retain(|it| !it.nothing_lost && !it.is_acknowledged && was_shown(it.noticed_at));
+        let gap_end = gaps.iter().map(|it| it.gap.until).max();
         // An acknowledged gap remains a finding while it holds messages.
         if code == FindingCode::LedgerGap && gap_end.is_none() {
             return Ok(Vec::new());
@@ -49,11 +57,20 @@ impl AckRequest<'_> {
             {
                 continue;
             }
+            let (channel, provider) = (finding.channel.as_deref(), finding.provider.as_deref());
+            if self.shown_at.is_some()
+                && status.health.acknowledged_at(code, channel, provider) >= Some(at)
+            {
+                continue;
+            }
             if code == FindingCode::CategoryRenamed
                 && let Some(channel) = &finding.channel
                 && let Some(hold) = status.outages.pause(PauseTarget::Channel, channel)
                 && let Some(change) = &hold.category_change
             {
+                if !was_shown(hold.since) {
+                    continue;
+                }
                 ledger
                     .accept_category(channel, change, self.by, self.reason)
                     .await?;
@@ -63,7 +80,7 @@ impl AckRequest<'_> {
                 channel: finding.channel,
                 provider: finding.provider,
                 headline: finding.headline,
-                at: status.health.now.unwrap_or_default(),
+                at,
                 by: self.by.to_owned(),
                 reason: self.reason.to_owned(),
             };
@@ -104,19 +121,20 @@ impl AckRequest<'_> {
     }
 }
 
-/// Stops showing the resend of an incident that is over. Returns whether it was shown.
+/// Stops showing the resend of an incident that is over. Returns whether it was offered, and was already over at `shown_at`.
 #[nuncio_runtime::boxed]
 pub async fn acknowledge_incident(
     ledger: &Ledger,
     names: &ConfiguredNames,
     id: Uuid,
+    shown_at: Option<DateTime<Utc>>,
     by: &str,
     reason: &str,
 ) -> Result<bool, OpsError> {
     let pending = resend::pending(ledger, names).await?;
     let is_shown = pending.iter().any(|it| it.id == id && it.is_over());
-    if is_shown {
-        ledger.acknowledge_incident(id, by, reason).await?;
-    }
-    Ok(is_shown)
+    Ok(is_shown
+        && ledger
+            .acknowledge_incident(id, shown_at, by, reason)
+            .await?)
 }

@@ -49,8 +49,16 @@ pub(crate) async fn read(
     names: &ConfiguredNames,
     channel: Option<&str>,
 ) -> Result<Vec<ResendOffer>, LedgerError> {
+    summarize(ledger, names, ledger.offered_messages(channel).await?).await
+}
+
+async fn summarize(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    offered: Vec<OfferedMessage>,
+) -> Result<Vec<ResendOffer>, LedgerError> {
     let mut by_channel = BTreeMap::<_, Vec<OfferedMessage>>::new();
-    for message in ledger.offered_messages(channel).await? {
+    for message in offered {
         let messages = by_channel.entry(message.channel.clone()).or_default();
         messages.push(message);
     }
@@ -79,19 +87,22 @@ pub(crate) async fn read(
     Ok(offers)
 }
 
-/// Ends a channel's offer of what has failed so far. Returns the offer, if there was one.
+/// Ends a channel's offer of what had failed by `shown_at`, or else by now. Returns that part of the offer, if there was any.
 #[nuncio_runtime::boxed]
 pub async fn acknowledge(
     ledger: &Ledger,
     names: &ConfiguredNames,
     channel: &str,
+    shown_at: Option<DateTime<Utc>>,
     by: &str,
     reason: &str,
 ) -> Result<Option<ResendOffer>, LedgerError> {
-    let offer = read(ledger, names, Some(channel)).await?.pop();
+    let mut offered = ledger.offered_messages(Some(channel)).await?;
+    offered.retain(|it| shown_at.is_none_or(|at| it.failed_at <= at));
+    let offer = summarize(ledger, names, offered).await?.pop();
     if let Some(offer) = &offer {
         ledger
-            .acknowledge_offer(channel, &offer.headline, by, reason)
+            .acknowledge_offer(channel, shown_at, &offer.headline, by, reason)
             .await?;
     }
     Ok(offer)

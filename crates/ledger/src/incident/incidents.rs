@@ -72,23 +72,28 @@ impl Ledger {
             .collect())
     }
 
-    /// Records that an incident's failed messages need no resend, together with the audit entry.
+    /// Records that the messages that had failed in an incident by `shown_at`, or else by now, need no resend, together with
+    /// the audit entry. Returns `false` if its fault was still or again present after `shown_at`.
     pub async fn acknowledge_incident(
         &self,
         id: Uuid,
+        shown_at: Option<DateTime<Utc>>,
         by: &str,
         reason: &str,
-    ) -> Result<(), LedgerError> {
+    ) -> Result<bool, LedgerError> {
         let action =
             BulkAction::new(BulkKind::Ack, by, reason).on_items(&[&format!("incident {id}")]);
         let query = sqlx::query_scalar!(
-            "with acknowledged as (update incident set acknowledged_at = now() where id = $1)
-             select record_bulk_action($2, 1, null, null)",
+            "with acknowledged as (
+                update incident set acknowledged_at = least($3, now())
+                where id = $1 and coalesce($3 >= coalesce((record->>'absent_since')::timestamptz, ended_at), true)
+                returning id)
+             select record_bulk_action($2, 1, null, null) from acknowledged",
             id,
             action.param(),
+            shown_at,
         );
-        self.fetch_one(query).await?;
-        Ok(())
+        Ok(self.fetch_optional(query).await?.is_some())
     }
 }
 

@@ -239,10 +239,11 @@ impl Ledger {
         Ok(search)
     }
 
-    /// Ends a channel's offer of what has failed so far, together with the audit entry.
+    /// Ends a channel's offer of what had failed by `shown_at`, or else by now, together with the audit entry.
     pub async fn acknowledge_offer(
         &self,
         channel: &str,
+        shown_at: Option<DateTime<Utc>>,
         headline: &str,
         by: &str,
         reason: &str,
@@ -251,7 +252,8 @@ impl Ledger {
         let action = BulkAction::new(BulkKind::Ack, by, reason).on_items(&[&subject]);
         let query = sqlx::query_scalar!(
             "with replaced as (delete from acknowledgement where code = $1 and channel = $2),
-             inserted as (insert into acknowledgement (code, channel, headline, actor, reason) values ($1, $2, $3, $4, $5))
+             inserted as (insert into acknowledgement (code, channel, headline, actor, reason, at)
+                values ($1, $2, $3, $4, $5, least($7, now())))
              select record_bulk_action($6, 1, null, null)",
             OFFER_CODE,
             channel,
@@ -259,6 +261,7 @@ impl Ledger {
             by,
             reason,
             action.param(),
+            shown_at,
         );
         self.fetch_one(query).await?;
         Ok(())

@@ -242,7 +242,7 @@ impl HealthData {
         Ok(())
     }
 
-    pub(super) fn acknowledged_at(
+    pub(crate) fn acknowledged_at(
         &self,
         code: FindingCode,
         channel: Option<&str>,
