@@ -1,7 +1,7 @@
 -- What operators have done, and the console's state.
 
 -- A pause applies to all workers. Blocked number ranges and channels that are held for their category are also here. An
--- ended pause stays for a while, as a record.
+-- ended pause stays for a while, as a record. Pauses of one thing may overlap.
 create table pause (
     -- The kind of thing that is paused, such as `channel` or `provider`.
     part         text not null,
@@ -11,7 +11,7 @@ create table pause (
     until        timestamptz,
     paused_by    text not null,
     reason       text not null,
-    -- When an operator ended or replaced it.
+    -- When an operator ended it.
     ended_at     timestamptz,
     ended_by     text,
     ended_for    text,
@@ -79,7 +79,7 @@ create table decided (
     proof           text,
     provider_id     text,
     outcome         text,
-    -- Why it was refused.
+    -- What had become of it, or why it was refused.
     why             text,
     -- As previewed. A resend applies only if no replay has followed.
     last_request_at timestamptz,
@@ -96,6 +96,15 @@ comment on column decided.outcome is 'done, moved (changed since the preview) or
 comment on column decided.logged_failure is
     'The failure that the provider''s export or listing reports, as JSON: its status, code and time. No recipient or '
     'content.';
+
+create table decision_preview (
+    id    uuid primary key default gen_random_uuid(),
+    at    timestamptz not null default now(),
+    actor text not null,
+    page  text not null
+);
+comment on table decision_preview is
+    'The console''s previews of bulk decisions, as JSON, for a day. Holds no recipient or content.';
 
 -- One audit entry for an action on many items. The ids of its lines are mostly consecutive, so a row stays small.
 create table bulk_action (

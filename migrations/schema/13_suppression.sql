@@ -301,6 +301,16 @@ returns bigint[]
     select remove_suppressions(of_kind, of_category, actor, explanation, false, hashes, addresses)
 $$;
 
+-- Whether an entry exists, and nobody has reported its recipient since `shown_at`. The lock keeps it so.
+create function is_suppression_unchanged(of_kind text, of_category text, hash bytea, shown_at timestamptz)
+returns boolean
+    language sql as $$
+    select lock_suppressions();
+    select exists (select from suppression_entries(of_kind, of_category, array[hash]) where since <= shown_at)
+        and not exists (select from suppression_cause
+            where (recipient, kind, category) = (hash, of_kind, of_category) and happened_at > shown_at)
+$$;
+
 -- Records a provider's opt-in, and lifts its earlier causes. Returns whether that ended the entry.
 create function record_opt_in(
     of_kind text, of_category text, source text, explanation text, hash bytea, address text, reported_at timestamptz)

@@ -6,7 +6,7 @@ use crate::cli::exit::{DONE, NOT_CHANGED, NOT_FOUND};
 use crate::cli::terminal::Terminal;
 use nuncio_config::ConfiguredNames;
 use nuncio_ledger::Ledger;
-use nuncio_ledger::operator::decisions::{BulkDecision, ItemResult, SkippedItem};
+use nuncio_ledger::operator::decisions::{BulkDecision, ItemResult};
 use nuncio_ops::cancel::CancelScope;
 use nuncio_ops::{OpsError, bulk};
 use nuncio_output::format;
@@ -169,8 +169,6 @@ pub(super) async fn render_outcome(
     decision: &BulkDecision,
 ) -> Result<String, OpsError> {
     let (done, moved, refused) = (decision.done, decision.moved, decision.refused);
-    let skipped = |result| ledger.skipped_items(decision.id, result, MAX_LISTED);
-    let key = |item: &SkippedItem| format::handle(item.key.as_deref().unwrap_or_default(), item.id);
     let (plural, by) = (if done == 1 { "" } else { "s" }, format::name(&decision.by));
     let mut text = format!("{done} notification{plural} changed by {by}.\n");
     if let planned @ 1.. = decision.quarantine_ids.len() {
@@ -183,25 +181,23 @@ pub(super) async fn render_outcome(
     if let ended @ 1.. = decision.found_ended {
         text += &format!("{ended} had already ended, and cannot be resent.\n");
     }
-    if moved > 0 {
-        let keys: Vec<String> = skipped(ItemResult::Moved).await?.iter().map(key).collect();
-        let more = match (moved as usize).saturating_sub(keys.len()) {
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        text += &format!(
-            "{moved} skipped, changed in the meantime: {}{more}\n",
-            keys.join(", ")
-        );
-    }
-    if refused > 0 {
-        text += &format!("{refused} skipped, action no longer allowed:\n");
-        for item in skipped(ItemResult::Refused).await? {
-            text += &format!(
-                "  {}: {}\n",
-                key(&item),
-                item.why.as_deref().unwrap_or_default()
-            );
+    for (result, count, cause) in [
+        (ItemResult::Moved, moved, "changed in the meantime"),
+        (ItemResult::Refused, refused, "action no longer allowed"),
+    ] {
+        if count == 0 {
+            continue;
+        }
+        text += &format!("{count} skipped, {cause}:\n");
+        let items = ledger
+            .skipped_items(decision.id, result, MAX_LISTED)
+            .await?;
+        for item in &items {
+            let key = format::handle(item.key.as_deref().unwrap_or_default(), item.id);
+            text += &format!("  {key}: {}\n", item.why);
+        }
+        if let more @ 1.. = (count as usize).saturating_sub(items.len()) {
+            text += &format!("  and {more} more\n");
         }
     }
     Ok(text)

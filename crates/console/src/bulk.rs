@@ -368,7 +368,7 @@ impl Console {
                 id: item.id,
                 key: item.key,
                 fate: result.as_str(),
-                why: (item.why).unwrap_or_else(|| "it had changed in the meantime".to_owned()),
+                why: item.why,
             }));
         }
         let page = ProgressPage {

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::Console;
 use super::forms::form::{AuthorizedForm, SubmittedForm};
 use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use nuncio_domain::phase::Phase;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ops::decision::{Decision, Remedy};
 use nuncio_ops::operator;
@@ -38,6 +39,9 @@ pub(super) async fn one(
         reason: text(&form, "reason", "The reason")?,
         attempt: optional(&form, "attempt", str::parse)?,
         sends: optional(&form, "sends", str::parse)?,
+        phase: optional(&form, "phase", |name| {
+            Phase::from_name(name).ok_or("there is no such phase")
+        })?,
     };
     if request.attempt.is_none() && request.sends.is_none() {
         return Err(ConsoleError::bad_request(

@@ -9,6 +9,12 @@ codes! {
     HistoryCode {
         /// An operator has resent the notification. No delivery resend follows that.
         ResentByOperator = "resent_by_operator",
+        /// An operator has marked the notification as sent.
+        MarkedSent = "marked_sent",
+        /// An operator has closed it while it was in doubt.
+        ClosedByOperator = "closed_by_operator",
+        /// An operator's cancel has ended it.
+        CancelledByOperator = "cancelled_by_operator",
         /// The only record of a resend after "not found", which reconciliation looks for.
         ResentOnAbsence = "resent_on_absence",
         /// A refusal keeps the resends with the current provider.

@@ -157,6 +157,7 @@ pub async fn cancel(ledger: &Ledger, row: Row, by: &str, reason: &str) -> Result
         reason: reason.to_owned(),
         attempt: None,
         sends: None,
+        phase: None,
     };
     // Only a resend depends on the configuration.
     apply_verified(ledger, &ConfiguredNames::default(), &request, row).await?;

@@ -263,7 +263,8 @@ fn transition(
                 by,
                 "person",
                 note(&format!("marked as sent. Proof: {proof}")),
-            ),
+            )
+            .with_code(Some(HistoryCode::MarkedSent)),
         Decision::Resend if row.phase == Phase::Sent => to(Phase::Queued)?.new_key(true).note(
             by,
             "person",
@@ -303,29 +304,32 @@ fn transition(
                 .note(by, "person", note(event))
                 .with_code(Some(HistoryCode::ResentByOperator))
         }
-        Decision::Close => to(Phase::Unconfirmed)?.doubt(DoubtAfter::Kept).note(
-            by,
-            "person",
-            note("closed while in doubt, will not be sent again"),
-        ),
-        Decision::Cancel if row.in_doubt_since().is_some() => {
-            to(Phase::Unconfirmed)?.doubt(DoubtAfter::Kept).note(
+        Decision::Close => to(Phase::Unconfirmed)?
+            .doubt(DoubtAfter::Kept)
+            .note(
+                by,
+                "person",
+                note("closed while in doubt, will not be sent again"),
+            )
+            .with_code(Some(HistoryCode::ClosedByOperator)),
+        Decision::Cancel if row.in_doubt_since().is_some() => to(Phase::Unconfirmed)?
+            .doubt(DoubtAfter::Kept)
+            .note(
                 by,
                 "person",
                 note("stopped before it was sent again, closed while in doubt"),
             )
-        }
+            .with_code(Some(HistoryCode::CancelledByOperator)),
         // There is no doubt to keep. If there were, the ledger's constraint would reject the transition.
-        Decision::Cancel => to(Phase::Cancelled)?.doubt(DoubtAfter::Kept).note(
-            by,
-            "person",
-            note("cancelled before it was sent"),
-        ),
+        Decision::Cancel => to(Phase::Cancelled)?
+            .doubt(DoubtAfter::Kept)
+            .note(by, "person", note("cancelled before it was sent"))
+            .with_code(Some(HistoryCode::CancelledByOperator)),
         Decision::LiftBounces => to(row.phase)?, // Unreachable: it applies to no phase.
     })
 }
 
-pub(super) fn expired(row: &Row) -> Declined {
+fn expired(row: &Row) -> Declined {
     let end = row.expires_at.map(|end| format::ago(end, row.now));
     let cause = format!(
         "It expired at {}, so it cannot be sent again.",

@@ -10,6 +10,7 @@
 pub mod ack;
 pub mod alerts;
 pub mod applications;
+pub mod applier;
 pub mod bulk;
 pub mod cancel;
 pub mod cancel_in_advance;

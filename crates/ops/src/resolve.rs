@@ -1,29 +1,26 @@
 //! An operator's decision about one notification.
 //!
-//! The decision applies only to the state that the operator saw, identified by the attempt or by the number of sends. The
-//! resolver's checks change the attempt, but not the sends. If the row has changed, its phase stays.
+//! The decision applies only to the state that the operator saw, identified by the attempt or by the number of sends, and
+//! optionally by the phase. The resolver's checks change the attempt but not the sends, and another decision changes only
+//! the phase. [`crate::applier`] checks and applies it as one item. No plan is stored.
 
+use std::collections::HashSet;
+
+use super::applier::{Applier, CheckedChange, ItemOutcome, describe_change};
 use super::decision::{
-    Decision, Declined, FAILED_RESEND_WARNING, Remedy, cancelled_in_flight, decide, decide_checked,
-    expired, is_too_late_to_cancel, require_parked,
+    Decision, Declined, Remedy, cancelled_in_flight, decide, is_too_late_to_cancel, require_parked,
 };
-use super::resend::{LIST_UNREAD, ResendCheck};
 use super::{OpsError, applications, lookup};
 use crate::explain::requests::RequestList;
 use crate::outcome::OutcomeSummary;
 use nuncio_config::ConfiguredNames;
+use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::request::RequestOutcome;
-use nuncio_ledger::claim::cancel::CancelSource;
+use nuncio_ledger::operator::decisions::{Action, DecisionItem, LastDecision};
 use nuncio_ledger::query::row::Row;
-use nuncio_ledger::transition::Move;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::format;
-
-/// How often a decision is tried if only the resolver's checks interfere.
-const MAX_TRIES: u32 = 5;
-
-const COUNTED_AFTER_GAP: &str = "This counts as a possible duplicate, because the message ended before a gap in the ledger, which may have lost an earlier resend.";
 
 pub struct ResolveRequest {
     pub decision: Decision,
@@ -33,6 +30,8 @@ pub struct ResolveRequest {
     pub attempt: Option<u32>,
     /// The number of sends that the operator saw.
     pub sends: Option<u32>,
+    /// The phase that the operator saw.
+    pub phase: Option<Phase>,
 }
 
 impl ResolveRequest {
@@ -49,7 +48,33 @@ impl ResolveRequest {
     /// Whether the row has left the state that the operator named.
     fn is_stale(&self, row: &Row) -> bool {
         let differs = |seen: Option<u32>, actual: u32| seen.is_some_and(|seen| seen != actual);
-        differs(self.attempt, row.attempt) || differs(self.sends, row.sends)
+        // Parking only ends the resolver's checks.
+        let has_left =
+            |seen: Phase| seen != row.phase && (seen, row.phase) != (Phase::Sending, Phase::Parked);
+        differs(self.attempt, row.attempt)
+            || differs(self.sends, row.sends)
+            || self.phase.is_some_and(has_left)
+    }
+
+    /// The request as an item, for `row` as it is.
+    fn item(&self, row: &Row) -> DecisionItem {
+        let mut item = DecisionItem::new(row, self.decision.action());
+        if let Decision::Sent { proof, provider_id } = &self.decision {
+            (item.proof, item.provider_id) = (Some(proof.clone()), provider_id.clone());
+        }
+        item
+    }
+
+    fn applier<'a>(&'a self, ledger: &'a Ledger, names: &'a ConfiguredNames) -> Applier<'a> {
+        Applier {
+            ledger,
+            names,
+            by: &self.by,
+            reason: &self.reason,
+            stored: None,
+            provider: "",
+            earlier_providers: HashSet::new(),
+        }
     }
 
     /// Whether it names the state that the operator saw.
@@ -81,55 +106,65 @@ impl ResolveOutcome {
     }
 }
 
-/// The transition that the request would make, and the warnings about it.
+/// The change that the request would make, and the warnings about it.
 #[nuncio_runtime::boxed]
 pub async fn plan(
     ledger: &Ledger,
     names: &ConfiguredNames,
     request: &ResolveRequest,
     row: &Row,
-) -> Result<Result<(Move, Vec<&'static str>), Declined>, OpsError> {
+) -> Result<Result<CheckedChange, Declined>, OpsError> {
+    if let Some(why) = find_obstacle(ledger, request, row).await? {
+        return Ok(Err(why));
+    }
+    let (applier, item) = (request.applier(ledger, names), request.item(row));
+    let mut checked = applier.check(&[(&item, row)]).await?;
+    Ok(checked.remove(0))
+}
+
+/// The checks for what only a single decision has: a fence that the operator names, and a typed provider id.
+async fn find_obstacle(
+    ledger: &Ledger,
+    request: &ResolveRequest,
+    row: &Row,
+) -> Result<Option<Declined>, OpsError> {
     if request.cancels_ended(row) && row.phase.can_reopen() {
         let cause = format!(
             "It is already {}. A cancel would prevent any resend.",
             row.phase
         );
-        return Ok(Err(Declined::new(cause, &[])));
+        return Ok(Some(Declined::new(cause, &[])));
     }
     if request.is_stale(row) {
-        return Ok(Err(changed_meanwhile(row)));
+        return Ok(Some(changed_meanwhile(ledger, request, row).await?));
     }
     if request.cancels_in_flight(row) {
         let cause = "It is too late to stop its request. Once confirmed, the cancel stops any retry or resend.";
-        return Ok(Err(Declined::new(cause, &[])));
+        return Ok(Some(Declined::new(cause, &[])));
     }
-    let mut change = require_parked(row, &request.decision)
-        .and_then(|()| decide_checked(names, row, &request.decision, &request.by, &request.reason));
-    if let (
-        Ok(_),
-        Decision::Sent {
-            provider_id: Some(id),
-            ..
-        },
-    ) = (&change, &request.decision)
-        && let Some(conflict) = provider_id_conflict(ledger, row, id).await?
+    let Decision::Sent { provider_id, .. } = &request.decision else {
+        return Ok(require_parked(row, &request.decision).err());
+    };
+    // A resend keeps the attempt, so a fence without the phase may be from before it.
+    if row.phase == Phase::Queued
+        && request.is_fenced()
+        && request.phase.is_none()
+        && let Some(last) = last_decision(ledger, row).await?
+        && (last.action, last.attempt) == (Action::Resend, row.attempt)
     {
-        return Ok(Err(conflict));
+        let change = describe_change(&request.item(row), Some(row), Some(&last));
+        let cause = format!(
+            "It has changed in the meantime: {change}. To drop that resend, use the command that `nuncio explain` shows \
+             now, or give the console its `phase`."
+        );
+        return Ok(Some(Declined::new(cause, &[])));
     }
-    let mut warnings = Vec::new();
-    if change.is_ok() && request.decision == Decision::Resend {
-        let mut check = ResendCheck::run(ledger, names, &[row], None).await?;
-        if let Some(why) = check.declined.remove(&row.id) {
-            return Ok(Err(why));
+    match provider_id {
+        Some(id) if decide(row, &request.decision, &request.by, &request.reason).is_ok() => {
+            provider_id_conflict(ledger, row, id).await
         }
-        warnings.extend((row.phase.certainly_not_sent()).then_some(FAILED_RESEND_WARNING));
-        change = change.map(|it| check.count_duplicate(row, it, &request.by, &request.reason));
-        if check.may_repeat_lost_resend(row) {
-            warnings.push(COUNTED_AFTER_GAP);
-        }
-        warnings.extend(check.is_list_unread.then_some(LIST_UNREAD));
+        Some(_) | None => Ok(None),
     }
-    Ok(change.map(|change| (change, warnings)))
 }
 
 /// Describes what [`apply`] would do. The outcome has the current phase.
@@ -141,9 +176,9 @@ pub async fn preview(
     row: Row,
 ) -> Result<ResolveOutcome, OpsError> {
     let (planned, phase) = (plan(ledger, names, request, &row).await?, row.phase);
-    let result = planned.map(|(change, warnings)| {
-        let outcome = describe_outcome(&row, change.to());
-        let summary = format!("would change from {phase} to {}.{outcome}", change.to());
+    let result = planned.map(|CheckedChange { to, warnings, .. }| {
+        let outcome = describe_outcome(&row, to);
+        let summary = format!("would change from {phase} to {to}.{outcome}");
         warnings.iter().fold(summary, |text, one| text + " " + one)
     });
     Ok(ResolveOutcome { row, phase, result })
@@ -168,35 +203,67 @@ pub(super) async fn apply_verified(
     request: &ResolveRequest,
     row: Row,
 ) -> Result<ResolveOutcome, OpsError> {
-    let mut outcome = change_phase(ledger, names, request, row).await?;
-    let row = &outcome.row;
+    let is_cancel = request.decision == Decision::Cancel;
     // The fence protects a phase, and a cancel cannot change that of an ended row.
-    if request.decision != Decision::Cancel || request.is_stale(row) && !row.phase.is_final() {
-        return Ok(outcome);
+    let is_recorded = is_cancel && (row.phase.is_final() || !request.is_stale(&row));
+    let planned = match plan(ledger, names, request, &row).await? {
+        Err(why) if !is_recorded => return Ok(ResolveOutcome::unchanged(row, why)),
+        planned => planned,
+    };
+    let (applier, items) = (request.applier(ledger, names), [request.item(&row)]);
+    let applied = Box::pin(applier.apply(&items, vec![row.clone()])).await;
+    let mut outcomes = applied.map_err(|error| {
+        let handle = lookup::handle(&row);
+        OpsError::Unsure { error, handle }
+    })?;
+    let (row, why) = match (planned, outcomes.remove(0)) {
+        (Err(why), _) => (row, why),
+        (Ok(checked), ItemOutcome::Done(phase)) => {
+            let (by, outcome) = (format::name(&request.by), describe_outcome(&row, phase));
+            let summary = format!("changed from {} to {phase} by {by}.{outcome}", row.phase);
+            let mut parts = vec![&*summary];
+            parts.extend((phase == Phase::Queued).then_some("The next free worker will send it."));
+            parts.extend(checked.warnings);
+            let result = Ok(parts.join(" "));
+            return Ok(ResolveOutcome { row, phase, result });
+        }
+        (Ok(_), ItemOutcome::Refused(why)) => {
+            (applications::row(ledger, row.id).await?.unwrap_or(row), why)
+        }
+        (Ok(_), ItemOutcome::Moved(_)) => {
+            let Some(current) = applications::row(ledger, row.id).await? else {
+                let why = Declined::new("It has been pruned in the meantime.", &[]);
+                return Ok(ResolveOutcome::unchanged(row, why));
+            };
+            let why = changed_meanwhile(ledger, request, &current).await?;
+            (current, why)
+        }
+    };
+    let effect = if is_cancel {
+        late_cancel_effect(ledger, &row).await?
+    } else {
+        None
+    };
+    Ok(ResolveOutcome::unchanged(row, effect.unwrap_or(why)))
+}
+
+/// What a recorded cancel does to a row that it could not end. `None` if nothing can send the row anyway.
+async fn late_cancel_effect(ledger: &Ledger, row: &Row) -> Result<Option<Declined>, LedgerError> {
+    if !row.phase.can_reopen() {
+        return Ok((!row.phase.is_final()).then(cancelled_in_flight));
     }
-    // Last, so that it holds whatever has become of the row, and no worker ends the row in the operator's place.
-    let resendable = ledger
-        .record_cancel(
-            &[row.id],
-            CancelSource::Single(&request.by),
-            &request.reason,
-        )
-        .await
-        .map_err(|error| unsure(row, error))?;
-    if !outcome.phase.is_final() {
-        outcome.result = Err(cancelled_in_flight());
-    } else if row.phase.can_reopen() {
-        let effect = if !resendable.is_empty() && has_started_resend(ledger, row).await? {
+    let is_undecided = matches!(
+        row.delivery,
+        None | Some(Delivery::Accepted | Delivery::Forwarded)
+    );
+    let effect =
+        if row.phase == Phase::Sent && is_undecided && has_started_resend(ledger, row).await? {
             "its resend through a spare has already started"
         } else {
             "will not be resent"
         };
-        outcome.result = Err(Declined::with_effect(format!(
-            "It is already {}, and {effect}.",
-            row.phase
-        )));
-    }
-    Ok(outcome)
+    let cause = format!("It is already {}, and {effect}.", row.phase);
+    Ok(Some(Declined::with_effect(cause)))
 }
 
 async fn has_started_resend(ledger: &Ledger, row: &Row) -> Result<bool, LedgerError> {
@@ -204,51 +271,22 @@ async fn has_started_resend(ledger: &Ledger, row: &Row) -> Result<bool, LedgerEr
     Ok(requests.any(|it| it.resend_reason.is_some() && it.outcome != RequestOutcome::NotSent))
 }
 
-async fn change_phase(
+/// Whether a request that was declined repeats the decision that the same operator has last made about the row.
+#[nuncio_runtime::boxed]
+pub async fn is_repeat(
     ledger: &Ledger,
-    names: &ConfiguredNames,
     request: &ResolveRequest,
-    mut row: Row,
-) -> Result<ResolveOutcome, OpsError> {
-    for _ in 0..MAX_TRIES {
-        let (change, warnings) = match plan(ledger, names, request, &row).await? {
-            Ok(planned) => planned,
-            Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),
-        };
-        let phase = change.to();
-        if write(ledger, request, &row, change).await? {
-            let by = format::name(&request.by);
-            let outcome = describe_outcome(&row, phase);
-            let summary = format!("changed from {} to {phase} by {by}.{outcome}", row.phase);
-            let mut parts = vec![&*summary];
-            parts.extend((phase == Phase::Queued).then_some("The next free worker will send it."));
-            parts.extend(warnings);
-            let result = Ok(parts.join(" "));
-            return Ok(ResolveOutcome { row, phase, result });
-        }
-        let Some(current) = applications::row(ledger, row.id).await? else {
-            let why = Declined::new("It has been pruned in the meantime.", &[]);
-            return Ok(ResolveOutcome::unchanged(row, why));
-        };
-        // A check by the resolver is no conflict, unless the operator named the attempt.
-        let was_only_checked = (current.phase, current.sends) == (Phase::Sending, row.sends)
-            && row.phase == Phase::Sending
-            && current.delivery == row.delivery;
-        // Nor is a retry a reason to let a cancelled notification be sent.
-        let still_applies =
-            was_only_checked && request.attempt.is_none() || request.decision == Decision::Cancel;
-        if !still_applies {
-            let is_same = (current.attempt, current.phase) == (row.attempt, row.phase);
-            let why = match is_same && current.expired() {
-                true => expired(&current),
-                false => changed_meanwhile(&current),
-            };
-            return Ok(ResolveOutcome::unchanged(current, why));
-        }
-        row = current;
-    }
-    let why = Declined::new("It keeps changing: try again.", &[]);
-    Ok(ResolveOutcome::unchanged(row, why))
+    row: &Row,
+) -> Result<bool, LedgerError> {
+    Ok(last_decision(ledger, row).await?.is_some_and(|last| {
+        last.by.as_ref() == Some(&request.by)
+            && last.action == request.decision.action()
+            && last.attempt >= request.attempt.unwrap_or(0)
+    }))
+}
+
+async fn last_decision(ledger: &Ledger, row: &Row) -> Result<Option<LastDecision>, LedgerError> {
+    Ok(ledger.last_decisions(&[row.id]).await?.remove(&row.id))
 }
 
 /// " Outcome: May have been sent.", as `nuncio find` shows a row that has ended in `phase`. Empty if it is resent.
@@ -262,54 +300,6 @@ fn describe_outcome(row: &Row, phase: Phase) -> String {
     };
     let outcome = OutcomeSummary::of(&ended, &RequestList::new(&ended, Vec::new()));
     format!(" Outcome: {}.", outcome.label)
-}
-
-/// Returns `false` if the row has changed since it was read.
-async fn write(
-    ledger: &Ledger,
-    request: &ResolveRequest,
-    row: &Row,
-    mut change: Move,
-) -> Result<bool, OpsError> {
-    let unsure = |error| unsure(row, error);
-    if row.phase == Phase::Sent {
-        let requeued = ledger.requeue_undelivered(&[change], None).await;
-        return Ok(!requeued.map_err(unsure)?.is_empty());
-    }
-    if row.phase == Phase::Sending {
-        let taken = ledger
-            .take_over_for_operator(&[(row.id, row.sends)])
-            .await?;
-        let Some(attempt) = taken.get(&row.id).copied() else {
-            return Ok(false);
-        };
-        let taken_over = Row {
-            attempt,
-            ..row.clone()
-        };
-        change = match decide(&taken_over, &request.decision, &request.by, &request.reason) {
-            Ok(change) => change,
-            Err(_) => return Ok(false), // Unreachable: only the attempt differs.
-        };
-    }
-    let is_applied = !ledger.apply(&[change]).await.map_err(unsure)?.is_empty();
-    if is_applied {
-        advance_stream(ledger, row).await;
-    }
-    Ok(is_applied)
-}
-
-/// The error of a write that may have been committed.
-fn unsure(row: &Row, error: LedgerError) -> OpsError {
-    let handle = lookup::handle(row);
-    OpsError::Unsure { error, handle }
-}
-
-/// Lets the next notification of the row's stream proceed. Best effort: otherwise it proceeds a little later.
-pub(super) async fn advance_stream(ledger: &Ledger, row: &Row) {
-    if row.stream.is_some() {
-        let _ = ledger.wake_stream(row.id).await;
-    }
 }
 
 /// One message at the provider is proof for only one notification.
@@ -336,11 +326,24 @@ async fn provider_id_conflict(
     }))
 }
 
-fn changed_meanwhile(row: &Row) -> Declined {
+/// Names the decision that has changed the phase, or else the counters that a new request must give.
+async fn changed_meanwhile(
+    ledger: &Ledger,
+    request: &ResolveRequest,
+    row: &Row,
+) -> Result<Declined, LedgerError> {
     let (phase, attempt, sends) = (row.phase, row.attempt, row.sends);
-    let cause = format!(
-        "It has changed in the meantime: it is now {phase}, with attempt {attempt} and sends {sends}. See `nuncio \
-         explain`."
-    );
-    Declined::new(cause, &[])
+    let change = if request.phase.is_some() {
+        let shown = DecisionItem {
+            attempt: request.attempt.unwrap_or(attempt),
+            sends: request.sends.unwrap_or(sends),
+            ..request.item(row)
+        };
+        let last = last_decision(ledger, row).await?;
+        describe_change(&shown, Some(row), last.as_ref())
+    } else {
+        format!("it is now {phase}, with attempt {attempt} and sends {sends}. See `nuncio explain`")
+    };
+    let cause = format!("It has changed in the meantime: {change}.");
+    Ok(Declined::new(cause, &[]))
 }

@@ -97,6 +97,7 @@ pub(super) struct BulkReport<'a> {
 struct SkippedKey {
     id: Uuid,
     key: Option<String>,
+    why: String,
 }
 
 #[derive(Serialize)]
@@ -121,6 +122,7 @@ impl<'a> BulkOutcome<'a> {
                 skipped.extend(items.await?.into_iter().map(|item| SkippedKey {
                     id: item.id,
                     key: item.key,
+                    why: item.why,
                 }));
             }
         }

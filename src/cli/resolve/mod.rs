@@ -324,6 +324,7 @@ pub async fn run(
         reason: args.reason.clone(),
         attempt: args.attempt,
         sends: args.sends,
+        phase: None,
     };
     let id = notification_id(&row.channel, key);
     let is_send_key = Uuid::try_parse(key).ok().map(notification_of) == Some(row.id);
@@ -366,7 +367,7 @@ async fn decide_one(
         })?;
     }
     if !is_confirmed {
-        let (change, warnings) = match resolve::plan(ledger, names, request, &row).await? {
+        let change = match resolve::plan(ledger, names, request, &row).await? {
             Ok(planned) => planned,
             Err(why) => return Ok(ResolveOutcome::unchanged(row, why)),
         };
@@ -375,14 +376,14 @@ async fn decide_one(
             let requests = RequestList::read(ledger, &row).await?;
             let details = details(&row, &requests, &history);
             terminal.print(&render_details(&row, &requests, details, &history, None))?;
-            for warning in warnings {
+            for warning in &change.warnings {
                 terminal.print(&format!("\n{warning}\n"))?;
             }
         }
         if !terminal.confirm(&Confirmation {
             yes,
             json,
-            question: &format!("\nChange it from {} to {}?", row.phase, change.to()),
+            question: &format!("\nChange it from {} to {}?", row.phase, change.to),
             remedy: "give --attempt N or --sends N as `nuncio explain` shows it, or --yes",
         })? {
             let why = Declined::new("Not confirmed.", &[]);

@@ -98,7 +98,7 @@ const scenarios = {
 
     await page.getByRole("button", { name: "Send 800 notifications again" }).click();
     await page.getByRole("heading", { name: "799 notifications changed" }).waitFor();
-    assert.match(await page.textContent("main"), /many-17: it had changed in the meantime/);
+    assert.match(await page.textContent("main"), /many-17: ann closed it/);
     await page.getByRole("link", { name: "System" }).click();
     await page.getByRole("link", { name: "Decisions" }).click();
     const line = page.getByRole("row").filter({ hasText: "the provider lost them" });

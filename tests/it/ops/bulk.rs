@@ -103,8 +103,12 @@ fn a_bulk_resend_skips_rows_that_changed_after_the_preview() {
         insta::assert_snapshot!(lines_with(&output, "230 recipients"), @"These may have been sent: up to 230 recipients get a duplicate.");
         insta::assert_snapshot!(lines_with(&output, "changed"), @r"
         Send 230 notifications again? [y/N] 229 notifications changed by anna.
-        1 skipped, changed in the meantime: timeout-7
+        1 skipped, changed in the meantime:
         ");
+        assert!(
+            output.contains("  timeout-7: it is now unconfirmed\n"),
+            "{output}"
+        );
         let phases = phases(&h, &ids).await;
         assert_eq!(
             phases

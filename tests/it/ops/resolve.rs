@@ -139,6 +139,26 @@ fn a_decision_on_a_stale_attempt_changes_nothing() {
 }
 
 #[test]
+fn a_command_from_before_a_resend_does_not_mark_the_row_as_sent() {
+    on_a_fresh_ledger(async |h| {
+        let id = h.parked("k", Doubt::Timeout).await;
+        h.resolve(&["k", "--attempt", "1", "--resend"]).await;
+        let sent = ["k", "--sent", "--proof", "in the log"];
+        let (code, text) = h.resolve(&[&sent[..], &["--attempt", "1"]].concat()).await;
+        assert_eq!((code, h.row(id).await.phase), (3, Phase::Queued), "{text}");
+        assert!(text.contains("anna resent it"), "{text}");
+
+        let (_, explanation) = h.explain(&["k"]).await;
+        assert!(
+            explanation.contains("k --channel sms --sent"),
+            "{explanation}"
+        );
+        let (code, text) = h.resolve(&[&sent[..], &["--yes"]].concat()).await;
+        assert_eq!((code, h.row(id).await.phase), (0, Phase::Sent), "{text}");
+    });
+}
+
+#[test]
 fn of_two_concurrent_decisions_one_applies_and_the_other_is_declined() {
     on_a_fresh_ledger(async |h| {
         for round in 0..10 {

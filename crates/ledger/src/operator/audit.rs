@@ -28,7 +28,7 @@ pub struct AuditEntry {
     pub kind: String,
     /// What was done, and why.
     pub detail: String,
-    /// The number of items of a bulk action.
+    /// The number of items that a bulk action has changed.
     pub count: Option<i64>,
     /// The notification, if it concerns one.
     pub notification: Option<AuditSubject>,
@@ -145,11 +145,12 @@ impl Ledger {
                     reason, null, null, null, null
                 from pause
                 union all
-                select ended_at, hashtext(part || name)::bigint * 8 + 4, ended_by, 'resume', part || ' ' || name,
-                    coalesce(ended_for, ''), null, null, null, null
+                -- One resume may end several pauses.
+                select distinct ended_at, hashtext(part || name)::bigint * 8 + 4, ended_by, 'resume', part || ' ' || name,
+                    coalesce(ended_for, ''), null::bigint, null::uuid, null::bigint, null::bigint
                 from pause
                 where ended_at is not null
-                    -- A pause that replaces another starts at the instant at which that one ends.
+                    -- Up to 0.10.0, a new pause ended the present one, at the instant at which it started.
                     and not exists (select from pause next
                         where (next.part, next.name, next.since) = (pause.part, pause.name, pause.ended_at))
                 -- The rest has no bulk action: it changed nothing, or a provider or a released program did it.
@@ -168,7 +169,8 @@ impl Ledger {
                     where a.kind = 'forget' and a.actor = e.actor and e.at between a.first_at and a.last_at)
             )
             select h.at as "at!", h.tiebreak as "tiebreak!", h.actor as "actor!", h.kind as "kind!",
-                h.subject as "subject!", h.reason as "reason!", h.total as "total?",
+                h.subject as "subject!", h.reason as "reason!",
+                coalesce(d.done + d.found_ended, h.total) as "total?", d.total + d.found_ended as "planned?",
                 e.id as "id?", e.channel as "channel?", e.key as "key?",
                 h.quarantine_id as "quarantine_id?", h.decision_id as "decision_id?"
             from (
@@ -176,6 +178,8 @@ impl Ledger {
                 where ($1 is null or actor = $1) and ($4 is null or (at, tiebreak) < ($4, $5))
                 order by at desc, tiebreak desc limit $2
             ) h left join entry e on e.id = h.notification_id
+            -- A decision that has not changed all of its items.
+            left join decision d on d.id = h.decision_id and h.kind = 'decision' and d.done < d.total
             order by h.at desc, h.tiebreak desc
             "#,
             by,
@@ -189,7 +193,7 @@ impl Ledger {
         let entries = rows.into_iter().map(|row| AuditEntry {
             at: row.at,
             actor: row.actor,
-            detail: describe(&row.kind, &row.subject, row.total, &row.reason),
+            detail: describe(&row.kind, &row.subject, row.total, row.planned, &row.reason),
             kind: row.kind,
             count: row.total,
             notification: (row.id.zip(row.channel).zip(row.key))
@@ -205,8 +209,14 @@ impl Ledger {
     }
 }
 
-/// The text of an entry.
-fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> String {
+/// The text of an entry. `planned` is the size of a decision that has changed only `total` of its items.
+fn describe(
+    kind: &str,
+    subject: &str,
+    total: Option<i64>,
+    planned: Option<i32>,
+    reason: &str,
+) -> String {
     let total = total.unwrap_or_default();
     let items = |noun: &str| format!("{total} {noun}{}", if total == 1 { "" } else { "s" });
     let events = || match subject {
@@ -214,7 +224,10 @@ fn describe(kind: &str, subject: &str, total: Option<i64>, reason: &str) -> Stri
         ids => format!("{} ({ids})", items("event")),
     };
     let action = match serde_json::from_value(kind.into()) {
-        Ok(BulkKind::Decision) => format!("{subject} ({total})"),
+        Ok(BulkKind::Decision) => match planned {
+            Some(planned) => format!("{subject} ({total} of {planned} changed)"),
+            None => format!("{subject} ({total})"),
+        },
         Ok(BulkKind::QuarantineTake) => {
             format!("took {} from the queue of {subject}", items("message"))
         }

@@ -1,6 +1,6 @@
 //! Bulk decisions: stored exactly as they were shown to the operator, then applied page by page.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::bulk_action::BulkAction;
 use crate::named_query::named_query;
+use crate::query::row::Row;
 use crate::{Ledger, LedgerError, count, seconds};
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::send::outcome::codes;
@@ -41,7 +42,7 @@ codes! {
     }
 }
 
-/// One notification of a bulk decision, as it was shown.
+/// One notification of a decision, as it was shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecisionItem {
     pub position: u32,
@@ -62,6 +63,35 @@ pub struct DecisionItem {
     pub provider_id: Option<String>,
     /// The failure in the provider's log, without recipient or content.
     pub failure: Option<LogRecord>,
+}
+
+impl DecisionItem {
+    /// The item for `row` as it is, without a proof.
+    #[must_use]
+    pub fn new(row: &Row, action: Action) -> Self {
+        Self {
+            position: 0,
+            id: row.id,
+            phase: row.phase.to_string(),
+            attempt: row.attempt,
+            sends: row.sends,
+            last_request_at: row.last_request_at,
+            absent_at: None,
+            action,
+            proof: None,
+            provider_id: None,
+            failure: None,
+        }
+    }
+}
+
+/// The latest decision in a notification's history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LastDecision {
+    /// An operator or an application. `None` for a rule's cancel.
+    pub by: Option<String>,
+    pub action: Action,
+    pub attempt: u32,
 }
 
 /// A bulk decision to store. See [`BulkDecision`] for its fields.
@@ -127,7 +157,8 @@ pub struct SkippedItem {
     pub id: Uuid,
     /// Its key, unless it was pruned.
     pub key: Option<String>,
-    pub why: Option<String>,
+    /// What had become of it, or why the action was refused.
+    pub why: String,
 }
 
 impl BulkDecision {
@@ -444,6 +475,36 @@ impl Ledger {
         Ok(changed.into_iter().collect())
     }
 
+    /// The latest decision about each of these notifications that has one, whether single or bulk.
+    pub async fn last_decisions(
+        &self,
+        ids: &[Uuid],
+    ) -> Result<HashMap<Uuid, LastDecision>, LedgerError> {
+        if ids.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let query = sqlx::query!(
+            r#"select u.id as "id!", nullif(actor, 'ledger') as actor, attempt as "attempt!", action as "action!"
+               from unnest($1::uuid[]) as u(id), lateral (
+                select actor, attempt, action from history h, lateral (select case
+                    when event = 'cancel' or code = 'cancelled_by_operator' then 'cancel'
+                    when code = 'resent_by_operator' then 'resend'
+                    when code = 'closed_by_operator' then 'close'
+                    when code = 'marked_sent' then 'sent' end as action) decided
+                where notification_id = u.id and action is not null order by h.id desc limit 1) last"#,
+            ids,
+        );
+        let decisions = self.fetch_all(query).await?.into_iter().filter_map(|row| {
+            let decision = LastDecision {
+                by: row.actor,
+                action: Action::from_name(&row.action)?,
+                attempt: count(row.attempt),
+            };
+            Some((row.id, decision))
+        });
+        Ok(decisions.collect())
+    }
+
     /// Up to `limit` items of a decision with this result.
     pub async fn skipped_items(
         &self,
@@ -463,13 +524,16 @@ impl Ledger {
         let left = rows.into_iter().map(|row| SkippedItem {
             id: row.notification_id,
             key: row.key,
-            why: row.why,
+            // Releases up to 0.10.0 did not record what had become of it.
+            why: row
+                .why
+                .unwrap_or_else(|| "it had changed in the meantime".to_owned()),
         });
         Ok(left.collect())
     }
 
     /// Deletes up to `limit` items of decisions that are older than `age`, or unconfirmed after a day, and decisions
-    /// without items. Returns whether there may be more. Idempotent.
+    /// without items. Also deletes previews after a day. Returns whether there may be more. Idempotent.
     pub async fn prune_decisions(&self, age: Duration, limit: u32) -> Result<bool, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"with old as (
@@ -479,6 +543,8 @@ impl Ledger {
                 delete from decided where ctid = any(array(
                     select ctid from decided where decision_id = any(array(select id from old)) limit $2))
                 returning 1
+             ), previews as (
+                delete from decision_preview where at < now() - interval '1 day'
              ), empty as (
                 delete from decision d using old
                 where d.id = old.id and not exists (select from decided where decision_id = d.id)

@@ -7,3 +7,4 @@ pub mod bulk_action;
 mod cancel_results;
 pub mod decisions;
 pub mod pauses;
+mod previews;

@@ -224,6 +224,36 @@ impl Ledger {
         Ok(self.fetch_one(query).await?.unsigned_abs())
     }
 
+    /// Like [`Ledger::unsuppress`], but only if the address is on the list, and has not been added or reported again since
+    /// `shown_at`. Otherwise it records nothing. Returns whether it was removed.
+    pub async fn unsuppress_shown(
+        &self,
+        list: SuppressionList<'_>,
+        address: &str,
+        shown_at: DateTime<Utc>,
+        action: &BulkAction,
+    ) -> Result<bool, LedgerError> {
+        let hash = self.list_key().await?.hash(address);
+        let query = named_query!(
+            "remove an opt-out that was shown",
+            {
+                "kind": "text" = list.kind.as_str(),
+                "category": "text" = list.category.unwrap_or_default(),
+                "actor": "text" = action.actor,
+                "reason": "text" = action.reason,
+                "hash": "bytea" = hash,
+                "address": "text" = address,
+                "shown_at": "timestamptz" = shown_at,
+                "action": "text" = action.param(),
+            },
+            r#"select case when is_suppression_unchanged(kind, category, hash, shown_at) then record_bulk_lines(
+                action, 'suppression_past', record_removals(kind, category, actor, reason, array[hash], array[address]))
+                end as removed
+            from arg"#
+        );
+        Ok(self.fetch_one(query).await?.removed.is_some())
+    }
+
     /// How many of these canonical addresses are on a list.
     pub async fn count_suppressed<'l>(
         &self,

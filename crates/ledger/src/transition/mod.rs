@@ -311,6 +311,13 @@ impl Move {
         self
     }
 
+    /// Fences it by the attempt that [`crate::Ledger::take_over_for_operator`] has returned.
+    #[must_use]
+    pub fn at_attempt(mut self, attempt: u32) -> Self {
+        self.attempt = attempt;
+        self
+    }
+
     /// Sets the code of the history line that [`Move::note`] has added.
     #[must_use]
     pub fn with_code(mut self, code: Option<HistoryCode>) -> Self {

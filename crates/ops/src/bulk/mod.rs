@@ -29,6 +29,7 @@ pub use self::listing::ProviderLogs;
 pub use self::plan::plan;
 pub use self::proof_file::{ProofContent, ProofRequest, ProofSource, tolerance};
 pub use self::proof_plan::{ProofReport, RestAction};
+pub(crate) use self::resends::is_failure;
 pub use self::selection::{MAX_NOTIFICATIONS, includes_resendable};
 pub use self::summary::PlanGroup;
 use super::OpsError;

@@ -192,7 +192,7 @@ impl ResendSearch {
 }
 
 /// Whether it has ended in one of the ways that allow an operator's resend.
-pub(super) fn is_failure(row: &Row) -> bool {
+pub(crate) fn is_failure(row: &Row) -> bool {
     matches!(row.phase, Phase::Failed | Phase::Suppressed) || row.not_delivered()
 }
 

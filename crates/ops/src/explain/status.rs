@@ -206,7 +206,8 @@ pub struct OperatorAction {
 }
 
 impl OperatorAction {
-    /// The command line. It includes the row's [`fence`], so it does nothing if the row has changed since.
+    /// The command line. It includes the row's [`fence`], so it does nothing if the row has changed since. No fence tells
+    /// a queued row from the one before its resend, so marking it as sent asks for confirmation instead.
     pub fn command(&self, row: &Row) -> Option<String> {
         let decision = self.decision?;
         let proof = if decision == "sent" {
@@ -215,9 +216,14 @@ impl OperatorAction {
             ""
         };
         let (handle, channel) = (lookup::handle(row), shell_quote(&row.channel));
-        let ((fence, seen), by) = (fence(row), operator::by_flag_hint());
+        let ((name, seen), by) = (fence(row), operator::by_flag_hint());
+        let fence = if decision == "sent" && row.phase == Phase::Queued {
+            String::new()
+        } else {
+            format!(" --{name} {seen}")
+        };
         Some(format!(
-            "nuncio resolve {handle} --channel {channel} --{fence} {seen} --{decision}{proof} --reason TEXT{by}"
+            "nuncio resolve {handle} --channel {channel}{fence} --{decision}{proof} --reason TEXT{by}"
         ))
     }
 }

@@ -314,6 +314,7 @@ async fn cancel_after(before: &[&str], meanwhile: &[&str]) -> Vec<Phase> {
         reason: "test".into(),
         attempt: Some(0),
         sends: None,
+        phase: None,
     };
     let names = ConfiguredNames::default();
     resolve::apply(&ledger, &names, &cancel, row).await.unwrap();
