@@ -68,13 +68,15 @@ create table gap (
     noticed_at         timestamptz not null default now(),
     -- The number of notifications that may have been sent in it.
     doubted            bigint not null default 0,
-    -- All of them have been marked as in doubt. Nothing is claimed until then.
+    -- All of them have been marked as in doubt. Until then, only newer rows are claimed.
     done               boolean not null default false,
     -- Which rows an operator has declared unaffected: `all`, or the `scheduled` ones.
     released           text,
     row_id             uuid primary key default gen_random_uuid(),
     -- `until` when an operator acknowledged it. If a worker extends it later, it needs another acknowledgement.
-    acknowledged_until timestamptz
+    acknowledged_until timestamptz,
+    -- The latest `accepted_at` when it was recorded or extended. Later rows are not marked: their insert knew of the gap.
+    last_accepted_at   timestamptz not null default 'infinity'
 );
 comment on table gap is 'Periods that are missing from this ledger because of a restore or failover.';
 

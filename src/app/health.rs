@@ -27,7 +27,7 @@ const READINESS_POLL: Duration = Duration::from_millis(100);
 const COUNT_SHARE: u32 = 20;
 
 impl RunningProcess {
-    /// Separate tasks, so that heartbeats never wait for a count: if they stop, other processes conclude that this one
+    /// Separate tasks, so that heartbeats never wait for a count or a gap's marks: if they stop, other processes conclude that this one
     /// has lost the ledger.
     pub(super) fn start_monitors(&self, is_worker: bool) {
         self.start_incident_reports();
@@ -39,6 +39,7 @@ impl RunningProcess {
             |(this, queues_due)| this.evaluate_health(*queues_due).boxed(),
         );
         self.spawn_periodic(self.clone(), |this| this.beat().boxed());
+        self.spawn_periodic(self.clone(), |this| this.mark_gaps().boxed());
         self.spawn_periodic(self.for_task(&GAUGES), |this| this.count_rows().boxed());
     }
 
@@ -75,6 +76,16 @@ impl RunningProcess {
             }
             Err(error) if was_ready => tracing::error!(%error, "cannot write to the database"),
             Ok(()) | Err(_) => {}
+        }
+        HEARTBEAT.period
+    }
+
+    /// Marks the rows of a gap that a heartbeat has found, even if nothing else waits for them.
+    async fn mark_gaps(&self) -> Duration {
+        if self.ledger.is_marking()
+            && let Err(error) = self.ledger.finish_marks().await
+        {
+            tracing::warn!(%error, "cannot mark the notifications of a gap, retrying");
         }
         HEARTBEAT.period
     }

@@ -393,10 +393,7 @@ impl RunningProcess {
                     &self.config.channels,
                 );
                 let (provider, stop) = (provider.clone(), self.stop.clone());
-                self.spawn_in(
-                    &self.resolving,
-                    reconciler.run_continuously(provider, schedule, stop),
-                );
+                self.spawn_after_marks(reconciler.run_continuously(provider, schedule, stop));
             }
         }
         let resolver = Resolver::new(
@@ -408,10 +405,19 @@ impl RunningProcess {
             &self.config,
         );
         let every = self.config.resolver.every;
-        self.spawn_in(
-            &self.resolving,
-            resolve_every(resolver, every, self.stop.clone()),
-        );
+        self.spawn_after_marks(resolve_every(resolver, every, self.stop.clone()));
+    }
+
+    /// Starts one of the resolver's tasks, which all judge stored rows, once a gap's rows are marked.
+    fn spawn_after_marks(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let (ledger, stop) = (self.ledger.clone(), self.stop.clone());
+        self.spawn_in(&self.resolving, async move {
+            // The monitors report the errors.
+            let marked = retry(&stop, || ledger.finish_marks().boxed(), |_| true);
+            if stop.run_until_cancelled(marked).await.flatten().is_some() {
+                task.await;
+            }
+        });
     }
 
     fn start_receipts(&self, listener: HttpListener) {

@@ -37,7 +37,7 @@ impl Ledger {
     /// A recent reading, for times that have to be known before a row is written. It takes no statement while heartbeats
     /// succeed.
     pub async fn clock(&self) -> Result<ClockReading, LedgerError> {
-        self.verified().await?;
+        self.identified().await?;
         let last = *self.clock.lock();
         if let Some(last) = last.filter(|it| it.requested_at.elapsed() < MAX_AGE) {
             return Ok(last);

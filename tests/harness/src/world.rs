@@ -102,10 +102,17 @@ impl World {
         self.start_with_roles(config, "worker,resolver").await
     }
 
-    /// Starts `nuncio run --role ROLES`, and waits until it is ready.
+    /// Starts `nuncio run --role ROLES`, and waits until it is ready and has marked the rows of any gap.
     pub async fn start_with_roles(&self, config: &Config, roles: &str) -> Worker {
         let mut worker = self.spawn(config, &["--role", roles]);
         worker.ready().await;
+        wait_until("no gap is being marked", async || {
+            let open = sqlx::query("select from gap where not done");
+            // Some tests keep the ledger in another schema or database.
+            let open = open.fetch_optional(&self.database.pool).await;
+            (!matches!(open, Ok(Some(_)))).then_some(())
+        })
+        .await;
         worker
     }
 

@@ -71,7 +71,8 @@ impl DirectIntake {
     /// Call before a run of submissions: it detects a restore, and reports the errors that a write would only retry.
     #[nuncio_runtime::boxed]
     pub async fn prepare(&self) -> Result<(), LedgerError> {
-        self.ingester.ledger.beat().await
+        self.ingester.ledger.beat().await?;
+        self.ingester.ledger.finish_marks().await
     }
 
     /// Stores a message, or returns why it is rejected.

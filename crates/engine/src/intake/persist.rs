@@ -184,11 +184,27 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A pinned handle that knows which of these messages a gap may have lost.
+    /// A pinned handle that knows which of these messages a gap may have lost. While a gap's rows are being marked, it
+    /// waits only if a message depends on stored rows, or on the first listing, which follows the marks.
     async fn pin_for(&self, claims: &[NewClaim]) -> Result<Ledger, LedgerError> {
-        let (ledger, channel) = (self.ledger.pin().await?, &self.lane.channel);
-        let is_listed = channel.providers.iter().any(|it| it.is_listed_after_gap());
-        if !is_listed || !ledger.has_gap(false).await? {
+        let channel = &self.lane.channel;
+        let ledger = self.compare(self.ledger.pin().await?, claims).await?;
+        let needs_marks = |claim: &NewClaim| {
+            claim.reschedule
+                || channel.ordering.is_some() && claim.notification.stream.is_some()
+                || channel.same_text_within.is_some()
+                || ledger.awaits_listing(claim)
+        };
+        if ledger.is_marking() && claims.iter().any(needs_marks) {
+            return self.compare(self.ledger.pin_marked().await?, claims).await;
+        }
+        Ok(ledger)
+    }
+
+    /// See [`Ledger::compare_arrivals`].
+    async fn compare(&self, ledger: Ledger, claims: &[NewClaim]) -> Result<Ledger, LedgerError> {
+        let channel = &self.lane.channel;
+        if !channel.providers.iter().any(|it| it.is_listed_after_gap()) {
             return Ok(ledger);
         }
         let free = channel.providers.iter().filter(|it| it.has_free_listing());

@@ -84,7 +84,7 @@ impl Ledger {
         deferral: Deferral,
         token: Uuid,
     ) -> Result<Vec<Uuid>, LedgerError> {
-        let known = self.verified().await?;
+        let known = self.identified().await?;
         let recipients = RecipientColumns::of(terms, new, &*self.list_key().await?);
         let insert = self.deferred_insert(&known, terms, batch, new, &recipients, deferral, token);
         self.fetch_all(insert).await

@@ -198,7 +198,7 @@ impl Ledger {
         token: Uuid,
         latest: bool,
     ) -> Result<InsertedBatch, LedgerError> {
-        let known = self.verified().await?;
+        let known = self.identified().await?;
         let ledger = &*known.heartbeat.identity;
         let list = self.list_hashes(terms, new).await?;
         let advances_streams = latest && !new.streams.is_empty();

@@ -2,8 +2,15 @@
 //!
 //! Every process writes a heartbeat about once a second and compares it with its last one. If [the
 //! comparison](nuncio_domain::evidence::gap::detect) shows that the ledger went back in time, one process records the gap.
-//! Nothing is claimed until all that may have been sent in it is [in doubt](super::gaps), because every claim
-//! statement checks the ledger identity that its process knows.
+//! Nothing is claimed before that, because every claim statement checks the ledger identity that its process knows.
+//!
+//! The rows that may have been sent in the gap are then [marked as in doubt](super::gaps), which can take minutes. A new
+//! key does not depend on them, so there are two views of the ledger:
+//!
+//! | view | waits until the gap is | used for |
+//! |---|---|---|
+//! | `identified` | recorded | heartbeats, inserts, and claims of rows that were inserted since |
+//! | `verified` | marked | everything else |
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,6 +33,8 @@ const FULL_FOR: Duration = Duration::from_secs(10);
 pub(crate) struct VerifiedLedger {
     pub heartbeat: Heartbeat,
     pub gaps: Vec<Gap>,
+    /// Every row that may have been sent in them is in doubt.
+    pub is_marked: bool,
     /// Until when a redelivery or a `reschedule` may follow a message that was lost in a gap.
     pub redelivery_until: Option<Instant>,
     /// When the last of the gaps was noticed.
@@ -43,6 +52,8 @@ pub(crate) struct RestoreDetector {
     seen: Mutex<DetectorState>,
     /// Serializes verification.
     turn: tokio::sync::Mutex<()>,
+    /// Held by the task that marks a gap's rows.
+    marking: tokio::sync::Mutex<()>,
     /// `database.synchronous_replication`.
     synchronous: bool,
 }
@@ -119,7 +130,8 @@ impl RestoreDetector {
 
 impl Ledger {
     /// Writes a heartbeat and verifies that the ledger is unchanged, admits this program, is writable and not full, and
-    /// has a readable suppression list. Call it about once a second. While it fails, nothing can be claimed.
+    /// has a readable suppression list. Call it about once a second. While it fails, nothing can be claimed. It records a
+    /// gap, but leaves its rows to [`Ledger::finish_marks`].
     pub async fn beat(&self) -> Result<(), LedgerError> {
         // Set first, because a heartbeat may wait behind every claim that is being retried.
         (self.outages.state().failing_since).get_or_insert_with(Instant::now);
@@ -161,8 +173,29 @@ impl Ledger {
         Ok(())
     }
 
-    /// A handle pinned to the ledger's current identity and gaps. Its claims fail if the ledger is replaced.
+    /// Returns once every gap is recorded, and its rows are marked. Usually needs no statement.
+    pub async fn finish_marks(&self) -> Result<(), LedgerError> {
+        self.verified().await.map(drop)
+    }
+
+    /// Whether this handle knows of a gap whose rows are not all marked yet.
+    #[must_use]
+    pub fn is_marking(&self) -> bool {
+        self.cached_verification().is_some_and(|it| !it.is_marked)
+    }
+
+    /// A handle pinned to the ledger's current identity and gaps, whose rows [may not be marked yet](Ledger::is_marking).
+    /// Its claims fail if the ledger is replaced.
     pub async fn pin(&self) -> Result<Self, LedgerError> {
+        let known = self.identified().await?;
+        Ok(Self {
+            pinned: Some(known),
+            ..self.clone()
+        })
+    }
+
+    /// Like [`Ledger::pin`], but waits for the marks.
+    pub async fn pin_marked(&self) -> Result<Self, LedgerError> {
         let known = self.verified().await?;
         Ok(Self {
             pinned: Some(known),
@@ -199,8 +232,28 @@ impl Ledger {
             .or_else(|| self.detector.seen.lock().known.clone())
     }
 
-    /// The verified view of the ledger, verifying it first if necessary.
+    /// The view of the ledger once its gaps are marked. Whoever asks first marks them.
     pub(crate) async fn verified(&self) -> Result<Arc<VerifiedLedger>, LedgerError> {
+        if let Some(known) = self.cached_verification().filter(|it| it.is_marked) {
+            return Ok(known);
+        }
+        let ledger = Self {
+            pinned: None,
+            ..self.with_share(PoolShare::Whole)
+        };
+        let _alone = self.detector.marking.lock().await;
+        loop {
+            let known = ledger.identified().await?;
+            if known.is_marked {
+                return Ok(known);
+            }
+            ledger.mark_gaps().await?;
+            self.detector.forget();
+        }
+    }
+
+    /// The view of the ledger once its gaps are recorded.
+    pub(crate) async fn identified(&self) -> Result<Arc<VerifiedLedger>, LedgerError> {
         match self.cached_verification() {
             Some(known) => Ok(known),
             // Claims wait for the result, whoever asks first.
@@ -259,6 +312,7 @@ impl Ledger {
                 ..previous.heartbeat.clone()
             },
             gaps: previous.gaps.clone(),
+            is_marked: previous.is_marked,
             redelivery_until: previous.redelivery_until,
             noticed_at: previous.noticed_at,
             recent_until: previous.recent_until,
@@ -266,7 +320,7 @@ impl Ledger {
         }))
     }
 
-    /// Verifies the ledger, records any gap, and marks what may have been sent in it as in doubt.
+    /// Verifies the ledger, and records any gap.
     async fn verify(&self) -> Result<Arc<VerifiedLedger>, LedgerError> {
         let _alone = self.detector.turn.lock().await;
         let known = self.detector.seen.lock().known.clone();
@@ -283,18 +337,16 @@ impl Ledger {
         let lease = self.longest_lease;
         self.run(async |connection| detect_gap(connection, &witness, lease).await)
             .await?;
-        loop {
-            self.mark_gaps().await?;
-            if let Some(known) = self.read_gaps().await? {
-                // Again, because the digest may include a migration that was committed since.
-                self.check_admitted().await?;
-                // A restored ledger may have a different suppression key. A later change alters the digest.
-                self.key_ring.clear();
-                self.open_suppression_list().await?;
-                // This process may have added rows in doubt after an operator released their gap.
-                self.release_rows(|_| ()).await?;
-                return Ok(self.detector.remember(known));
-            }
+        let known = self.read_gaps().await?;
+        // Again, because the digest may include a migration that was committed since.
+        self.check_admitted().await?;
+        // A restored ledger may have a different suppression key. A later change alters the digest.
+        self.key_ring.clear();
+        self.open_suppression_list().await?;
+        if known.is_marked {
+            // This process may have added rows in doubt after an operator released their gap.
+            self.release_rows(|_| ()).await?;
         }
+        Ok(self.detector.remember(known))
     }
 }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::detection::VerifiedLedger;
 use super::report::RecordedGap;
 use crate::claim::batch::end_overdue;
-use crate::transition::due::DuePage;
+use crate::transition::due::{DuePage, DueQuery};
 use crate::{Ledger, LedgerError, seconds, to_deadline, with_timeout};
 use nuncio_domain::evidence::absent_resend::MAX_DOUBT_AGE;
 use nuncio_domain::evidence::gap::{FENCE, Gap, Heartbeat};
@@ -74,7 +74,12 @@ impl Ledger {
     async fn mark_gap(&self, gap: Gap) -> Result<ByChannel, LedgerError> {
         while self.end_first_claims().await? {}
         let mut doubted = ByChannel::new();
-        for page in self.gap_candidates(gap).await?.chunks(PAGE) {
+        let candidates = self.gap_candidates(gap).await?;
+        tracing::info!(
+            rows = candidates.len(),
+            "marking the notifications that may have been sent in a gap; until that is done, only new ones are sent"
+        );
+        for page in candidates.chunks(PAGE) {
             for channel in self.mark_page(page, gap).await? {
                 *doubted.entry(channel).or_default() += 1;
             }
@@ -83,7 +88,7 @@ impl Ledger {
     }
 
     /// Gives first claims a `due_at`, so that they can be fenced like any other. Returns whether another process is
-    /// still doing the same.
+    /// still doing the same. A claim that is newer than the gap keeps its lease, and its outcome is written to its row.
     async fn end_first_claims(&self) -> Result<bool, LedgerError> {
         self.run(async |connection| {
             sqlx::query!(
@@ -140,8 +145,8 @@ impl Ledger {
                 from entry
                 where id = any($1) and settled_at is null and not is_batch_claim(phase, due_at)
                     and (doubt_generation = gap_generation() and last_request_at >= $4) is not true
-                    -- Once another process has finished, claims are new ones.
-                    and exists (select from gap where not done)
+                    -- Null once another process has finished: claims are then new ones.
+                    and accepted_at <= (select max(last_accepted_at) from gap where not done)
                 order by id for update
             ), doubted as (
                 update entry n set
@@ -190,6 +195,21 @@ impl Ledger {
         self.fetch_all(query).await
     }
 
+    /// The rows that [`Ledger::claim_due`] may take during the marks: those that were inserted since the gap was recorded.
+    pub(crate) async fn due_after_gap(&self, of: &DueQuery<'_>) -> Result<Vec<Uuid>, LedgerError> {
+        let query = sqlx::query_scalar!(
+            "select id from entry
+             where accepted_at > (select max(last_accepted_at) from gap where not done)
+                -- `is true` leaves the planner only the index of `accepted_at`.
+                and (channel = $1 and phase = 'queued' and due_at <= now() and coalesce(id = any($2), true)) is true
+             order by due_at limit $3",
+            &**of.channel,
+            of.only,
+            PAGE as i64,
+        );
+        self.fetch_all(query).await
+    }
+
     /// Hands claimed rows that a gap left queued to the resolver, unless [their resend](Ledger::resend_when_due) has been
     /// decided. For those, the doubt and the send key begin to age now.
     pub(crate) async fn divert_gap_rows(&self, mut page: DuePage) -> Result<DuePage, LedgerError> {
@@ -232,8 +252,8 @@ impl Ledger {
         Ok(page)
     }
 
-    /// Reads the ledger's identity and gaps. `None` if a new gap is still unfinished.
-    pub(crate) async fn read_gaps(&self) -> Result<Option<VerifiedLedger>, LedgerError> {
+    /// Reads the ledger's identity and gaps.
+    pub(crate) async fn read_gaps(&self) -> Result<VerifiedLedger, LedgerError> {
         self.run(async |connection| {
             let started = Instant::now();
             let state = sqlx::query!(
@@ -255,18 +275,18 @@ impl Ledger {
                    from gap where released is distinct from 'all'"#)
                 .fetch_all(connection)
                 .await?;
-            let known = VerifiedLedger {
+            Ok(VerifiedLedger {
                 heartbeat: Heartbeat {
                     identity: state.identity,
                     at: state.at,
                 },
                 gaps,
+                is_marked: state.is_done,
                 redelivery_until: to_deadline(started, state.again_for),
                 noticed_at: state.noticed_at,
                 recent_until: to_deadline(started, state.recent_for),
                 digest: state.digest,
-            };
-            Ok(state.is_done.then_some(known))
+            })
         })
         .await
     }

@@ -124,7 +124,8 @@ async fn review(
         ),
         (None, Some(noticed_at)) => {
             sqlx::query!(
-                "update gap set until = $1, sends_end = $2, done = false
+                "update gap set until = $1, sends_end = $2, done = false,
+                    last_accepted_at = (select coalesce(max(accepted_at), '-infinity') from entry)
                  where until < $1 and since <= $3 and noticed_at = $4",
                 until,
                 until + lease,
@@ -184,7 +185,8 @@ pub(crate) async fn record_gap(
     sign: GapSignal,
 ) -> Result<(), sqlx::Error> {
     sqlx::query!(
-        "insert into gap (since, until, sends_end, sign) values ($1, $2, $3, $4)",
+        "insert into gap (since, until, sends_end, sign, last_accepted_at)
+         values ($1, $2, $3, $4, (select coalesce(max(accepted_at), '-infinity') from entry))",
         since,
         until,
         sends_end,

@@ -44,7 +44,7 @@ impl Ledger {
             let is_claimed = |claim_result: &Claim| matches!(claim_result, Claim::Claimed { .. });
             if !behind.is_empty() && !claim_results.iter().any(is_claimed) {
                 // No outcome will follow to end the batch.
-                let known = self.verified().await?;
+                let known = self.identified().await?;
                 self.end_batches(&[token], &known).await?;
             }
         }

@@ -221,6 +221,7 @@ impl Ledger {
         channel: &str,
         limit: u32,
     ) -> Result<u64, LedgerError> {
+        self.finish_marks().await?;
         let query = sqlx::query!(
             "with unwatched as (
                 update stream set look_at = null where channel = $1 and look_at is not null

@@ -216,7 +216,13 @@ impl Ledger {
     ///
     /// After an error the claim may still commit, now or later: call [`Ledger::requeue_unconfirmed_claims`] with the same token.
     pub async fn claim_due(&self, of: &DueQuery<'_>) -> Result<DuePage, LedgerError> {
-        let known = self.verified().await?;
+        // The caller holds send slots, which new messages need, so this must not wait for a gap's marks.
+        let known = self.identified().await?;
+        let new_rows = if known.is_marked {
+            None
+        } else {
+            Some(self.due_after_gap(of).await?)
+        };
         let Some(list) = self.key_for_rows().await? else {
             return Ok(DuePage::default());
         };
@@ -225,7 +231,7 @@ impl Ledger {
             {
                 "channel": "text" = &**of.channel,
                 "max_rows": "bigint" = i64::try_from(of.limit).unwrap_or(i64::MAX),
-                "only_ids": "uuid[]" = of.only,
+                "only_ids": "uuid[]" = new_rows.as_deref().or(of.only),
                 "unavailable": "text[]" = of.unavailable as &[&str],
                 "skips_reschedulable": "bool" = of.skips_reschedulable,
                 "token": "uuid" = of.token,

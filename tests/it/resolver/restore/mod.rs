@@ -8,6 +8,7 @@ mod incident;
 mod logs;
 mod lost_changes;
 mod lost_resends;
+mod marks;
 mod new_messages;
 mod release;
 mod same_text;

@@ -249,7 +249,7 @@ impl Ledger {
         token: Uuid,
         may_have_committed: &AtomicBool,
     ) -> Result<bool, LedgerError> {
-        let known = self.verified().await?;
+        let known = self.identified().await?;
         let mut columns = ClaimColumns::of(&new.claims);
         let recipients = RecipientColumns::of(terms, &columns, key);
         // A copy is rendered when it is due. The plan has checked the age.

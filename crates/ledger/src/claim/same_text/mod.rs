@@ -113,7 +113,7 @@ impl Ledger {
         channel: &ChannelSettings,
     ) -> Result<SameText, LedgerError> {
         // Pinned, so that its gaps stay known if a connection is lost meanwhile.
-        let ledger = self.pin().await?;
+        let ledger = self.pin_marked().await?;
         match ledger.check_gap_originals(own, channel).await? {
             Some(found) => ledger.reserve_near_gap(own, channel, found).await,
             None => self.reserve_hashes(own, channel).await,
