@@ -9,6 +9,7 @@ mod due;
 mod durability;
 mod erasure;
 mod first_claims;
+mod gaps;
 mod indexes;
 mod isolation_levels;
 mod keep_content;

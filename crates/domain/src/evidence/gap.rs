@@ -175,6 +175,18 @@ impl Gap {
         let is_soon_after = |at| at <= self.until + RESCHEDULE_WITHIN;
         self.covers_scheduled && reschedule.occurred_at.map_or(is_recent, is_soon_after)
     }
+
+    /// Whether it may have lost an operator's resend of a notification that ended at this time.
+    #[must_use]
+    pub fn may_have_lost_resend(&self, ended_at: DateTime<Utc>) -> bool {
+        ended_at <= self.until
+    }
+}
+
+/// Whether a message may be older than the detection of a gap, so that a record with only its recipient and text may be its own.
+#[must_use]
+pub fn may_precede(notification: &Notification, noticed_at: DateTime<Utc>) -> bool {
+    notification.occurred_at.is_none_or(|at| at <= noticed_at)
 }
 
 /// When the providers' logs are listed after a gap: at once, when resends fall due, and when the logs have settled.

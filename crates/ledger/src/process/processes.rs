@@ -72,7 +72,7 @@ pub struct ProcessRecord {
     pub started_at: DateTime<Utc>,
     /// When it was last seen.
     pub seen_at: DateTime<Utc>,
-    /// It shut down gracefully.
+    /// It shut down gracefully, or a gap in the ledger has lost how it ended.
     pub stopped: bool,
     /// Its heartbeats ended without a graceful shutdown.
     pub died: bool,
@@ -231,11 +231,14 @@ impl Ledger {
         let query = sqlx::query_as!(
             ProcessRecord,
             r#"select host, pid, version, roles, started_at, seen_at,
-                    stopped_at is not null as "stopped!",
-                    stopped_at is null and seen_at < now() - make_interval(secs => $1) as "died!",
+                    stopped_at is not null or is_silent and is_end_lost as "stopped!",
+                    stopped_at is null and is_silent and not is_end_lost as "died!",
                     lost_claims, coalesce(failing_logins, '{}') as "failing_logins!",
                     now() as "now!"
-               from process where seen_at >= now() - make_interval(secs => $2)
+               from process, lateral (select seen_at < now() - make_interval(secs => $1) as is_silent,
+                    exists (select from gap where seen_at between since - make_interval(secs => $1) and until)
+                        as is_end_lost) state
+               where seen_at >= now() - make_interval(secs => $2)
                order by host, started_at desc, pid"#,
             seconds(HEARTBEAT_TIMEOUT),
             seconds(PROCESS_RETENTION),

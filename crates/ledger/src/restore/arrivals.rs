@@ -24,6 +24,7 @@ use crate::claim::NewClaim;
 use crate::named_query::named_query;
 use crate::suppression::key::ListKey;
 use crate::{Ledger, LedgerError, seconds};
+use nuncio_domain::evidence::gap::may_precede;
 
 /// The longest wait of a message for the first listing. One that expires within twice this time does not wait.
 const MAX_WAIT: Duration = Duration::from_mins(1);
@@ -66,17 +67,10 @@ impl Arrival {
             id: claim.notification.id,
             recipient: recipient_hash(key, to),
             fingerprint: text
-                .filter(|_| may_precede(claim, noticed_at))
+                .filter(|_| may_precede(&claim.notification, noticed_at))
                 .and_then(|text| fingerprint(key, to, text)),
         }
     }
-}
-
-fn may_precede(claim: &NewClaim, noticed_at: DateTime<Utc>) -> bool {
-    claim
-        .notification
-        .occurred_at
-        .is_none_or(|at| at <= noticed_at)
 }
 
 impl Ledger {
@@ -94,10 +88,9 @@ impl Ledger {
         };
         let key = self.list_key().await?;
         let arrivals = Vec::from_iter(claims.iter().map(|it| Arrival::of(it, &key, noticed_at)));
-        let unsure = claims
-            .iter()
-            .zip(&arrivals)
-            .filter(|(claim, _)| may_precede(claim, noticed_at) && !self.may_have_lost(claim));
+        let unsure = claims.iter().zip(&arrivals).filter(|(claim, _)| {
+            may_precede(&claim.notification, noticed_at) && !self.may_have_lost(claim)
+        });
         let unsure = Vec::from_iter(unsure);
         let mut found = self.store_arrivals(&unsure, terms, noticed_at).await?;
         found.listed = self.take_records(&arrivals, false).await?;
@@ -280,7 +273,25 @@ impl Ledger {
         }
     }
 
-    /// Makes a channel's waiting messages due, once the log of each of these providers has been listed or has failed.
+    /// Puts those of these rows in doubt that still wait for the first listing, which may show that they were sent.
+    pub(crate) async fn doubt_waiting_arrivals(&self, ids: &[Uuid]) -> Result<(), LedgerError> {
+        let query = sqlx::query!(
+            "with waiting as (
+                select e.id, g.since, g.sends_end
+                from gap_arrival a join gap g using (noticed_at) join entry e on e.id = a.notification_id
+                where a.notification_id = any($1) and a.waits_until > now() and g.released is distinct from 'all'
+                    and (e.phase = 'queued' and e.sends = 0 and e.doubt_since is null) is true
+                order by e.id for update of e
+             )
+             update entry e set first_request_at = w.since, last_request_at = w.sends_end, doubt_since = now(),
+                doubt_cause = 'ledger_restored', doubt_generation = gap_generation()
+             from waiting w where e.id = w.id",
+            ids,
+        );
+        self.execute(query).await.map(drop)
+    }
+
+    /// Ends the wait of a channel's messages, once the log of each of these providers has been listed or has failed.
     pub async fn end_listing_waits(
         &self,
         channel: &str,
@@ -288,14 +299,19 @@ impl Ledger {
     ) -> Result<(), LedgerError> {
         loop {
             let query = sqlx::query!(
-                "update entry set due_at = greatest(send_at, now()) where id = any(array(
-                    select e.id from gap_arrival a join entry e on e.id = a.notification_id
-                    where a.waits_until > now()
-                        and (e.channel = $1 and e.phase = 'queued' and e.due_at = a.waits_until) is true
+                "with ended as materialized (
+                    select e.id, e.phase = 'queued' and e.due_at = a.waits_until as is_delayed
+                    from gap_arrival a join entry e on e.id = a.notification_id
+                    where a.waits_until > now() and (e.channel = $1) is true
                         and (select count(*) from gap_listing where noticed_at = a.noticed_at and provider = any($2))
                             = cardinality($2)
                         and (select true from gap_record where taken_by = e.id limit 1) is null
-                    limit $3 for update of e skip locked))",
+                    limit $3 for update of e skip locked
+                 ), due as (
+                    update entry set due_at = greatest(send_at, now())
+                    where id = any(array(select id from ended where is_delayed))
+                 )
+                 update gap_arrival set waits_until = null where notification_id = any(array(select id from ended))",
                 channel,
                 providers as &[&str],
                 PAGE as i64,

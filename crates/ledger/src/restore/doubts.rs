@@ -15,6 +15,7 @@ use crate::operator::bulk_action::BulkAction;
 use crate::{Ledger, LedgerError, age, count, seconds};
 use nuncio_domain::evidence::absence_hold::HoldReason;
 use nuncio_domain::evidence::absent_resend::{DoubtHistory, MAX_DOUBT_AGE};
+use nuncio_domain::evidence::gap::ListingSchedule;
 use nuncio_domain::evidence::matching::Period;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::Doubt;
@@ -53,7 +54,7 @@ pub struct GapSelection<'a> {
     pub with_queued: bool,
     /// The settle time of its slowest log.
     pub settle: Duration,
-    /// See [`ListingSchedule`](nuncio_domain::evidence::gap::ListingSchedule).
+    /// See [`ListingSchedule`].
     pub resend_within: Option<Duration>,
     pub is_paid: bool,
 }
@@ -68,9 +69,6 @@ impl Ledger {
                 "find rows to compare with a gap's logs",
                 {
                     "channel": "text" = of.channel,
-                    "settle": "float8" = seconds(of.settle),
-                    "resend_within": "float8" = of.resend_within.map(seconds),
-                    "is_paid": "bool" = of.is_paid,
                     "max_age": "float8" = seconds(MAX_DOUBT_AGE),
                     "start": "uuid" = start,
                     "is_first_page": "bool" = start.is_nil(),
@@ -96,24 +94,37 @@ impl Ledger {
                     select id from page where (select phase = 'queued' and sends = 0 from entry where id = page.id)
                 )
                 select (select id from page order by id offset (select page_size - 1 from arg) limit 1) as "next?",
-                    array(
-                        select n.id from arg, latest, found
-                        cross join lateral (select * from entry where id = found.id offset 0) n
-                        left join lateral (select absence_checked_at from request_scope
-                            where notification_id = n.id and generation = gap_generation() offset 0) s on true,
-                        lateral (select least(n.last_request_at, latest.sends_end) + make_interval(secs => arg.settle) as settles_at,
-                            latest.noticed_at + make_interval(secs => arg.resend_within) as resends_at) t
-                        where n.channel = arg.channel and n.doubt_generation = gap_generation() and n.delivery is null
-                            and coalesce(s.absence_checked_at, '-infinity') < case
-                                when settles_at <= now() then greatest(settles_at, latest.noticed_at)
-                                when arg.is_paid or n.phase = 'queued' then null
-                                when resends_at <= now() then resends_at
-                                else latest.noticed_at end
-                    ) as "ids!""#
+                    now() as "now!", alike.noticed_at as "noticed_at?", ended_at as "ended_at?", checked_at as "checked_at?",
+                    is_queued is true as "is_queued!", coalesce(ids, '{}') as "ids!"
+                -- One row for the ids that share a schedule, and at least one for `next`.
+                from (select) one left join (
+                    select latest.noticed_at, least(n.last_request_at, latest.sends_end) as ended_at,
+                        s.absence_checked_at as checked_at, n.phase = 'queued' as is_queued, array_agg(n.id) as ids
+                    from arg, latest, found
+                    cross join lateral (select * from entry where id = found.id offset 0) n
+                    left join lateral (select absence_checked_at from request_scope
+                        where notification_id = n.id and generation = gap_generation() offset 0) s on true
+                    where n.channel = arg.channel and n.doubt_generation = gap_generation() and n.delivery is null
+                    group by 1, 2, 3, 4
+                ) alike on true"#
             );
-            let page = self.fetch_one(query).await?;
-            ids.extend(page.ids);
-            after = page.next.filter(|_| of.with_queued);
+            let groups = self.fetch_all(query).await?;
+            after = groups.first().and_then(|it| it.next);
+            after = after.filter(|_| of.with_queued);
+            for group in groups {
+                let Some((noticed_at, ended_at)) = group.noticed_at.zip(group.ended_at) else {
+                    continue;
+                };
+                let schedule = ListingSchedule {
+                    noticed_at,
+                    resend_within: of.resend_within,
+                    settles_at: ended_at + of.settle,
+                    is_paid: of.is_paid || group.is_queued,
+                };
+                if group.checked_at < schedule.current_from(group.now) {
+                    ids.extend(group.ids);
+                }
+            }
         }
         ids.truncate(MAX_COMPARED);
         Ok(ids)

@@ -183,7 +183,7 @@ impl Ledger {
                 returning t.id, t.leaves, t.detail
             ),
             -- Make the rows that leave their line due. A row whose turn may have come during a restore's gap goes into
-            -- doubt instead: see mark_page.
+            -- doubt instead: see mark_page. A new row may still have to wait for the gap's first listing.
             dequeued as (
                 update entry n set
                     waits_since = null,
@@ -194,7 +194,8 @@ impl Ledger {
                             n.sends + in_gap::int,
                             case when in_gap then gen_random_uuid() else n.token end,
                             case when in_gap then now()
-                                when n.phase = 'queued' then greatest(n.send_at, now()) end,
+                                when n.phase = 'queued' then greatest(n.send_at, now(),
+                                    (select waits_until from gap_arrival where notification_id = n.id)) end,
                             case when in_gap then now() else n.doubt_since end,
                             case when in_gap then 'ledger_restored' else n.doubt_cause end,
                             case when in_gap then gap_generation() else n.doubt_generation end
@@ -241,7 +242,8 @@ impl Ledger {
                         n.sends + in_gap::int,
                         case when in_gap then gen_random_uuid() else n.token end,
                         case when in_gap then now()
-                            when n.phase = 'queued' then greatest(n.send_at, now()) end,
+                            when n.phase = 'queued' then greatest(n.send_at, now(),
+                                (select waits_until from gap_arrival where notification_id = n.id)) end,
                         case when in_gap then now() else n.doubt_since end,
                         case when in_gap then 'ledger_restored' else n.doubt_cause end,
                         case when in_gap then gap_generation() else n.doubt_generation end

@@ -48,6 +48,12 @@ impl Ledger {
         moves: &[Move],
         action: Option<&BulkAction>,
     ) -> Result<HashSet<Uuid>, LedgerError> {
+        let cancelled = moves.iter().filter(|m| m.to() == Phase::Cancelled);
+        let cancelled = Vec::from_iter(cancelled.map(|m| m.id));
+        if !cancelled.is_empty() {
+            // Their moves are then skipped, as for any row whose doubt a gap has changed.
+            self.doubt_waiting_arrivals(&cancelled).await?;
+        }
         let accepted: Vec<(Uuid, &Move)> = moves
             .iter()
             .filter_map(|m| Some((m.acceptance()?, m)))

@@ -1,7 +1,7 @@
 //! For a day after a gap, new messages are compared with the listing of the providers' logs.
 
 use chrono::{DateTime, TimeDelta, Utc};
-use nuncio::domain::phase::Phase::{Queued, Sent};
+use nuncio::domain::phase::Phase::{Queued, Sent, Unconfirmed};
 use nuncio::domain::policy::Policy::AtLeastOnce;
 use nuncio::simulation::sandbox::FaultPlan;
 use serde_json::{Value, json};
@@ -199,6 +199,40 @@ async fn an_undated_message_waits_for_the_first_listing_and_a_later_one_does_not
         let row = lost.wait_for(key, |it| it.phase == Sent).await;
         let requests = sends(&lost.world, "sms", key).await;
         assert_eq!((requests, row.possible_duplicates), (expected, 0), "{key}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_strict_stream_waits_for_the_first_listing_and_a_cancel_meanwhile_is_unconfirmed() {
+    let in_stream = |key: &str, seq: u32| {
+        let mut message = body("sms", key);
+        (message["stream"], message["seq"]) = (json!("order 7"), json!(seq));
+        message
+    };
+    let channel = channel().setting("ordering = \"strict\"");
+    let messages = [in_stream("lost", 1), body("sms", "cancelled")];
+    let lost = Lost::new(Log::SendKeys, channel, &messages).await;
+    let _worker = lost.world.start_with_roles(&lost.config, "worker").await;
+    for message in messages.iter().chain([&in_stream("new", 2)]) {
+        lost.publish(message).await;
+    }
+    lost.wait_for("lost", |it| it.due_at.is_some()).await;
+    for key in ["cancelled", "new"] {
+        lost.wait_for(key, |_| true).await;
+    }
+    // Only the listing can now end the wait.
+    let extend = "update gap_arrival set waits_until = now() + interval '1 hour';
+        update entry set due_at = now() + interval '1 hour' where phase = 'queued' and due_at > now()";
+    execute(&lost.world, extend).await;
+    lost.run("cancel cancelled --channel=sms --by=ann --reason=test --yes")
+        .await;
+    assert_eq!(lost.world.row("sms", "cancelled").await.phase, Unconfirmed);
+
+    let _resolver = lost.world.start_with_roles(&lost.config, "resolver").await;
+    for key in ["lost", "new"] {
+        let row = lost.wait_for(key, |it| it.phase == Sent).await;
+        let requests = sends(&lost.world, "sms", key).await;
+        assert_eq!((requests, row.possible_duplicates), (1, 0), "{key}");
     }
 }
 
