@@ -31,6 +31,7 @@ mod worker;
 mod assumptions;
 mod delivery_resend;
 mod exhaustive;
+mod gap;
 mod mutations;
 mod repeats;
 
