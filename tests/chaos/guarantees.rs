@@ -1,5 +1,7 @@
 //! The guarantees of each channel, which depend on its policy and its provider's capabilities.
 
+use std::collections::BTreeSet;
+
 use nuncio::domain::evidence::gap::FENCE;
 use nuncio::domain::message::identity::send_key;
 use nuncio::domain::phase::Phase;
@@ -7,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
 use crate::harness::{Audit, Config, World};
-use crate::load::CHANNELS;
+use crate::load::{CHANNELS, is_undated};
 use crate::saved::Violation;
 use crate::schedule::Schedule;
 
@@ -15,6 +17,9 @@ use crate::schedule::Schedule;
 const MAX_MEMORY: u64 = 150 * 1024 * 1024;
 /// The limit for all logs of a round. It allows a line per message and fault, but not a logging loop.
 const MAX_LOG_BYTES: u64 = 5 * 1024 * 1024;
+
+/// The end of the history line with which a later listing counts a second copy.
+const LISTED_LATE: &str = "from a gap in the ledger: a possible duplicate";
 
 /// The judge's whole input, which a failed round saves.
 #[derive(Serialize, Deserialize)]
@@ -37,6 +42,14 @@ struct Notification {
     /// The other copies, from requests after their lease.
     excused: u64,
     history: Vec<String>,
+}
+
+impl Notification {
+    /// Whether it has no timestamp, and was counted because a later listing showed its copy from the gap. The log lags, so
+    /// the first listing can lack that.
+    fn is_listed_late(&self) -> bool {
+        is_undated(&self.key) && self.history.iter().any(|line| line.ends_with(LISTED_LATE))
+    }
 }
 
 impl ScheduleHistory {
@@ -72,6 +85,12 @@ impl ScheduleHistory {
             schedule: schedule.to_string(),
             notifications,
         }
+    }
+
+    /// See [`Audit::listed_late`].
+    pub fn listed_late(&self) -> BTreeSet<String> {
+        let late = self.notifications.iter().filter(|it| it.is_listed_late());
+        late.map(|it| it.key.clone()).collect()
     }
 
     pub fn violations(&self) -> Vec<Violation> {
@@ -125,7 +144,8 @@ fn violated_guarantee(
     has_unclassified: bool,
     in_gap: bool,
 ) -> Option<&'static str> {
-    let (sent, is_sent) = (row.sent, row.phase == Phase::Sent);
+    let sent = row.sent - u64::from(row.sent > 1 && row.is_listed_late());
+    let is_sent = row.phase == Phase::Sent;
     // After an unclassified response, only a spare may resend without evidence, and these channels have none.
     let unclassified = row.doubt_cause.as_deref() == Some("unintelligible");
     match &*row.channel {
@@ -159,4 +179,31 @@ pub fn assert_bounded_resources(world: &World, largest: u64) {
         logged < MAX_LOG_BYTES,
         "the programs have logged {logged} bytes"
     );
+}
+
+#[test]
+fn a_second_copy_is_allowed_only_without_a_timestamp_and_if_a_listing_has_counted_it() {
+    for channel in ["amo", "amo-full", "alo-log"] {
+        for (key, is_counted, sent, is_allowed) in [
+            ("order-2", true, 2, true),
+            ("order-2", true, 1, true),
+            ("order-2", true, 3, false),
+            ("order-2", false, 2, false),
+            ("order-1", true, 2, false),
+        ] {
+            let row = Notification {
+                channel: channel.to_owned(),
+                key: key.to_owned(),
+                phase: Phase::Sent,
+                attempt: 1,
+                generation: 1,
+                doubt_cause: None,
+                sent,
+                excused: 0,
+                history: Vec::from_iter(is_counted.then(|| LISTED_LATE.to_owned())),
+            };
+            let violation = violated_guarantee(&row, false, false);
+            assert_eq!(violation.is_none(), is_allowed, "{row:?}");
+        }
+    }
 }

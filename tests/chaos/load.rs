@@ -38,13 +38,18 @@ pub fn messages(setup: &Setup, rng: &mut Rng) -> Vec<Message> {
     all
 }
 
+/// Whether a message has no timestamp even in a round that restores the ledger, so that only the listing protects it.
+pub fn is_undated(key: &str) -> bool {
+    key.ends_with(['0', '2', '4', '6', '8'])
+}
+
 pub struct Producer<'w> {
     world: &'w World,
     exchange: String,
     open: Option<(Connection, Publisher)>,
     /// Messages that the broker has confirmed.
     pub confirmed: u64,
-    /// The `occurred_at` of every message, for rounds that restore the ledger.
+    /// The `occurred_at` of every other message, for rounds that restore the ledger.
     pub occurred_at: Option<DateTime<Utc>>,
 }
 
@@ -127,7 +132,7 @@ impl<'w> Producer<'w> {
 
     fn body(&self, channel: &str, key: &str) -> String {
         let mut body = body(channel, key);
-        if let Some(at) = self.occurred_at {
+        if let Some(at) = self.occurred_at.filter(|_| !is_undated(key)) {
             body["occurred_at"] = json!(at);
         }
         body.to_string()

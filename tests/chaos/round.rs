@@ -15,8 +15,10 @@ use tokio::time::Instant;
 use crate::action::Action;
 use crate::fleet::Fleet;
 use crate::guarantees::ScheduleHistory;
-use crate::harness::{Audit, Backup, Channel, Config, Deadline, Flow, Proxy, Supports, World};
-use crate::load::{Message, Producer, Republisher, messages};
+use crate::harness::{
+    Audit, Backup, Channel, Config, Deadline, Flow, Proxy, Supports, World, wait_until,
+};
+use crate::load::{CHANNELS, Message, Producer, Republisher, messages};
 use crate::resume;
 use crate::saved::History;
 use crate::schedule::{Schedule, When};
@@ -106,7 +108,9 @@ async fn play(
             }
         }
     }
-    history.schedule = Some(ScheduleHistory::read(world, schedule, &audit).await);
+    let judged = ScheduleHistory::read(world, schedule, &audit).await;
+    audit.listed_late = judged.listed_late();
+    history.schedule = Some(judged);
     findings::assert_none_remain(world, &config, schedule).await;
     world.audit_with(&config, &audit).await;
     guarantees::assert_all_consumed(world, &config, load.len()).await;
@@ -361,6 +365,17 @@ impl Runner<'_> {
         self.fleet.ready().await;
         self.progress("every row is final or parked", |at| {
             at.terminal == all && at.ready == 0
+        })
+        .await;
+        // A later listing may still count a second copy.
+        wait_until("the settled logs are listed for every gap", async || {
+            let query = sqlx::query(
+                "select from gap g where (select count(*) from gap_listing where noticed_at = g.noticed_at and is_final) < $1
+                 union all select from gap_record where taken_by is not null and not is_applied",
+            );
+            let query = query.bind(CHANNELS.len() as i64);
+            let pending = query.fetch_optional(&self.world.database.pool).await;
+            pending.ok()?.is_none().then_some(())
         })
         .await;
     }

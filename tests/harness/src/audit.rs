@@ -18,6 +18,8 @@ use super::world::World;
 pub struct Audit {
     /// Keys of at-most-once notifications that an operator resent.
     pub resent_by_operator: BTreeSet<String>,
+    /// Keys whose first copy, from a gap, appeared in the log only after the second was sent. It must still be counted.
+    pub listed_late: BTreeSet<String>,
     /// Additional strings that must not appear in any log.
     pub secrets: Vec<String>,
     /// Actual sends counted by providers other than the world's sandbox, by send key.
@@ -71,7 +73,8 @@ impl World {
                 sent += counts.remove(&key).unwrap_or(0);
             }
             let sent = audit.preventable(row.id, sent);
-            let forced = audit.resent_by_operator.contains(&row.key);
+            let forced =
+                audit.resent_by_operator.contains(&row.key) || audit.listed_late.contains(&row.key);
             assert!(
                 policy == Policy::AtLeastOnce || sent <= 1 || forced,
                 "at-most-once, and sent {sent} times: {row:?}"
