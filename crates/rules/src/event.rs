@@ -10,6 +10,8 @@ use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use nuncio_domain::message::surrogates::lone_surrogates_as_nul;
+
 /// Parsed JSON takes many times its size, and a channel with attachments accepts megabytes.
 const MAX_VALUES: usize = 200_000;
 
@@ -149,7 +151,7 @@ pub(super) fn parse(text: &[u8]) -> Result<Value, String> {
     {
         return Err(format!("more than {MAX_VALUES} values"));
     }
-    let parsed = serde_json::from_slice(text);
+    let parsed = serde_json::from_slice(&lone_surrogates_as_nul(text));
     parsed
         .map(|Unambiguous(value)| value)
         .map_err(|error| error.to_string())

@@ -64,7 +64,8 @@ impl Scope {
         if !self.has_unsubscribe_url {
             return text.to_owned();
         }
-        let text = neutralize(text);
+        // Intake omits U+0000, which would join the halves of a marker.
+        let text = neutralize(&text.replace('\0', ""));
         let variables = variables.downcast_object_ref::<Variables>();
         match variables.and_then(|it| it.link_placeholder.get()) {
             Some(placeholder) => text.replace(placeholder, MARKER),

@@ -10,6 +10,7 @@ pub mod identity;
 pub mod notification;
 pub mod segments;
 pub mod simplify;
+pub mod surrogates;
 pub mod time;
 pub mod trace;
 pub mod unsubscribe;

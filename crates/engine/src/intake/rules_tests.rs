@@ -70,6 +70,23 @@ fn text(template: &str, x: Value) -> Result<String, Rejection> {
 }
 
 #[test]
+fn a_lone_surrogate_in_an_event_is_omitted_from_a_text_and_refused_in_a_key() {
+    let channel = channel("email", &email("text = '{{ event.x }}'"));
+    for (field, expected) in [
+        ("x", Ok("ab")),
+        ("unread", Ok("whole")),
+        ("id", Err("nul_character")),
+    ] {
+        let mut event = event("whole".into());
+        event[field] = "a?b".into();
+        let body = event.to_string().replace('?', r"\ud83d");
+        let decoded = decode(&channel, body.as_bytes(), &Envelope::default());
+        let text = decoded.map(|it| it.content.text.unwrap());
+        assert_eq!(text.as_deref().map_err(|it| it.reason), expected, "{field}");
+    }
+}
+
+#[test]
 fn common_envelopes_yield_the_same_message() {
     let order = json!({"id": 42, "at": TIME, "phone": "+442079460018"});
     let (string, cloud) = (order.to_string(), "cloudevent.type == 'paid'");

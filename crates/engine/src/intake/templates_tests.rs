@@ -705,6 +705,7 @@ fn an_events_own_text_never_becomes_the_unsubscribe_link() {
     let (link, inert) = ("https://example.org/u", MARKER.to_lowercase());
     for (template, x) in [
         ("{{ event.x }}", json!(MARKER)),
+        ("{{ event.x }}", json!(MARKER.replace('_', "_\0"))),
         ("{{ event.x | upper }}", json!(inert)),
         (
             "{{ event.x[0] }}{{ event.x[1] }}",

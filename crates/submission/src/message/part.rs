@@ -159,7 +159,7 @@ impl<'a> Part<'a> {
         })
     }
 
-    /// The content as text, with LF line ends, and without U+0000, which the ledger cannot store.
+    /// The content as text, with LF line ends, and without U+0000, which the content key does not cover.
     pub(super) fn text(&self) -> String {
         let bytes = self.decoded().value;
         let text = decode_charset(self.parameter("charset"), &bytes).value;

@@ -42,7 +42,10 @@ fn invalid_messages() -> Vec<(&'static str, Vec<u8>)> {
     let mut list = vec![
         ("not_json", br#"{"to":"+1"#.to_vec()),
         ("not_json", b"\xff\xfe\x00".to_vec()),
-        ("not_json", br#"{"key":"b","text":"\ud83d"}"#.to_vec()),
+        (
+            "nul_character",
+            br#"{"key":"b\ud83d","to":"+442079460019","text":"x"}"#.to_vec(),
+        ),
         ("not_json", Vec::new()),
         ("wrong_shape", b"null".to_vec()),
         ("wrong_shape", b"[]".to_vec()),
@@ -71,7 +74,7 @@ fn invalid_messages() -> Vec<(&'static str, Vec<u8>)> {
     let mut long = body("sms", "bad long text");
     long["text"] = json!("a".repeat(1600));
     list.push(("too_many_segments", long.to_string().into_bytes()));
-    for name in ["key", "to", "text", "from"] {
+    for name in ["key", "to", "from"] {
         list.push(("nul_character", with(name, json!("a\0b"))));
     }
     list

@@ -153,7 +153,7 @@ fn read_field(
             return reject_field("wrong_shape", &path, format!("{path} must be a string"));
         };
         if text.contains('\0') {
-            let detail = format!("\"{path}\" contains U+0000, which the ledger cannot store");
+            let detail = format!("\"{path}\" contains U+0000 or a lone surrogate: remove it");
             return reject_field("nul_character", &path, detail);
         }
         let (name, bare) = mailbox::split(text.trim().trim_end_matches([',', ';']));

@@ -74,7 +74,7 @@ pub(super) fn accept(
     if has_nul(&wire, &content) || key.contains('\0') {
         return reject(
             "nul_character",
-            "a string contains U+0000, which the ledger cannot store",
+            "U+0000 or a lone surrogate is in a field other than subject, text and html: remove it",
         );
     }
     let smtputf8 = channel.smtputf8();

@@ -9,6 +9,7 @@ use super::string_map::{Scalar, StringMap};
 use super::{Rejection, VERSION, reject};
 use nuncio_domain::message::email::ExtendedEmail;
 use nuncio_domain::message::notification::Content;
+use nuncio_domain::message::surrogates::lone_surrogates_as_nul;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -63,8 +64,13 @@ impl Wire {
         self
     }
 
-    /// Moves the content out, not yet validated. Empty fields count as absent.
+    /// Moves the content out, not yet validated. Empty fields count as absent, and U+0000 is omitted from the subject
+    /// and the bodies.
     pub(super) fn take_content(&mut self) -> Content {
+        let texts = [&mut self.subject, &mut self.text, &mut self.html];
+        for text in texts.into_iter().flatten().filter(|it| it.contains('\0')) {
+            text.retain(|c| c != '\0');
+        }
         let take = |field: &mut Option<String>| field.take().filter(|text| !text.is_empty());
         let reply_to = self.reply_to.take().unwrap_or_default().into_texts();
         let mut reply_to = reply_to.into_iter().filter(|mailbox| !mailbox.is_empty());
@@ -105,6 +111,7 @@ pub(super) fn read(body: &[u8]) -> Result<Wire, Rejection> {
     struct Version {
         version: Option<u64>,
     }
+    let body = &*lone_surrogates_as_nul(body);
     let wire = parse(body).map(Wire::without_unset);
     wire.or_else(|rejection| match parse(body) {
         // A newer version may have fields that are unknown here, which is not the producer's mistake.

@@ -5,8 +5,35 @@ use chrono::{DateTime, Utc};
 use super::*;
 
 #[test]
-fn nul_is_refused_in_every_text() {
-    for name in ["key", "to", "text", "from", "stream"] {
+fn nul_and_lone_surrogates_are_omitted_from_the_subject_and_the_bodies_only() {
+    for broken in [r"\u0000", r"\ud83d", r"\ude00\ud83d"] {
+        let with_broken = |body: Vec<u8>| {
+            let body = String::from_utf8(body).expect("JSON");
+            body.replace('?', broken).into_bytes()
+        };
+        let texts = |text: &str| json!({"subject": text, "text": text, "html": text});
+        let whole = read("email", &mail(texts("a😀b"))).expect("valid");
+        assert_eq!(
+            read("email", &with_broken(mail(texts("a?😀b?")))),
+            Ok(whole)
+        );
+        let short = read("sms", &with_broken(sms(json!({"text": "a?b"}))));
+        assert_eq!(short.expect("valid").content.text.as_deref(), Some("ab"));
+        for (changes, expected) in [
+            (json!({"text": "?"}), "bad_content"),
+            (json!({"key": "a?"}), "nul_character"),
+            (json!({"to": "a?@example.org"}), "nul_character"),
+            (json!({"stream": "a?", "seq": 1}), "nul_character"),
+        ] {
+            let body = with_broken(mail(changes.clone()));
+            assert_eq!(reason("email", &body), expected, "{changes}");
+        }
+    }
+}
+
+#[test]
+fn nul_is_refused_in_every_other_text() {
+    for name in ["key", "to", "from", "stream"] {
         let body = sms(json!({name: format!("a{TEXT}\0"), "seq": 1}));
         let body = if name == "stream" {
             body
@@ -15,17 +42,7 @@ fn nul_is_refused_in_every_text() {
         };
         assert_eq!(reason("sms", &body), "nul_character", "{name}");
     }
-    for name in [
-        "subject",
-        "html",
-        "reply_to",
-        "calendar",
-        "unsubscribe",
-        "from",
-        "to",
-        "key",
-        "text",
-    ] {
+    for name in ["reply_to", "calendar", "unsubscribe", "from", "to", "key"] {
         let body = mail(json!({name: format!("a{TEXT}\0")}));
         assert_eq!(reason("email", &body), "nul_character", "{name}");
     }

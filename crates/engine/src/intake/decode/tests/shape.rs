@@ -17,8 +17,8 @@ fn invalid_json_is_reported_as_not_json() {
         br#"{"to":"+1555""#,
         b"\xff\xfe\x00",
         b"{\"text\":\"\xff\xfe\"}",
-        br#"{"text":"\ud83d"}"#,
-        br#"{"text":"\ude00\ud83d"}"#,
+        br#"{"text":"\ud83"}"#,
+        br#"{"text":"\ud83d\u"}"#,
         b"{'to': 'x'}",
         b"{\"to\":\"a\0b\"}",
     ];
