@@ -3,7 +3,6 @@
 use nuncio_config::purpose::{Condition, Purpose};
 use nuncio_config::{Channel, Config};
 use nuncio_provider::Provider;
-use nuncio_provider::email::EmailFeature;
 use nuncio_provider::facts::SuppressionScope;
 
 pub(super) fn warnings(config: &Config) -> Vec<String> {
@@ -133,10 +132,7 @@ fn for_marketing(channel: &Channel) -> Vec<String> {
         ));
     }
     for provider in &channel.providers {
-        // An `http` provider has this feature exactly if its template reads `headers`.
-        let drops_headers =
-            provider.kind == "http" && !provider.adapter.supports(EmailFeature::Sender);
-        if drops_headers && channel.consent.unsubscribe_url.is_some() {
+        if provider.adapter.omits_headers() && channel.consent.unsubscribe_url.is_some() {
             warnings.push(format!(
                 "channel {name} sends campaigns without one-click unsubscribe, because the request of {} lacks \
                  `{{{{ headers }}}}`: add it, which also forwards the producers' headers",

@@ -194,7 +194,10 @@ async fn summarize_messages(ledger: &Ledger, rows: &mut Vec<Row>) -> Result<Vec<
             .iter()
             .map(|(label, count)| format!("{count} {}", label.to_lowercase()))
             .collect();
-        let rule = ledger.content_origin(copies[0].id).await?.rendered_by;
+        let rule = ledger
+            .content_origin(copies[0].id, |_| Vec::new())
+            .await?
+            .rendered_by;
         let mut origin = rule.map_or(String::new(), |it| {
             format!("  rule  {}\n", describe_rule(&it))
         });

@@ -121,6 +121,14 @@ impl Adapter for SandboxAdapter {
         self.real.supports(feature)
     }
 
+    fn omits_headers(&self) -> bool {
+        self.real.omits_headers()
+    }
+
+    fn honours_consent_in(&self, header: &str) -> bool {
+        self.real.honours_consent_in(header)
+    }
+
     fn capability(&self) -> Capability {
         self.sandbox.capability()
     }

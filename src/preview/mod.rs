@@ -6,6 +6,8 @@ mod classification;
 mod request;
 mod response;
 
+use std::borrow::Cow;
+
 use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use chrono::Utc;
@@ -128,6 +130,7 @@ pub fn run(
         let request =
             rendered.map_err(|error| anyhow!("the message {}", manual::quarantined(&error)))?;
         own_sender = request.own_sender;
+        notes.extend(simplifications(channel, provider, &notification));
         size = Some(MessageSize::of(
             channel.kind,
             &notification.content,
@@ -204,7 +207,7 @@ fn as_claimed(channel: &Channel, arrived: DecodedMessage) -> Notification {
     notification
 }
 
-/// Why a message would be skipped, delayed or changed.
+/// Why a message would be skipped or delayed.
 fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let now = Utc::now();
     let not_allowed = not_in_only_to(channel, notification);
@@ -227,11 +230,26 @@ fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let marker = (has_marker && unsubscribe::link(&content.headers).is_none())
         .then(|| format!("{} would become each recipient's link", unsubscribe::MARKER));
     let notes = [not_allowed, excluded, expired, later, opens, marker];
-    let simplified = content.simplifications().iter().map(|change| {
-        format!(
-            "no provider of the channel can carry the email as it is, so {}",
-            change.describe()
-        )
+    notes.into_iter().flatten().collect()
+}
+
+/// What the provider's request changes in an email.
+fn simplifications(
+    channel: &Channel,
+    provider: &Provider,
+    notification: &Notification,
+) -> Vec<String> {
+    let (content, to) = (&notification.content, &notification.to);
+    let stored = content.simplifications();
+    let default = provider.default_sender(&channel.overrides, channel.from.as_deref());
+    let email = provider.fit(Cow::Borrowed(content), stored, to, default);
+    let notes = email.changes.iter().map(|change| {
+        let cause = if stored.contains(change) {
+            "no provider of the channel can".to_owned()
+        } else {
+            format!("{} cannot", provider.name)
+        };
+        format!("{cause} carry the email as it is, so {}", change.describe())
     });
-    notes.into_iter().flatten().chain(simplified).collect()
+    notes.collect()
 }

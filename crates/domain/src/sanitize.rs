@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 
 use crate::message::notification::Content;
-use crate::message::simplify::simplify;
+use crate::message::simplify::{Simplification, simplify};
 
 /// Shorter runs of digits than this are codes, not telephone numbers.
 const MIN_NUMBER_DIGITS: usize = 7;
@@ -110,7 +110,10 @@ pub fn redact_message(message: &str, recipient: &str, content: &Content) -> Stri
     if redacted.is_empty() {
         return redacted;
     }
-    let sent = simplify(Cow::Borrowed(content), content.simplifications());
+    // Any provider may have needed ASCII names.
+    let mut changes = content.simplifications().to_vec();
+    changes.extend((!content.attachments.is_empty()).then_some(Simplification::AsciiFileNames));
+    let sent = simplify(Cow::Borrowed(content), &changes);
     let parts = [&content.text, &content.subject, &content.html];
     let extended = content.extended.as_ref().map(|it| it.texts());
     let parts = parts.into_iter().flatten().chain(extended.iter().flatten());

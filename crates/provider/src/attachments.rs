@@ -11,38 +11,34 @@ use nuncio_domain::message::notification::Content;
 /// An estimate for the headers of an email or of one MIME part, in bytes.
 const HEADER_BYTES: usize = 1000;
 
-/// What a service accepts. Some accept more, and then drop the email or a file.
+/// What a service accepts. [`super::details`] has its limits for single files.
 #[derive(Clone, Copy)]
 pub struct AttachmentLimits {
     /// The size of the whole email after encoding, in bytes. The default for `max_email_size`.
     pub max_email_bytes: Option<usize>,
-    /// Why the service cannot carry this file, if it cannot. Does not apply to MIME.
-    pub refusal: fn(&Attachment) -> Option<&'static str>,
 }
 
 impl AttachmentLimits {
-    /// Any file of any size.
+    /// An email of any size.
     pub const NONE: Self = Self {
         max_email_bytes: None,
-        refusal: |_| None,
     };
 
-    /// Any file, in an email of up to this many megabytes.
+    /// An email of up to this many megabytes.
     #[must_use]
     pub const fn megabytes(limit: usize) -> Self {
         Self {
             max_email_bytes: Some(limit * 1_000_000),
-            ..Self::NONE
         }
     }
 }
 
 impl Provider {
-    /// Checks each file against the adapter's [`AttachmentLimits`].
-    pub(super) fn check_attachments(&self, files: &[Attachment]) -> Result<(), RenderError> {
-        for (index, file) in files.iter().enumerate() {
+    /// Checks each file of an email that has been fitted to this provider.
+    pub(super) fn check_attachments(&self, content: &Content) -> Result<(), RenderError> {
+        for (index, file) in self.limited_files(content).iter().enumerate() {
             let refusal = match self.adapter.attachment_limits() {
-                Some(limits) => (limits.refusal)(file),
+                Some(_) => (self.facts.details.file_refusal)(file),
                 None => Some("its requests have no place for attachments"),
             };
             if let Some(reason) = refusal {

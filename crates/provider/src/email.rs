@@ -5,14 +5,17 @@ use std::borrow::Cow;
 use super::attachments::encoded_size;
 use super::{Message, NamedAddress, Provider, RenderError, mime};
 use nuncio_domain::message::attachment::Attachment;
+use nuncio_domain::message::control_headers;
 use nuncio_domain::message::copies::PrivateCopies;
 use nuncio_domain::message::email::{ExtendedEmail, INVITATION_NAME, ShownRecipients};
 use nuncio_domain::message::email_headers::MAX_LINE;
 use nuncio_domain::message::notification::Content;
-use nuncio_domain::message::simplify::{Simplification, simplify};
+use nuncio_domain::message::simplify::Simplification::{
+    self, CalendarAsFile, InlineImagesAsFiles, NoSenderHeader,
+};
 use nuncio_domain::recipient::mailbox;
 
-/// Brevo refuses a longer recipient name, in characters. Names are best effort, so such a name is omitted.
+/// No provider gets a longer name of a recipient, in characters.
 const MAX_NAME_CHARS: usize = 70;
 
 /// SES takes no more outside MIME. As whole lines, they also fit into Mailgun's 16 kB of options.
@@ -21,18 +24,18 @@ const MAX_SIMPLE_HEADERS: usize = 15;
 const PRIVATE_COPIES: &str = "it can only send private copies, which do not show the other recipients: set \
     `private_copies = true` on the channel, or add a provider of kind smtp, ses or mailgun";
 
+const IGNORES_CONSENT: &str = "it would ignore this header's option for unsubscribing: add the vendor's SMTP relay as a \
+    provider of kind smtp, or import its opt-outs into the channel's `category` and remove the option";
+
 /// What an API without MIME may be able to express. [`Provider::check_content`] refuses content that needs a missing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EmailFeature {
     SeveralReplyTo,
-    Sender,
     /// The application's Message-ID, which is otherwise omitted. Not for a service that uses it as its own id, which
     /// must differ between copies and between sends.
     MessageId,
     /// A calendar as a file whose type keeps its method.
     Calendar,
-    /// Encoded words in header values.
-    NonAsciiHeaders,
     EmptyFiles,
 }
 
@@ -44,9 +47,10 @@ impl Provider {
     /// The first field that it cannot carry, and why.
     pub fn check_content(&self, content: &Content) -> Result<(), RenderError> {
         self.check_simplified(content, content.simplifications())
+            .map(drop)
     }
 
-    /// The simplifications without which this provider cannot carry the content.
+    /// The fewest changes with which this provider can carry the content.
     ///
     /// # Errors
     /// The first field that it cannot carry even with all of them, and why.
@@ -54,51 +58,54 @@ impl Provider {
         &self,
         content: &Content,
     ) -> Result<Vec<Simplification>, RenderError> {
-        let Err(error) = self.check_simplified(content, &[]) else {
-            return Ok(Vec::new());
-        };
-        if self.facts.sends_mime {
-            return Err(error);
-        }
-        let takes_files = self.adapter.attachment_limits().is_some();
-        let mut needed = Simplification::OF_REQUESTS.to_vec();
-        needed.retain(|it| takes_files || *it != Simplification::CalendarAsFile);
-        self.check_simplified(content, &needed)?;
-        for change in Simplification::OF_REQUESTS {
-            let others = Vec::from_iter(needed.iter().copied().filter(|it| *it != change));
-            if self.check_simplified(content, &others).is_ok() {
-                needed = others;
+        let mut needed = self.check_simplified(content, &[]);
+        if self.adapter.attachment_limits().is_some() {
+            for given in [
+                &[InlineImagesAsFiles][..],
+                &[CalendarAsFile],
+                &[CalendarAsFile, InlineImagesAsFiles],
+            ] {
+                needed = needed.or_else(|_| self.check_simplified(content, given));
             }
         }
+        let mut needed = needed?;
+        let has_sender = content.extended.iter().any(|it| it.sender.is_some());
+        needed.extend((has_sender && self.adapter.omits_headers()).then_some(NoSenderHeader));
         Ok(needed)
     }
 
+    /// Returns the given changes, and those to details that it needs besides.
     fn check_simplified(
         &self,
         content: &Content,
-        changes: &[Simplification],
-    ) -> Result<(), RenderError> {
+        given: &[Simplification],
+    ) -> Result<Vec<Simplification>, RenderError> {
+        if let Some(name) = control_headers::about_consent(content)
+            .find(|name| !self.adapter.honours_consent_in(name))
+        {
+            let field = format!("headers.{name}");
+            return Err(RenderError::unsupported(&field, IGNORES_CONSENT));
+        }
         if content.extended.is_none() && content.attachments.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         // Taken first, because it must not depend on whether the files are loaded.
         let size = encoded_size(content);
-        let content = &*simplify(Cow::Borrowed(content), changes);
-        match content.extended.as_deref() {
-            None => self.check_attachments(&content.attachments)?,
-            Some(_) if self.facts.sends_mime => {}
-            Some(extended) => {
-                self.check_features(content, extended)?;
-                self.check_attachments(&content.named_files())?;
-            }
+        // No mailbox can make the check fail.
+        let email = self.fit(Cow::Borrowed(content), given, "", None);
+        if let Some(extended) = email.content.extended.as_deref()
+            && !self.facts.sends_mime
+        {
+            self.check_features(&email.content, extended)?;
         }
+        self.check_attachments(&email.content)?;
         let limits = self.adapter.attachment_limits();
         let default_limit = limits.and_then(|limits| limits.max_email_bytes);
         match self.max_email_size.or(default_limit) {
             Some(limit) if size > limit => Err(RenderError::Message(format!(
                 "the email has about {size} bytes after encoding; `max_email_size` is {limit}"
             ))),
-            Some(_) | None => Ok(()),
+            Some(_) | None => Ok(email.changes),
         }
     }
 
@@ -124,15 +131,16 @@ impl Provider {
         if !extended.more_reply_to.is_empty() && lacks(EmailFeature::SeveralReplyTo) {
             return refuse("reply_to", "it cannot carry several reply addresses");
         }
-        if extended.sender.is_some() && lacks(EmailFeature::Sender) {
-            return refuse("headers", "it cannot carry a Sender header");
-        }
         if extended.calendar.is_some() && lacks(EmailFeature::Calendar) {
             return refuse("calendar", "it cannot carry an invitation with its method");
         }
         let is_ascii = content.headers.values().all(|value| value.is_ascii());
-        if !is_ascii && lacks(EmailFeature::NonAsciiHeaders) {
-            return refuse("headers", "it cannot carry a value that is not ASCII");
+        // The optional ones have been omitted.
+        if !is_ascii && self.facts.details.needs_ascii_headers {
+            return refuse(
+                "headers",
+                "it needs List-Unsubscribe in ASCII: percent-encode the link",
+            );
         }
         match content.files().iter().position(|file| file.size == 0) {
             Some(index) if lacks(EmailFeature::EmptyFiles) => refuse(

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::details::DetailLimits;
 use super::extra::ExtraField;
 use super::listing::{ExportCells, ExportedStatus};
 use nuncio_domain::evidence::log_record::LogRecord;
@@ -29,6 +30,7 @@ pub struct VendorFacts {
     pub stores_responses: bool,
     /// It takes MIME with a separate envelope, and so has every [`super::email::EmailFeature`].
     pub sends_mime: bool,
+    pub details: DetailLimits,
     /// Why one-click unsubscribe links may not work, and the remedy.
     pub one_click_caveat: Option<&'static str>,
     /// `None` if a request cannot limit how long the vendor tries to deliver.
@@ -65,6 +67,7 @@ impl VendorFacts {
         dedupe_key: None,
         stores_responses: false,
         sends_mime: false,
+        details: DetailLimits::NONE,
         one_click_caveat: None,
         validity: None,
         expiry_codes: &[],

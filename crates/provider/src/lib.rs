@@ -13,6 +13,7 @@ pub mod base_url;
 pub(crate) mod bytes_tests;
 pub mod client;
 pub mod credentials;
+pub mod details;
 pub mod email;
 pub mod email_headers;
 pub mod extra;
@@ -49,7 +50,6 @@ use nuncio_domain::evidence::scope_header::ScopeHeader;
 use nuncio_domain::limit::rate::Rate;
 use nuncio_domain::message::copies::PrivateCopies;
 use nuncio_domain::message::notification::{Content, Kind, Notification};
-use nuncio_domain::message::simplify::simplify;
 use nuncio_domain::message::unsubscribe;
 use nuncio_domain::recipient::mailbox;
 use nuncio_domain::sanitize::{redact, sanitize};
@@ -96,7 +96,7 @@ pub struct ProviderOverride {
     pub validity: Option<u64>,
 }
 
-impl Message<'_> {
+impl<'a> Message<'a> {
     /// The `Idempotency-Key` header. Unquoted, because quotes would become part of the key.
     #[must_use]
     pub fn idempotency_key(&self) -> (HeaderName, HeaderValue) {
@@ -111,8 +111,8 @@ impl Message<'_> {
     ///
     /// # Errors
     /// If neither has one.
-    pub fn sender(&self) -> Result<&str, RenderError> {
-        let from = self.content.from.as_deref().or(self.default_from);
+    pub fn sender(&self) -> Result<&'a str, RenderError> {
+        let from = mailbox::effective_sender(self.content.from.as_deref(), self.default_from);
         from.ok_or_else(|| {
             RenderError::Message("neither the message nor its channel has a `from`".into())
         })
@@ -205,6 +205,16 @@ pub trait Adapter: Send + Sync {
 
     /// Whether [`Adapter::request`] can express this part of an email.
     fn supports(&self, _feature: email::EmailFeature) -> bool {
+        false
+    }
+
+    /// Whether its requests have no place for an email's headers.
+    fn omits_headers(&self) -> bool {
+        false
+    }
+
+    /// Whether a control header's options about consent may take effect. Vendors document them only for SMTP.
+    fn honours_consent_in(&self, _header: &str) -> bool {
         false
     }
 
@@ -381,10 +391,12 @@ impl Provider {
         let content = content.ok_or_else(|| RenderError::Message("a body is not loaded".into()))?;
         let content = unsubscribe::insert_link(content);
         let request = catch_unwind(AssertUnwindSafe(|| {
-            let content = simplify(content, message.content.simplifications());
-            let content = self.adapt(&content)?;
+            let stored = message.content.simplifications();
+            let email = self.fit(content, stored, message.to, message.default_from);
+            let content = self.adapt(&email.content)?;
             let request = self.current_adapter().request(&Message {
                 content: &content,
+                default_from: email.default_from,
                 ..message
             })?;
             self.extra.add_to(request, &content.metadata)

@@ -18,7 +18,26 @@ receipts = { user = "hook", password = "env:HOOK_PASSWORD" }
 /// "hook:hook_password"
 const BASIC_AUTH: (&str, &str) = ("authorization", "Basic aG9vazpob29rX3Bhc3N3b3Jk");
 
-fn brevo(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+/// Brevo's limits for names, the sender, headers and file names.
+fn is_valid(mail: &Value) -> bool {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let mailboxes = [&mail["sender"], &mail["replyTo"], &mail["to"][0]];
+    let headers = mail["headers"].to_string();
+    let mut files = mail["attachment"].as_array().into_iter().flatten();
+    mailboxes
+        .iter()
+        .all(|it| text(&it["name"]).chars().count() <= 70)
+        && text(&mail["sender"]["email"]).contains('.')
+        && headers.is_ascii()
+        && !headers.contains("=?")
+        && files.all(|it| {
+            [".pdf", ".csv"]
+                .iter()
+                .any(|end| text(&it["name"]).ends_with(end))
+        })
+}
+
+pub(super) fn brevo(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     if request.header("api-key") != "api_key" {
         return Reply::json(
             401,
@@ -28,6 +47,9 @@ fn brevo(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     match (&*request.method, &*request.path) {
         ("POST", "/v3/smtp/email") => {
             let mail = request.json();
+            if !is_valid(&mail) {
+                return Reply::json(400, json!({ "code": "invalid_parameter", "message": "" }));
+            }
             let keys = ["idempotencyKey", "Idempotency-Key"];
             let key = keys.iter().find_map(|name| mail["headers"][name].as_str());
             let key = key.expect("a key").to_owned();

@@ -14,18 +14,18 @@ use super::attachments::{BREVO, MAILGUN, POSTMARK, RESEND, SENDGRID, SES, gatewa
 use super::smtp::{Relay, at_port, with_settings};
 use crate::harness::fake::{Fake, Reply};
 
-const SMTP: &str = "kind = \"smtp\"\nurl = \"smtps://relay.example\"";
+pub(super) const SMTP: &str = "kind = \"smtp\"\nurl = \"smtps://relay.example\"";
 const INVITATION: &str = "BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\nSUMMARY:Café\r\nEND:VCALENDAR\r\n";
 const FORWARDED: &str = "From: bob@example.org\r\nSubject: Order 42\r\n\r\nWhere is it?\r\n";
 
-async fn open(settings: &str, channel: &str) -> Account {
+pub(super) async fn open(settings: &str, channel: &str) -> Account {
     let fake = Fake::serve(|_, _| Reply::text(500, "")).await;
     let channel = format!("from = \"shop@example.com\"\nmax_attachments = \"1MB\"\n{channel}");
     Account::with_channel(&fake, "email", &channel, settings)
 }
 
 /// Gives the account the content that intake makes of these fields.
-fn submit(account: &mut Account, fields: Value) {
+pub(super) fn submit(account: &mut Account, fields: Value) {
     let mut message =
         json!({ "key": "k", "to": "ann@example.org", "subject": "Hi", "text": "Hello" });
     for (name, value) in fields.as_object().unwrap() {
@@ -466,7 +466,7 @@ async fn what_a_provider_cannot_carry_is_refused_with_the_field_and_the_cause() 
     postmark cc to bcc - - - - attachments[0]
     resend cc to bcc - - - - attachments[0]
     sendgrid cc to bcc - - - - attachments[0]
-    brevo cc to bcc reply_to - - headers attachments[0]
+    brevo cc to bcc reply_to - - - attachments[0]
     http cc to bcc reply_to - calendar - attachments[0]
     ");
     let cause = causes.iter().find(|cause| cause.contains(" cc: ")).unwrap();

@@ -15,6 +15,7 @@ mod channel_senders;
 mod clean_day;
 mod client;
 mod credentials;
+mod details;
 mod effects;
 mod error_codes;
 mod events;

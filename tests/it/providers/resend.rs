@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use nuncio::domain::evidence::receipt::Delivery;
 use nuncio::domain::send::outcome::label;
 use nuncio::provider::WebhookError;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::account::{Account, accepted, json_fault, seconds, statuses_of, webhook_signature};
 use crate::harness::fake::{FakeRequest, Fault, Reply, ServiceState};
@@ -16,7 +16,14 @@ api_key = "env:API_KEY"
 receipts = { secret = "whsec_c2VjcmV0" }
 "#;
 
-fn resend(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+fn has_matching_extension(file: &Value) -> bool {
+    let [name, kind] =
+        ["filename", "content_type"].map(|key| file[key].as_str().unwrap_or_default());
+    name.rsplit_once('.')
+        .is_some_and(|(_, extension)| kind.ends_with(&format!("/{extension}")))
+}
+
+pub(super) fn resend(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     if request.header("authorization") != "Bearer api_key" {
         return Reply::json(
             401,
@@ -26,6 +33,11 @@ fn resend(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     match (&*request.method, &*request.path) {
         ("POST", "/emails") => {
             let (key, mail) = (request.header("idempotency-key"), request.json());
+            // The real service accepts such an email, and then drops it.
+            let mut files = mail["attachments"].as_array().into_iter().flatten();
+            if !files.all(has_matching_extension) {
+                return Reply::json(422, json!({ "name": "invalid_attachment" }));
+            }
             let earlier = state.accepted.iter().find(|taken| taken.reference == key);
             let id = match earlier {
                 Some(taken) if taken.request == mail => taken.id.clone(),

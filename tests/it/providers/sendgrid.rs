@@ -36,7 +36,7 @@ pub(super) fn key_pair() -> EcdsaKeyPair {
     EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).expect("a key")
 }
 
-fn sendgrid(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+pub(super) fn sendgrid(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     if request.header("authorization") != "Bearer api_key" {
         return Reply::json(
             401,
@@ -48,6 +48,10 @@ fn sendgrid(state: &mut ServiceState, request: &FakeRequest) -> Reply {
             let mail = request.json();
             let personalization = &mail["personalizations"][0];
             let text = |value: &Value| value.as_str().expect("a string").to_owned();
+            let is_reserved = mail["headers"].to_string().to_lowercase().contains("x-sg-");
+            if is_reserved || !text(&mail["from"]["email"]).contains('.') {
+                return Reply::json(400, json!({ "errors": [{ "message": "invalid" }] }));
+            }
             let (reference, to) = (
                 text(&personalization["custom_args"]["ref"]),
                 text(&personalization["to"][0]["email"]),

@@ -21,7 +21,7 @@ configuration_set = "nuncio"
 receipts = { topic = "arn:aws:sns:eu-west-1:1:texts" }
 "#;
 
-fn ses(state: &mut ServiceState, request: &FakeRequest) -> Reply {
+pub(super) fn ses(state: &mut ServiceState, request: &FakeRequest) -> Reply {
     if request.path.contains("SimpleNotificationService") {
         return sns(state, request);
     }
@@ -36,6 +36,21 @@ fn ses(state: &mut ServiceState, request: &FakeRequest) -> Reply {
         ("POST", "/v2/email/outbound-emails") => {
             let mail = request.json();
             let text = |value: &Value| value.as_str().expect("a string").to_owned();
+            let mailboxes = [
+                &mail["FromEmailAddress"],
+                &mail["Destination"]["ToAddresses"][0],
+                &mail["ReplyToAddresses"][0],
+            ];
+            if mailboxes
+                .iter()
+                .any(|it| it.as_str().unwrap_or_default().len() > 320)
+            {
+                return Reply::json(
+                    400,
+                    json!({ "message": "Address length is more than 320 bytes long" }),
+                )
+                .header("x-amzn-errortype", "BadRequestException");
+            }
             let reference = text(&mail["EmailTags"][0]["Value"]);
             let to = text(&mail["Destination"]["ToAddresses"][0]);
             let id = state.accept(&reference, &to, mail);

@@ -217,16 +217,43 @@ impl Attachment {
         format!("{DEFAULT_STEM}.{}", self.default_extension())
     }
 
+    /// The result is part of requests that may be replayed, so it must not change.
     pub(super) fn default_extension(&self) -> String {
+        self.find_extension("txt ics eml svg docx xlsx")
+    }
+
+    /// Like [`Attachment::default_extension`], but knows more types.
+    pub(super) fn usual_extension(&self) -> String {
+        match &*self.media_type().to_ascii_lowercase() {
+            // Unregistered, but common.
+            "application/x-zip-compressed" => "zip".into(),
+            "image/jpg" => "jpg".into(),
+            _ => self.find_extension(
+                "txt ics eml svg docx xlsx pptx doc xls ppt odt ods mp3 mov tar pkpass",
+            ),
+        }
+    }
+
+    /// The subtype, which most extensions are, or else the first of `others` that has the file's type.
+    fn find_extension(&self, others: &str) -> String {
         let media_type = self.media_type().to_ascii_lowercase();
-        let subtype = media_type.rsplit('/').next().unwrap_or_default();
-        let has_type = |extension: &&str| {
+        let subtype = media_type.rsplit('/').take(1);
+        let mut extensions = subtype.chain(others.split(' '));
+        let found = extensions.find(|extension| {
             let types = mime_guess::from_ext(extension);
             types.iter_raw().any(|known| known == media_type)
+        });
+        found.unwrap_or("bin").to_owned()
+    }
+
+    /// Replaces the type of requests. A text keeps its parameters, such as its charset.
+    pub(super) fn set_media_type(&mut self, media_type: &str) {
+        let parameters = self.sent_type().split_once(';');
+        self.content_type = match parameters.filter(|_| media_type.starts_with("text/")) {
+            Some((_, parameters)) => format!("{media_type};{parameters}"),
+            None => media_type.to_owned(),
         };
-        // Most extensions are the subtype.
-        let usual = [subtype, "txt", "ics", "eml", "svg", "docx", "xlsx"];
-        usual.into_iter().find(has_type).unwrap_or("bin").to_owned()
+        self.exact_type = None;
     }
 
     /// Whether it is this invitation, whatever its line ends.

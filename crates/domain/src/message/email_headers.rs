@@ -148,6 +148,12 @@ pub fn find<'l>(headers: &'l BTreeMap<String, String>, name: &str) -> Option<&'l
     Some(value)
 }
 
+/// Whether a header lets the recipient unsubscribe, so that no request may omit it.
+#[must_use]
+pub fn is_for_unsubscribing(name: &str) -> bool {
+    name.eq_ignore_ascii_case(UNSUBSCRIBE) || name.eq_ignore_ascii_case(ONE_CLICK.0)
+}
+
 pub fn is_name(name: &str) -> bool {
     let mut bytes = name.bytes();
     let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);

@@ -311,6 +311,29 @@ impl Content {
         files
     }
 
+    /// The canonical mailboxes in an email's headers, other than its recipient's.
+    pub fn mailboxes(&self) -> impl Iterator<Item = &str> {
+        let extended = self.extended.iter().flat_map(|it| {
+            let shown = it.shown.iter().flat_map(|it| it.to.iter().chain(&it.cc));
+            shown.chain(&it.more_reply_to).chain(&it.sender)
+        });
+        let all = self.from.iter().chain(&self.reply_to).chain(extended);
+        all.map(String::as_str)
+    }
+
+    /// See [`Content::mailboxes`].
+    pub fn mailboxes_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let extended = self.extended.as_deref_mut().into_iter().flat_map(|it| {
+            let shown = it.shown.iter_mut();
+            let shown = shown.flat_map(|it| it.to.iter_mut().chain(&mut it.cc));
+            shown.chain(&mut it.more_reply_to).chain(&mut it.sender)
+        });
+        self.from
+            .iter_mut()
+            .chain(&mut self.reply_to)
+            .chain(extended)
+    }
+
     /// See [`ExtendedEmail::simplified`].
     #[must_use]
     pub fn simplifications(&self) -> &[Simplification] {

@@ -1,4 +1,4 @@
-//! Simplifies an email that none of its channel's providers can carry as it is.
+//! The changes that let a provider carry an email.
 //!
 //! A request is rendered again for each replay, so **the result for a stored [`Simplification`] must never change**.
 
@@ -9,14 +9,17 @@ use serde::{Deserialize, Serialize};
 use unicode_normalization::UnicodeNormalization as _;
 use unicode_normalization::char::is_combining_mark;
 
-use super::attachment::{Attachment, DEFAULT_STEM, MAX_FILENAME_BYTES};
+use super::attachment::{Attachment, DEFAULT_STEM, MAX_FILENAME_BYTES, OCTET_STREAM};
 use super::email::INVITATION_NAME;
 use super::notification::Content;
 
 /// A longer ending is taken to be part of the name, in bytes.
 const MAX_EXTENSION_BYTES: usize = 16;
 
-/// A change that loses no recipient, reply address or content. Its name is stored, and is part of `explain --json`.
+/// A change that loses no recipient, reply address or content. Its name is part of `explain --json`.
+///
+/// The first two cost the email a feature, so only intake decides on them, if no provider of the channel can do without.
+/// The others concern details, and a request makes them whenever its provider needs them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Simplification {
@@ -26,10 +29,16 @@ pub enum Simplification {
     NoSenderHeader,
     /// Made when the copy is [addressed](super::copies::Recipients::address), so no request has to apply it.
     PrivateCopy,
+    MatchingFileTypes,
+    NoNonAsciiHeaders,
+    NoControlHeaders,
+    NoLongNames,
+    ChannelSender,
 }
 
 impl Simplification {
-    /// Those that [`simplify`] applies to each request.
+    /// Those that intake stores, and [`simplify`] applies to each request. The list decides stored bytes, so it must not
+    /// change.
     pub const OF_REQUESTS: [Self; 4] = [
         Self::CalendarAsFile,
         Self::InlineImagesAsFiles,
@@ -45,6 +54,11 @@ impl Simplification {
             Self::AsciiFileNames => "file names are converted to ASCII",
             Self::NoSenderHeader => "the Sender header is omitted",
             Self::PrivateCopy => "each copy names only its own recipient in To and Cc",
+            Self::MatchingFileTypes => "a file's type and extension are made to agree",
+            Self::NoNonAsciiHeaders => "headers that are not ASCII are omitted",
+            Self::NoControlHeaders => "control headers that the provider does not read are omitted",
+            Self::NoLongNames => "a display name that is too long is omitted",
+            Self::ChannelSender => "the channel's `from` replaces a sender whose domain has no dot",
         }
     }
 }
@@ -83,12 +97,57 @@ pub fn simplify<'c>(content: Cow<'c, Content>, changes: &[Simplification]) -> Co
     Cow::Owned(content)
 }
 
+/// Makes the type and the extension of each refused file agree, if it is then accepted. Returns whether any changed.
+pub fn match_file_types(
+    files: &mut [Attachment],
+    is_accepted: impl Fn(&Attachment) -> bool,
+) -> bool {
+    if files.iter().all(&is_accepted) {
+        return false;
+    }
+    let given = files.to_vec();
+    let mut has_changed = false;
+    for file in files.iter_mut().filter(|file| !is_accepted(file)) {
+        if let Some(matching) = with_matching_type(file).filter(&is_accepted) {
+            (*file, has_changed) = (matching, true);
+        }
+    }
+    make_names_distinct(files, &given);
+    has_changed
+}
+
+/// A known extension decides the type, because it is what opens the file. Otherwise the type adds an extension.
+fn with_matching_type(file: &Attachment) -> Option<Attachment> {
+    // Its name may be its id, whose ending only looks like an extension.
+    if file.inline_id().is_some() && !has_image_extension(file) {
+        return None;
+    }
+    let mut file = file.clone();
+    let extension = file.extension();
+    // An unnamed file ends in the one, and a name such as "Bill from example.com" in the other.
+    let says_nothing = ["bin", "com"].contains(&&*extension) && file.usual_extension() != "bin";
+    if says_nothing || mime_guess::from_ext(&extension).is_empty() {
+        let stem = file.filename.trim_end_matches('.');
+        file.filename = join_name(stem, &format!(".{}", file.usual_extension()));
+    }
+    let media_type = mime_guess::from_ext(&file.extension()).first_raw();
+    file.set_media_type(media_type.unwrap_or(OCTET_STREAM));
+    Some(file)
+}
+
+fn is_image(media_type: &str) -> bool {
+    media_type.to_ascii_lowercase().starts_with("image/")
+}
+
+fn has_image_extension(file: &Attachment) -> bool {
+    let named_type = mime_guess::from_ext(&file.extension()).first_raw();
+    named_type.is_some_and(is_image)
+}
+
 /// Makes an inline image an ordinary file. Some libraries name it after its id, so it may need an extension.
 fn detach_image(file: &mut Attachment) {
     file.content_id = None;
-    let is_image = |media_type: &str| media_type.to_ascii_lowercase().starts_with("image/");
-    let named_type = mime_guess::from_ext(&file.extension()).first_raw();
-    if is_image(file.media_type()) && !named_type.is_some_and(is_image) {
+    if is_image(file.media_type()) && !has_image_extension(file) {
         file.filename = join_name(&file.filename, &format!(".{}", file.default_extension()));
     }
 }
@@ -248,6 +307,76 @@ mod tests {
     }
 
     #[test]
+    fn a_known_extension_decides_the_type_and_otherwise_the_type_adds_an_extension() {
+        let excel = "application/vnd.ms-excel";
+        for (name, given, expected) in [
+            ("a.csv", excel, "a.csv text/csv"),
+            (
+                "a.csv",
+                "text/plain; charset=utf-16",
+                "a.csv text/csv; charset=utf-16",
+            ),
+            (
+                "a.ZIP",
+                "application/x-zip-compressed",
+                "a.ZIP application/zip",
+            ),
+            (
+                "Scans",
+                "application/x-zip-compressed",
+                "Scans.zip application/zip",
+            ),
+            (
+                "Bill 7",
+                "application/pdf; name=b",
+                "Bill 7.pdf application/pdf",
+            ),
+            (
+                "Bill 2027.41",
+                "application/pdf",
+                "Bill 2027.41.pdf application/pdf",
+            ),
+            (
+                "Acme Inc.",
+                "application/msword",
+                "Acme Inc.doc application/msword",
+            ),
+            (
+                "export.bin",
+                excel,
+                "export.bin.xls application/vnd.ms-excel",
+            ),
+            ("Photo", "image/heic", "Photo.heic image/heic"),
+            (
+                "dump",
+                "application/x-unknown",
+                "dump.bin application/octet-stream",
+            ),
+        ] {
+            let matching = with_matching_type(&file(name, Some(given), None, "x")).unwrap();
+            assert_eq!(
+                format!("{} {}", matching.filename, matching.sent_type()),
+                expected
+            );
+        }
+        let inline = |name| with_matching_type(&file(name, Some("image/jpeg"), Some("id"), "x"));
+        assert_eq!(inline("logo.png").unwrap().sent_type(), "image/png");
+        assert_eq!(inline("1f2e@example.com"), None);
+    }
+
+    #[test]
+    fn only_a_file_that_is_then_accepted_is_changed_and_its_new_name_is_distinct() {
+        let mut files =
+            ["a", "a.pdf", "b.heic"].map(|it| file(it, Some("application/pdf"), None, "x"));
+        assert!(match_file_types(&mut files, |it| it.extension() == "pdf"));
+        assert_eq!(
+            files.each_ref().map(|it| &*it.filename),
+            ["a-2.pdf", "a.pdf", "b.heic"]
+        );
+        assert_eq!(files[2].sent_type(), "application/pdf");
+    }
+
+    #[test]
     fn an_invitation_is_attached_once() {
         for (name, text, expected) in [
             ("terms.pdf", "%PDF", "terms.pdf|invite.ics"),
@@ -261,7 +390,8 @@ mod tests {
 
     #[test]
     fn a_converted_name_is_redacted_in_a_providers_error() {
-        let content = email(vec![file("Befund Müller.pdf", None, None, "x")], None);
+        let mut content = email(vec![file("Befund Müller.pdf", None, None, "x")], None);
+        content.extended = Some(Box::default());
         let text = redact_message("bad file Befund Muller.pdf", "ann@example.org", &content);
         assert!(!text.contains("Muller"), "{text}");
     }

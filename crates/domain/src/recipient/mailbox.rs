@@ -162,10 +162,24 @@ pub fn sender_key(sender: &str) -> String {
     }
 }
 
-/// Whether a message's `from` is another sender than the default. A display name does not make it one.
+/// Whether the default replaces a message's `from` whose domain has no dot, such as cron's `root@web1`. No vendor sends
+/// from such a domain. The default is an email address with a dot, which the sender of an SMS never is.
+#[must_use]
+pub fn gives_way(from: Option<&str>, default: Option<&str>) -> bool {
+    let has_dot = |mailbox: Option<&str>| Some(mailbox?.rsplit_once('@')?.1.contains('.'));
+    has_dot(from) == Some(false) && has_dot(default) == Some(true)
+}
+
+/// The sender of a request: the message's `from`, unless it has none or that [`gives_way`].
+#[must_use]
+pub fn effective_sender<'a>(from: Option<&'a str>, default: Option<&'a str>) -> Option<&'a str> {
+    from.filter(|_| !gives_way(from, default)).or(default)
+}
+
+/// Whether a message is sent from another sender than the default. A display name does not make it one.
 #[must_use]
 pub fn overrides(from: Option<&str>, default: Option<&str>) -> bool {
-    from.is_some() && from.map(sender_key) != default.map(sender_key)
+    from.is_some() && effective_sender(from, default).map(sender_key) != default.map(sender_key)
 }
 
 /// Whether a list has this sender, however it is written.
@@ -260,6 +274,23 @@ mod tests {
             ("\".ann\"@example.org", "\".ann\"@example.org"),
         ] {
             assert_eq!(address(input, false).as_deref(), Ok(canonical), "{input}");
+        }
+    }
+
+    #[test]
+    fn only_an_email_sender_without_a_dot_gives_way_to_a_default_with_one() {
+        let shop = Some("Shop <shop@example.com>");
+        for (from, default, expected) in [
+            ("root@web1", shop, true),
+            ("\"J. Doe @ a.b\" <j.doe@localhost>", shop, true),
+            ("root@web1.example.com", shop, false),
+            ("root@web1", None, false),
+            ("root@web1", Some("A.B <shop@localhost>"), false),
+            ("Shop@Home", Some("Shop.com"), false),
+        ] {
+            let sender = if expected { default } else { Some(from) };
+            assert_eq!(effective_sender(Some(from), default), sender, "{from}");
+            assert_eq!(overrides(Some(from), default), !expected, "{from}");
         }
     }
 

@@ -16,6 +16,7 @@ use nuncio_domain::gate::WINDOW_CLOSED;
 use nuncio_domain::health::balance;
 use nuncio_domain::history::HistoryCode;
 use nuncio_domain::message::notification::Content;
+use nuncio_domain::message::simplify::Simplification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::sanitize::redact;
 use nuncio_domain::send::outcome::Doubt;
@@ -261,14 +262,18 @@ impl Ledger {
             .collect())
     }
 
-    /// Empty if the content cannot be read.
-    pub async fn content_origin(&self, id: Uuid) -> Result<ContentOrigin, LedgerError> {
+    /// Empty if the content cannot be read. `simplified` lists the changes that a request makes to the content.
+    pub async fn content_origin(
+        &self,
+        id: Uuid,
+        simplified: impl FnOnce(&Content) -> Vec<Simplification>,
+    ) -> Result<ContentOrigin, LedgerError> {
         let query = sqlx::query_scalar!("select content from entry where id = $1", id);
         let stored = self.fetch_optional(query).await?;
         let content = stored.and_then(|bytes| read_content(&bytes).ok());
         let content = content.unwrap_or_default();
         Ok(ContentOrigin {
-            simplified: content.simplifications().to_vec(),
+            simplified: simplified(&content),
             message_id: content.extended.and_then(|more| more.message_id),
             from: content.from,
             rendered_by: content.rendered_by,

@@ -6,6 +6,8 @@ pub mod requests;
 pub mod status;
 pub mod timeline;
 
+use std::borrow::Cow;
+
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
@@ -34,6 +36,7 @@ use nuncio_ledger::query::row::{ContentOrigin, HistoryEntry, Row};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
+use nuncio_provider::ProviderSettings;
 
 /// Finds a key or send key on one channel, or on all that are configured or have open notifications.
 #[nuncio_runtime::boxed]
@@ -208,7 +211,9 @@ impl Explanation {
             || closed_provider.is_some()
             || over_budget_until.is_some()
             || !paused.is_empty();
-        let origin = ledger.content_origin(row.id).await?;
+        let origin = ledger
+            .content_origin(row.id, |content| simplifications(names, &row, content))
+            .await?;
         let circumstances = Circumstances {
             message_id: message_id(names, &row, &origin),
             rendered_by: origin.rendered_by,
@@ -327,6 +332,29 @@ impl Explanation {
     }
 }
 
+fn default_sender<'a>(
+    names: &'a ConfiguredNames,
+    row: &Row,
+    provider: &'a ProviderSettings,
+) -> Option<&'a str> {
+    match names.channels.get(&row.channel) {
+        Some(channel) => provider.default_sender(&channel.overrides, channel.from.as_deref()),
+        None => provider.from.as_deref(),
+    }
+}
+
+/// The stored simplifications, and the changes to details that the row's provider needs.
+fn simplifications(names: &ConfiguredNames, row: &Row, content: &Content) -> Vec<Simplification> {
+    let stored = content.simplifications();
+    let Some(provider) = names.providers.get(&row.provider) else {
+        return stored.to_vec();
+    };
+    let default = default_sender(names, row, provider);
+    provider
+        .fit(Cow::Borrowed(content), stored, &row.recipient, default)
+        .changes
+}
+
 /// The application's Message-ID, or else the one that nuncio writes for an SMTP relay. Other providers choose their own.
 fn message_id(names: &ConfiguredNames, row: &Row, origin: &ContentOrigin) -> Option<String> {
     if row.content_erased || row.has_no_recipient() || Kind::of(&row.recipient) != Kind::Email {
@@ -335,11 +363,8 @@ fn message_id(names: &ConfiguredNames, row: &Row, origin: &ContentOrigin) -> Opt
     let id = origin.message_id.clone().or_else(|| {
         let provider = names.providers.get(&row.provider);
         let provider = provider.filter(|it| it.kind == "smtp")?;
-        let default = match names.channels.get(&row.channel) {
-            Some(channel) => provider.default_sender(&channel.overrides, channel.from.as_deref()),
-            None => provider.from.as_deref(),
-        };
-        let from = origin.from.as_deref().or(default)?;
+        let default = default_sender(names, row, provider);
+        let from = mailbox::effective_sender(origin.from.as_deref(), default)?;
         let (_, domain) = mailbox::split(from).1.rsplit_once('@')?;
         Some(format!("<{}@{domain}>", row.send_key(row.generation)))
     });

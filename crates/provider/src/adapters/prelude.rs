@@ -12,6 +12,7 @@ pub(super) use super::status::{email_receipt, hard_bounce, inbound, scalar, stat
 pub(super) use crate::attachments::{AttachmentLimits, Base64};
 pub(super) use crate::base_url::BaseUrl;
 pub(super) use crate::credentials::CredentialsFault;
+pub(super) use crate::details::DetailLimits;
 pub(super) use crate::email::EmailFeature;
 pub(super) use crate::extra::{ExtraField, FieldShape, ValueRule};
 pub(super) use crate::facts::{InboundTexts, SuppressionScope, ValidityLimits, VendorFacts};

@@ -20,7 +20,7 @@ use parts::Part;
 const MAX_LINE_BYTES: usize = 998;
 
 /// The longest word of a subject that is not encoded, in bytes.
-const MAX_WORD_BYTES: usize = 900;
+pub(super) const MAX_WORD_BYTES: usize = 900;
 
 /// Why an email cannot be built.
 #[derive(Debug, Error)]
@@ -179,6 +179,12 @@ pub(super) fn encode_mailbox(mailbox: &str) -> String {
     };
     let name = write(0, |writer| quoted_string::encode(&name, writer));
     format!("{name} <{address}>")
+}
+
+/// Whether SES takes a mailbox, by API or SMTP. It refuses more than 320 bytes after encoding, without documenting it.
+/// The margin is for one more encoded word, which a header needs if it is folded elsewhere.
+pub(super) fn is_short_mailbox(mailbox: &str) -> bool {
+    encode_mailbox(mailbox).len() <= 300
 }
 
 /// A text as encoded words (RFC 2047), on one line.

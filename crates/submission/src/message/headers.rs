@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::encoding::{decode_words, guess_charset};
 use super::invalid;
 use super::part::{Budget, MAX_HEADERS};
+use nuncio_domain::message::control_headers::OPTION_PREFIXES;
 use nuncio_domain::message::email_headers;
 use nuncio_domain::recipient::mailbox::to_header_line;
 use nuncio_engine::intake::decode::Rejection;
@@ -47,22 +48,9 @@ const STRIPPED: [&str; 20] = [
     "x-virus-",
 ];
 
-/// Headers whose repeats are joined, unless they are [`VENDOR_OPTIONS`].
+/// Headers whose repeats are joined, unless they are a vendor's options: it would take the joined values for one, such
+/// as a single tag.
 const LISTS: [&str; 3] = ["comments", "keywords", "x-"];
-
-/// Headers whose repeats stay separate, because a vendor would take joined values for one, such as a single tag.
-const VENDOR_OPTIONS: [&str; 10] = [
-    "x-mailgun-",
-    "x-mailin-",
-    "x-mailjet-",
-    "x-mc-",
-    "x-mj-",
-    "x-msys-",
-    "x-pm-",
-    "x-ses-",
-    "x-sib-",
-    "x-smtpapi",
-];
 
 pub(super) struct Headers<'a> {
     /// Names, and values with their line ends.
@@ -159,7 +147,7 @@ impl<'a> Headers<'a> {
         Some(decode_words(&self.first(name)?).value).filter(|text| !text.is_empty())
     }
 
-    /// The headers that the recipient gets, and the further values of [`VENDOR_OPTIONS`].
+    /// The headers that the recipient gets, and the further values of vendors' options.
     pub(super) fn forwarded(&self) -> (BTreeMap<String, String>, Vec<(String, String)>) {
         let (mut forwarded, mut repeated) = (BTreeMap::new(), Vec::new());
         for &(name, _) in &self.fields {
@@ -171,7 +159,7 @@ impl<'a> Headers<'a> {
                 continue;
             }
             let mut values = self.all(name);
-            if is_among(name, &LISTS) && !is_among(name, &VENDOR_OPTIONS) {
+            if is_among(name, &LISTS) && !is_among(name, &OPTION_PREFIXES) {
                 values = vec![values.join(", ")];
             }
             let texts = values
@@ -180,7 +168,7 @@ impl<'a> Headers<'a> {
             let texts = texts.filter(|text| !text.trim_matches(' ').is_empty());
             let mut fields = texts.map(|text| (name.to_owned(), text));
             forwarded.extend(fields.next());
-            if is_among(&name.replace('_', "-"), &VENDOR_OPTIONS) {
+            if is_among(&name.replace('_', "-"), &OPTION_PREFIXES) {
                 repeated.extend(fields);
             }
         }

@@ -16,6 +16,12 @@ pub fn postmark(state: &mut ServiceState, request: &FakeRequest) -> Reply {
         ("POST", "/email") => {
             let mail = request.json();
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+            if text(&mail["From"]).encode_utf16().count() > 255 {
+                return Reply::json(
+                    422,
+                    json!({ "ErrorCode": 300, "Message": "Invalid 'From'" }),
+                );
+            }
             let id = state.accept(
                 &text(&mail["Metadata"]["ref"]),
                 &text(&mail["To"]),

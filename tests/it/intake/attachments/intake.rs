@@ -1,5 +1,7 @@
 //! Attachments by queue, HTTP and outbox, and their validation.
 
+use std::fmt::Display;
+
 use nuncio::domain::phase::Phase::Sent;
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
@@ -10,7 +12,7 @@ use crate::harness::{Worker, World, body, execute, wait_until};
 /// Exceeds the size limit of a message without attachments.
 const LARGE: usize = 300_000;
 
-pub(super) async fn post(worker: &mut Worker, message: &Value) -> (u16, Value) {
+pub(super) async fn post(worker: &mut Worker, message: &impl Display) -> (u16, Value) {
     let line = worker.wait_for_log("listening for notifications").await;
     let address = line.split_once("address=").unwrap().1.trim();
     let request =
@@ -87,7 +89,7 @@ async fn invalid_attachments_are_refused_with_their_cause_and_leave_no_file() {
         with("filename", json!("a.pdf\r\nBcc: eve@example.org")),
         with("filename", json!(1)),
         with("content_type", json!("application/pdf\r\nX: 1")),
-        with("content_type", json!("image/png")),
+        with("content", json!("")),
         with("content_id", json!("cid:logo")),
         with("content", json!("data:application/pdf;base64,JVBERg==")),
         with("path", json!("a.pdf")),
@@ -110,7 +112,7 @@ async fn invalid_attachments_are_refused_with_their_cause_and_leave_no_file() {
     422 bad_content attachments[0].filename: attachments[0]: filename has a control character, a line break or an encoded word (=?...?=)
     422 wrong_shape attachments[0].filename: attachments[0]: filename must be a string
     422 bad_content attachments[0].content_type: attachments[0]: content_type must be a MIME type, such as application/pdf
-    422 no_form attachments[0]: provider resend: attachments[0]: Resend needs a file extension that matches the content type
+    422 no_form attachments[0]: provider resend: attachments[0]: it cannot carry an empty file
     422 bad_content attachments[0].content_id: attachments[0]: content_id must have 1 to 250 characters as in an email address, without cid: or <>
     422 bad_content attachments[0].content: attachments[0]: content is not base64: use the standard alphabet, without a data: prefix
     422 wrong_shape attachments[0].path: attachments[0]: unknown field path: expected one of filename, content_type, content_id, content

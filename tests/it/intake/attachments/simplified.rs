@@ -1,4 +1,4 @@
-//! An email that no provider of its channel can carry as it is goes out simplified.
+//! An email that its provider cannot carry as it is goes out simplified.
 
 use axum::http::StatusCode;
 use base64::Engine as _;
@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use nuncio::domain::phase::Phase::Sent;
 use serde_json::{Value, json};
 
+use super::intake::post;
 use super::{Service, config, invoice};
 use crate::harness::fake::{Fake, Reply};
 use crate::harness::{SmtpClient, World};
@@ -74,8 +75,13 @@ async fn a_stored_email_keeps_its_changes_in_a_replay_and_beside_a_better_provid
         "--message",
         path.to_str().unwrap(),
     ];
-    for (config, is_simplified) in [(&before, true), (&after, false)] {
-        let shown = world.nuncio(config, &preview).await;
+    for (config, provider, is_simplified) in [
+        (&before, "resend", true),
+        (&after, "resend", true),
+        (&after, "sendgrid", false),
+    ] {
+        let arguments = [&preview[..], &["--provider", provider]].concat();
+        let shown = world.nuncio(config, &arguments).await;
         let has = |text| shown.stdout.contains(text);
         let found = (
             has("the Sender header is omitted"),
@@ -101,5 +107,60 @@ async fn a_stored_email_keeps_its_changes_in_a_replay_and_beside_a_better_provid
         request["headers"],
         json!({ "Auto-Submitted": "auto-generated" })
     );
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_text_from_a_host_without_a_domain_goes_out_through_every_intake() {
+    let (world, brevo) = tokio::join!(World::new(), Service::serve());
+    let mut config = config(&world, "1MB", &[("brevo", &brevo.url)]);
+    config.end += &format!(
+        "[intake]\nlisten = \"127.0.0.1:0\"\n[intake.smtp]\nlisten = \"127.0.0.1:0\"\nchannel = \"mail\"\n\
+         [outbox.shop]\nurl = \"{}\"\n",
+        world.database.url
+    );
+    let install = ["outbox", "install", "--apply", "shop"];
+    assert_eq!(world.nuncio(&config, &install).await.code, Some(0));
+    let mut worker = world
+        .start_with_roles(&config, "worker,intake,outbox")
+        .await;
+    let message = |key: &str| {
+        format!(
+            r#"{{"channel":"mail","key":"{key}","to":"{key}@example.org","from":"root@db2","subject":"Disk","text":"It is\u0000 full\ud83d"}}"#
+        )
+    };
+
+    let publisher = world.publisher(&config).await;
+    publisher
+        .raw("mail", message("queue").as_bytes(), None)
+        .await;
+    assert_eq!(post(&mut worker, &message("http")).await.0, 202);
+    let send =
+        sqlx::query("select nuncio.send('mail', 'outbox', $1::text)").bind(message("outbox"));
+    send.execute(&world.database.pool).await.unwrap();
+    let body = message("command");
+    let publish = ["publish", "--channel", "mail", "--json-body", &body];
+    let published = world.nuncio(&config, &publish).await;
+    assert_eq!(published.code, Some(0), "{published:?}");
+    let address = worker.smtp_address(false).await;
+    let mut client = SmtpClient::connect(address).await.unwrap();
+    let email = "From: root (Cron Daemon)\r\nTo: root\r\nSubject: Disk\r\n\r\nIt is\0 full\r\n";
+    let reply = client.send("root@db2", &["smtp@example.org"], email).await;
+    assert_eq!(reply.unwrap().code, 250);
+
+    let rows = world.wait_until_terminal(5).await;
+    assert!(rows.iter().all(|row| row.phase == Sent), "{rows:?}");
+    let requests = brevo.state().requests.clone();
+    assert_eq!(requests.len(), 5);
+    for request in requests {
+        let request: Value = serde_json::from_slice(&request).unwrap();
+        assert_eq!(request["sender"], json!({ "email": "shop@example.com" }));
+        assert_eq!(
+            request["textContent"].as_str().unwrap().trim(),
+            "It is full"
+        );
+    }
+    let shown = world.nuncio(&config, &["explain", "http", "--json"]).await;
+    assert!(shown.stdout.contains("\"channel_sender\""), "{shown:?}");
     worker.stop().await;
 }

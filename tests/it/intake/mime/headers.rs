@@ -59,8 +59,15 @@ fn a_repeated_header_has_its_first_value_unless_it_is_a_vendors_option() {
         let lines = "\r\nX-Mailgun-Tag: orders\r\nX-Mailgun-Tag: spring\r\n";
         assert!(request(provider, &tags).contains(lines), "{provider}");
     }
-    assert!(request("ses", &tags).contains("\"Raw\""));
-    assert!(request("resend", &tags).contains(r#""X-Mailgun-Tag":"orders""#));
+    let of_ses = tags.replace("X-Mailgun-Tag", "X-SES-MESSAGE-TAGS");
+    assert!(request("ses", &of_ses).contains("\"Raw\""));
+    for provider in ["ses", "resend"] {
+        let request = request(provider, &tags);
+        assert!(
+            request.contains("Auto-Submitted") && !request.contains("Mailgun"),
+            "{request}"
+        );
+    }
 }
 
 #[test]

@@ -7,6 +7,9 @@ use nuncio_config::Channel;
 use nuncio_domain::message::email::{CALENDAR_START, is_calendar};
 use nuncio_domain::message::email_headers;
 use nuncio_domain::message::notification::Content;
+use nuncio_domain::message::simplify::Simplification::{
+    self, MatchingFileTypes, NoNonAsciiHeaders,
+};
 use nuncio_domain::message::unsubscribe::{self, MARKER, MAX_MARKERS};
 use nuncio_domain::recipient::mailbox;
 
@@ -163,14 +166,24 @@ pub(super) fn finish(content: &mut Content) -> Result<(), Rejection> {
 }
 
 /// Records the fewest simplifications with which one of the channel's providers can carry an email. They are stored with
-/// it, so that a replay has the same bytes whatever the channel's providers are by then.
+/// it, so that a replay has the same bytes whatever the channel's providers are by then. The choice decides stored bytes, and so
+/// must not change: a provider that takes the file types and headers as they are comes first.
 pub(super) fn simplify_if_needed(channel: &Channel, content: &mut Content) {
     let fewest = channel
         .providers
         .iter()
         .filter_map(|provider| provider.needed_simplifications(content).ok())
-        .min_by_key(Vec::len);
-    if let Some(changes) = fewest.filter(|changes| !changes.is_empty()) {
+        .map(|needed| {
+            let comes_last =
+                needed.contains(&MatchingFileTypes) || needed.contains(&NoNonAsciiHeaders);
+            let stored = Simplification::OF_REQUESTS.into_iter();
+            (
+                comes_last,
+                Vec::from_iter(stored.filter(|it| needed.contains(it))),
+            )
+        })
+        .min_by_key(|(comes_last, changes)| (*comes_last, changes.len()));
+    if let Some((_, changes)) = fewest.filter(|(_, changes)| !changes.is_empty()) {
         content.extended.get_or_insert_default().simplified = changes;
     }
 }

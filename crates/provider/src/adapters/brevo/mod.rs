@@ -19,6 +19,7 @@ use crate::NamedAddress;
 use crate::webhook::{BasicAuth, parse_events};
 use nuncio_domain::limit::rate::Rate;
 use nuncio_domain::message::attachment::Attachment;
+use nuncio_domain::recipient::mailbox::split;
 
 /// Two official pages disagree, 15 and 30 minutes: the shorter one is safe.
 const WINDOW: Duration = Duration::from_mins(15);
@@ -26,6 +27,9 @@ const WINDOW: Duration = Duration::from_mins(15);
 const SETTLE: Duration = Duration::from_mins(15);
 /// The log's default date range.
 const RETENTION: Duration = Duration::from_hours(30 * 24);
+
+/// Documented for the sender, the recipient and the reply address.
+const MAX_NAME_CHARS: usize = 70;
 
 const KEY: HeaderName = HeaderName::from_static("api-key");
 
@@ -64,6 +68,16 @@ const FACTS: VendorFacts = VendorFacts {
     example: "\napi_key = \"env:BREVO_API_KEY\"\n",
     is_listable: true,
     dedupe_key: Some("idempotency_key"),
+    details: DetailLimits {
+        takes_name: |mailbox| {
+            split(mailbox).0.unwrap_or_default().chars().count() <= MAX_NAME_CHARS
+        },
+        takes_sender_header: false,
+        needs_ascii_headers: true,
+        needs_ascii_file_names: true,
+        file_refusal: attachment_refusal,
+        control_headers: &["x-mailin-", "x-sib-"],
+    },
     ..VendorFacts::NONE
 };
 
@@ -142,10 +156,11 @@ fn attachment_refusal(file: &Attachment) -> Option<&'static str> {
     let extension = file.extension();
     if file.inline_id().is_some() {
         Some("Brevo does not support inline images")
-    } else if !file.filename.is_ascii() {
-        Some("Brevo garbles file names that are not ASCII")
     } else if !EXTENSIONS.split(' ').any(|allowed| allowed == extension) {
-        Some("Brevo does not accept this file extension")
+        Some(
+            "Brevo does not accept this kind of file: convert it, such as to PDF or JPEG, put it into a zip archive, or \
+             add a provider of another kind",
+        )
     } else {
         None
     }
@@ -212,10 +227,7 @@ impl Adapter for Brevo {
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {
-        Some(AttachmentLimits {
-            refusal: attachment_refusal,
-            ..AttachmentLimits::megabytes(20)
-        })
+        Some(AttachmentLimits::megabytes(20))
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

@@ -23,6 +23,7 @@ pub(crate) mod template;
 mod tests;
 mod variables;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -33,6 +34,7 @@ use reqwest::Method;
 
 use crate::attachments::AttachmentLimits;
 use crate::credentials::CredentialsFault;
+use crate::details::DetailLimits;
 use crate::email::EmailFeature;
 use crate::facts::VendorFacts;
 use crate::listing::LogListing;
@@ -45,6 +47,7 @@ use crate::{
 };
 use nuncio_domain::evidence::capability::{Capability, Dedupe, Lookup, ReceiptSupport};
 use nuncio_domain::evidence::scope_header::ScopeHeader;
+use nuncio_domain::message::control_headers::{EVERY_VENDOR, is_control};
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::send::outcome::Outcome;
 use nuncio_toml::{Section, values};
@@ -73,6 +76,11 @@ url = "https://gateway.example.com/send"    # EDIT
 json = { from = "{{ from }}", to = "{{ to }}", text = "{{ text }}" }    # EDIT
 answers = [{ id = "$.id", means = "accepted" }]    # EDIT
 "#,
+        // The adapter omits those that no template names.
+        details: DetailLimits {
+            control_headers: EVERY_VENDOR,
+            ..DetailLimits::NONE
+        },
         ..VendorFacts::NONE
     },
     read,
@@ -87,12 +95,29 @@ struct HttpProvider {
     capability: Capability,
 }
 
+impl HttpProvider {
+    /// Whether a template picks this header of the email by its name. Only then is the API known to read it.
+    fn names_header(&self, name: &str) -> bool {
+        self.call
+            .any_template(&|it| it.reads(&["headers"]) && it.mentions(name))
+    }
+}
+
 impl Adapter for HttpProvider {
     fn capability(&self) -> Capability {
         self.capability
     }
 
     fn request(&self, message: &Message<'_>) -> Result<Request, RenderError> {
+        let is_omitted = |name: &String| is_control(name) && !self.names_header(name);
+        let mut content = Cow::Borrowed(message.content);
+        if content.headers.keys().any(is_omitted) {
+            content.to_mut().headers.retain(|name, _| !is_omitted(name));
+        }
+        let message = &Message {
+            content: &content,
+            ..*message
+        };
         let files = message.attachments(|file, bytes| (file, STANDARD.encode(bytes)))?;
         let url = |secrets| self.receipts.as_ref()?.url(secrets);
         let variables = |secrets| variables::of_message(message, &files, url(secrets));
@@ -111,10 +136,17 @@ impl Adapter for HttpProvider {
         match feature {
             EmailFeature::MessageId => false,
             EmailFeature::SeveralReplyTo => self.call.reads(&["reply_to"]),
-            EmailFeature::Sender => self.call.reads(&["headers"]),
             EmailFeature::Calendar => self.call.reads(&["attachments"]),
-            EmailFeature::NonAsciiHeaders | EmailFeature::EmptyFiles => true,
+            EmailFeature::EmptyFiles => true,
         }
+    }
+
+    fn omits_headers(&self) -> bool {
+        !self.call.reads(&["headers"])
+    }
+
+    fn honours_consent_in(&self, header: &str) -> bool {
+        self.names_header(header)
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {

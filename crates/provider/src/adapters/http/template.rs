@@ -89,6 +89,7 @@ pub(crate) struct Template {
     form: TemplateKind,
     /// The variables that it reads, such as `to` and `metadata.order`.
     names: BTreeSet<String>,
+    source: String,
 }
 
 enum TemplateKind {
@@ -127,6 +128,7 @@ impl Template {
             return Ok(Self {
                 form: TemplateKind::Secret(source.to_owned(), secret),
                 names: BTreeSet::new(),
+                source: source.to_owned(),
             });
         }
         match placeholder(source).filter(|left| left.is_whole_value && !source.contains("{{")) {
@@ -147,7 +149,13 @@ impl Template {
                 Some(name) => TemplateKind::Name(name.split('.').map(str::to_owned).collect()),
                 None => TemplateKind::Single(expression),
             };
-            return Self { form, names }.checked(variables);
+            let source = source.to_owned();
+            return Self {
+                form,
+                names,
+                source,
+            }
+            .checked(variables);
         }
         Self::compile(&PLAIN, source)?.checked(variables)
     }
@@ -166,6 +174,7 @@ impl Template {
             return Ok(Self {
                 form: TemplateKind::Constant(source.to_owned()),
                 names: BTreeSet::new(),
+                source: source.to_owned(),
             });
         }
         let mut environment = base.clone();
@@ -179,6 +188,7 @@ impl Template {
         Ok(Self {
             form: TemplateKind::Text(Box::new(environment)),
             names: names.into_iter().collect(),
+            source: source.to_owned(),
         })
     }
 
@@ -206,6 +216,11 @@ impl Template {
     /// Whether it has no placeholders.
     pub(super) fn is_constant(&self) -> bool {
         matches!(self.form, TemplateKind::Constant(_))
+    }
+
+    /// Whether its source has this text. Like the keys of a map, it is case-sensitive.
+    pub(super) fn mentions(&self, text: &str) -> bool {
+        self.source.contains(text)
     }
 
     /// Whether it reads one of these variables.

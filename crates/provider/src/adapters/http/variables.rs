@@ -69,11 +69,10 @@ fn times(after: DateTime<Utc>, before: DateTime<Utc>) -> [(&'static str, Value);
 
 fn pairs(message: &Message<'_>) -> impl Iterator<Item = (&'static str, Value)> {
     let content = message.content;
-    let default_from = message.default_from;
     let reply_to = message.joined_reply_to();
     let extended = content.extended.as_deref();
     let message_id = extended.and_then(|extended| extended.message_id.as_deref());
-    let from = content.from.as_deref().or(default_from);
+    let from = message.sender().ok();
     let (from_name, from_address) = from.map(mailbox::split).unzip();
     let more = [
         ("from_address", from_address),
@@ -85,7 +84,7 @@ fn pairs(message: &Message<'_>) -> impl Iterator<Item = (&'static str, Value)> {
         .chain(more)
         .filter_map(move |(name, value)| {
             let value = reply_to.as_deref().filter(|_| name == "reply_to").or(value);
-            let value = value.or(default_from.filter(|_| name == "from"))?;
+            let value = from.filter(|_| name == "from").or(value)?;
             Some((name, Value::from(value)))
         });
     let to_digits = match message.kind {

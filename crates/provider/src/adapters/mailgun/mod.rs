@@ -66,6 +66,12 @@ api_key = "env:MAILGUN_API_KEY"    # a sending key cannot read the log
     read_export: listing::read_export,
     has_settle_key: false,
     sends_mime: true,
+    details: DetailLimits {
+        // It documents no limit, but a header line has one.
+        takes_name: |mailbox| mailbox.len() <= mime::MAX_WORD_BYTES,
+        control_headers: &["x-mailgun-"],
+        ..DetailLimits::NONE
+    },
     // A sandbox domain or a free account may write only to its authorized recipients.
     is_account_limit: |_, text| text.contains("for test purposes only"),
     ..VendorFacts::NONE

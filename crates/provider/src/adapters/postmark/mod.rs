@@ -24,6 +24,9 @@ const RETENTION: Duration = Duration::from_hours(45 * 24);
 
 const DEFAULT_STREAM: &str = "outbound";
 
+/// Documented for From, in UTF-16 units. The other mailboxes are assumed to have the same limit.
+const MAX_MAILBOX_UNITS: usize = 255;
+
 const TOKEN: HeaderName = HeaderName::from_static("x-postmark-server-token");
 
 /// Without it, Postmark replaces the Message-ID.
@@ -62,6 +65,12 @@ const FACTS: VendorFacts = VendorFacts {
 server_token = "env:POSTMARK_SERVER_TOKEN"
 "#,
     is_listable: true,
+    details: DetailLimits {
+        takes_name: |mailbox| mailbox.encode_utf16().count() <= MAX_MAILBOX_UNITS,
+        takes_sender_header: false,
+        control_headers: &["x-pm-"],
+        ..DetailLimits::NONE
+    },
     ..VendorFacts::NONE
 };
 
@@ -199,8 +208,8 @@ impl Adapter for Postmark {
     }
 
     fn supports(&self, feature: EmailFeature) -> bool {
-        use EmailFeature::{Calendar, MessageId, NonAsciiHeaders, SeveralReplyTo};
-        [SeveralReplyTo, MessageId, Calendar, NonAsciiHeaders].contains(&feature)
+        use EmailFeature::{Calendar, MessageId, SeveralReplyTo};
+        [SeveralReplyTo, MessageId, Calendar].contains(&feature)
     }
 
     /// A server's setting for opens overrides the request.

@@ -44,6 +44,11 @@ const FACTS: VendorFacts = VendorFacts {
     example: "\napi_key = \"env:RESEND_API_KEY\"\n",
     is_listable: true,
     has_settle_key: false,
+    details: DetailLimits {
+        takes_sender_header: false,
+        file_refusal: attachment_refusal,
+        ..DetailLimits::NONE
+    },
     ..VendorFacts::NONE
 };
 
@@ -172,15 +177,12 @@ impl Adapter for Resend {
     }
 
     fn supports(&self, feature: EmailFeature) -> bool {
-        use EmailFeature::{Calendar, NonAsciiHeaders, SeveralReplyTo};
-        [SeveralReplyTo, Calendar, NonAsciiHeaders].contains(&feature)
+        use EmailFeature::{Calendar, SeveralReplyTo};
+        [SeveralReplyTo, Calendar].contains(&feature)
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {
-        Some(AttachmentLimits {
-            refusal: attachment_refusal,
-            ..AttachmentLimits::megabytes(40)
-        })
+        Some(AttachmentLimits::megabytes(40))
     }
 
     /// Both idempotency conflicts are 409, so the error name decides.

@@ -62,6 +62,11 @@ const FACTS: VendorFacts = VendorFacts {
          provider",
     ),
     is_account_failure: |code| code == receipts::OVER_QUOTA,
+    // Only its SMTP relay reads X-SMTPAPI.
+    details: DetailLimits {
+        needs_ascii_file_names: true,
+        ..DetailLimits::NONE
+    },
     ..VendorFacts::NONE
 };
 
@@ -254,8 +259,8 @@ impl Adapter for SendGrid {
 
     /// A calendar would lose its method, because a type cannot have parameters.
     fn supports(&self, feature: EmailFeature) -> bool {
-        use EmailFeature::{MessageId, NonAsciiHeaders, Sender, SeveralReplyTo};
-        [SeveralReplyTo, Sender, MessageId, NonAsciiHeaders].contains(&feature)
+        use EmailFeature::{MessageId, SeveralReplyTo};
+        [SeveralReplyTo, MessageId].contains(&feature)
     }
 
     fn remaining_tracking(&self) -> Option<&'static str> {
@@ -263,13 +268,7 @@ impl Adapter for SendGrid {
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {
-        Some(AttachmentLimits {
-            refusal: |file| {
-                (!file.filename.is_ascii())
-                    .then_some("SendGrid garbles file names that are not ASCII")
-            },
-            ..AttachmentLimits::megabytes(30)
-        })
+        Some(AttachmentLimits::megabytes(30))
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

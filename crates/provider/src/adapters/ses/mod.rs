@@ -40,6 +40,14 @@ const FACTS: VendorFacts = VendorFacts {
     )],
     example: super::aws::EXAMPLE,
     sends_mime: true,
+    details: DetailLimits {
+        takes_name: mime::is_short_mailbox,
+        file_refusal: |file| {
+            has_long_type(file).then_some("SES limits a content type to 78 characters")
+        },
+        control_headers: &["x-ses-"],
+        ..DetailLimits::NONE
+    },
     ..VendorFacts::NONE
 };
 
@@ -192,12 +200,7 @@ impl Adapter for Ses {
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {
-        Some(AttachmentLimits {
-            refusal: |file| {
-                has_long_type(file).then_some("SES limits a content type to 78 characters")
-            },
-            ..AttachmentLimits::megabytes(40)
-        })
+        Some(AttachmentLimits::megabytes(40))
     }
 
     fn outcome(&self, response: &Response) -> Outcome {

@@ -52,7 +52,8 @@ pub(super) fn request(
     let extended = message.content.extended.as_deref();
     let submitted = extended
         .and_then(|it| it.return_path.as_deref())
-        .filter(|_| *return_path == ReturnPath::Submitted);
+        .filter(|_| *return_path == ReturnPath::Submitted)
+        .filter(|path| !mailbox::gives_way(Some(path), message.sender().ok()));
     // One application's refused address must not stop the provider for all.
     request.own_sender = mailbox::overrides(submitted, message.default_from);
     if let Some(address) = submitted.or(return_path.fixed()) {

@@ -25,6 +25,7 @@ use super::http::ConfiguredLookup;
 use super::smtp_reply::{self, enhanced_code};
 use crate::attachments::AttachmentLimits;
 use crate::base_url::{PLAIN_HTTP_ERROR, is_transport_allowed};
+use crate::details::DetailLimits;
 use crate::facts::VendorFacts;
 use crate::service::Service;
 use crate::settings::{AdapterSetup, CommonSettings};
@@ -32,6 +33,7 @@ use crate::{Adapter, LookupQuery, LookupStep, Message, RenderError, Request, Res
 use nuncio_domain::evidence::capability::{Capability, Lookup};
 use nuncio_domain::evidence::receipt::FailureCause;
 use nuncio_domain::evidence::scope_header::ScopeHeader;
+use nuncio_domain::message::control_headers::EVERY_VENDOR;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::send::error_code::TOO_LARGE;
 use nuncio_domain::send::outcome::{NotSent, Outcome};
@@ -62,6 +64,12 @@ url = "smtp://relay.example.com:587"    # EDIT
 auth = { user = "env:SMTP_USER", password = "env:SMTP_PASSWORD" }    # for OAuth, see docs/reference/providers.md
 "#,
         sends_mime: true,
+        // A relay can be any vendor's.
+        details: DetailLimits {
+            takes_name: crate::mime::is_short_mailbox,
+            control_headers: EVERY_VENDOR,
+            ..DetailLimits::NONE
+        },
         ..VendorFacts::NONE
     },
     read,
@@ -152,6 +160,10 @@ impl Adapter for Smtp {
 
     fn keeps_return_path(&self) -> bool {
         self.relay.return_path == ReturnPath::Submitted
+    }
+
+    fn honours_consent_in(&self, _header: &str) -> bool {
+        true
     }
 
     fn attachment_limits(&self) -> Option<AttachmentLimits> {

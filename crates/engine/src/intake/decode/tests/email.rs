@@ -352,6 +352,16 @@ fn an_email_gets_the_fewest_simplifications_that_one_of_its_providers_needs() {
     let inline = json!({ "html": "<img src=cid:a>", "attachments": [file("a.png")] });
     let both = json!({ "calendar": "BEGIN:VCALENDAR", "headers": sender["headers"] });
     let unsendable = json!({ "headers": sender["headers"], "reply_to": [MAIL, "b@example.org"] });
+    let details = json!({
+        "from": "root@web1",
+        "reply_to": format!("{} <{MAIL}>", "n".repeat(71)),
+        "headers": { "X-SMTPAPI": "{}", "Thread-Topic": "Maße" },
+    });
+    let mut mistyped = umlaut.clone();
+    mistyped["attachments"][0]["content_type"] = "text/plain".into();
+    let mut unnamed = inline.clone();
+    unnamed["attachments"][0]["filename"] = "logo".into();
+    unnamed["attachments"][0]["content_type"] = "image/png".into();
     for (providers, changes, expected) in [
         (&["sendgrid"][..], &calendar, &[CalendarAsFile][..]),
         (&["sendgrid"], &umlaut, &[AsciiFileNames]),
@@ -364,6 +374,10 @@ fn an_email_gets_the_fewest_simplifications_that_one_of_its_providers_needs() {
         (&["sendgrid", "resend"], &calendar, &[]),
         (&["brevo", "sendgrid"], &both, &[CalendarAsFile]),
         (&["resend", "sendgrid"], &both, &[NoSenderHeader]),
+        // The stored bytes are those of 0.10.0.
+        (&["brevo"], &details, &[]),
+        (&["resend", "sendgrid"], &mistyped, &[AsciiFileNames]),
+        (&["resend"], &unnamed, &[InlineImagesAsFiles]),
     ] {
         let mut text = format!(
             "[channels.mail]\nkind = 'email'\npolicy = 'at-most-once'\nproviders = {providers:?}\n\
