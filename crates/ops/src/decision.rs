@@ -209,9 +209,16 @@ fn is_in_flight(row: &Row) -> bool {
     row.phase == Phase::Sending && (row.in_doubt_since().is_none() || row.request_in_flight())
 }
 
+/// Whether its only request is one that a gap assumes. No worker awaits a response, so a cancel can end it before the gap's
+/// lease does.
+pub(super) fn has_only_assumed_request(row: &Row) -> bool {
+    row.cause() == Some(Doubt::LedgerRestored) && row.possible_duplicates == 0
+}
+
 /// Whether a cancel cannot end an open row, because a request is in flight or a receipt is about to settle it.
 pub(super) fn is_too_late_to_cancel(row: &Row) -> bool {
-    is_in_flight(row) || row.delivery.is_some() && !row.phase.is_final()
+    is_in_flight(row) && !has_only_assumed_request(row)
+        || row.delivery.is_some() && !row.phase.is_final()
 }
 
 /// The result of a cancel that was recorded for a row in flight.
@@ -224,6 +231,7 @@ pub(super) fn cancelled_in_flight() -> Declined {
 fn applies(row: &Row, decision: &Decision) -> bool {
     match (row.phase, decision) {
         (_, Decision::LiftBounces) => false,
+        (Phase::Sending, Decision::Cancel) if has_only_assumed_request(row) => true,
         (Phase::Sending, _) => !is_in_flight(row),
         // An attempt that was recorded as not sent may have been sent after all.
         (Phase::Queued, Decision::Sent { .. }) => row.attempt > 0 || row.doubt_since.is_some(),

@@ -59,7 +59,7 @@ pub struct DoubtState {
     pub check_at: Option<DateTime<Utc>>,
     pub is_channel_unknown: bool,
     pub is_in_gap: bool,
-    /// It has expired or was overtaken, or its content is erased.
+    /// It has expired, was cancelled or was overtaken, or its content is erased.
     pub is_outdated: bool,
     /// A replay, a lookup by reference or the policy may settle it even if it was not sent.
     pub is_resolvable: bool,

@@ -54,7 +54,9 @@ impl Ledger {
                  from unnest($1::uuid[], $2::int[]) as shown(id, sends)
                  where e.id = shown.id and phase = 'sending' and e.sends = shown.sends and due_at is not null
                     and (doubt_since is not null or due_at <= now())
-                    and coalesce(last_request_at <= now(), true)
+                    and (coalesce(last_request_at <= now(), true)
+                        -- A gap only assumes that request, so a cancel need not wait for it.
+                        or doubt_cause = 'ledger_restored' and possible_duplicates = 0)
                  returning e.id, attempt",
                 &ids,
                 &sends,

@@ -66,6 +66,7 @@ pub(super) async fn read(
     let waits: HashMap<Uuid, DoubtWait> = waits.into_iter().map(|it| (it.id, it)).collect();
     let gaps = ledger.gap_doubts(&ids).await?;
     let gaps: HashMap<Uuid, GapDoubt> = gaps.into_iter().map(|it| (it.row.id, it)).collect();
+    let cancelled = ledger.find_cancelled(&ids).await?;
     let outages = Outages::read(ledger).await?;
     let processes = ledger.processes().await?;
     let has_resolver = processes
@@ -117,7 +118,10 @@ pub(super) async fn read(
             cause: row.cause(),
             check_at: (row.phase == Phase::Sending).then_some(row.due_at.unwrap_or(row.now)),
             is_in_gap: gap.is_some(),
-            is_outdated: row.expired() || row.behind || row.content_erased,
+            is_outdated: row.expired()
+                || row.behind
+                || row.content_erased
+                || cancelled.contains(&row.id),
             is_channel_unknown: channel.is_none(),
             is_resolvable: has_own_evidence || channel.is_some_and(|it| it.allows_duplicates()),
             is_paused: outages.pause(PauseTarget::Channel, &row.channel).is_some()
