@@ -320,12 +320,7 @@ async fn command(cli: Cli) -> ExitCode {
             .await
         }
         Command::Events(args) => on_ledger!(events::run, &args),
-        Command::Restored(args) => {
-            with_ledger(file.outline(), async |ledger, outline, terminal| {
-                restored::run(ledger, &outline.names, &args, terminal).await
-            })
-            .await
-        }
+        Command::Restored(args) => on_ledger!(restored::run, &lazy(Needs::PROVIDERS), &args),
         Command::Migrate(args) => {
             with_ledger(file.outline(), async |ledger, outline, terminal| {
                 migrate::run(ledger, outline, &args, terminal).await

@@ -64,7 +64,7 @@ impl Terminal<'_> {
     }
 
     /// Asks a yes-or-no question. `None` without a terminal.
-    fn ask(&mut self, question: &str) -> Result<Option<bool>, OpsError> {
+    pub(crate) fn ask(&mut self, question: &str) -> Result<Option<bool>, OpsError> {
         if self.input.is_none() {
             return Ok(None);
         }

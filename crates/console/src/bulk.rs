@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::Console;
 use super::decide::{decision, label, lines, optional, text};
 use super::forms::form::{AuthorizedForm, SubmittedForm};
-use super::forms::list_query::ListQuery;
+use super::forms::list_query::{ListQuery, is_filter_field};
 use super::forms::retry;
 use super::list::{self, ListRow};
 use super::render::page::{ConsoleError, ConsolePage, is_json, redirect, wants_json};
@@ -28,7 +28,8 @@ use nuncio_import::region::region;
 use nuncio_import::sheet::lines::encoding;
 use nuncio_ledger::operator::decisions::{Action, BulkDecision, ItemResult};
 use nuncio_ops::bulk::{
-    self, BulkAction, BulkRequest, PlanGroup, ProofReport, ProofRequest, ProofSource, RestAction,
+    self, BulkAction, BulkRequest, GapReport, GapWaivers, HeldRows, PlanGroup, ProofReport,
+    ProofRequest, ProofSource, RestAction,
 };
 use nuncio_ops::cancel::{CancelScope, CancelSelection, QuarantinedMatches, SKIPS_ENDED};
 use nuncio_ops::{OpsError, resend, time};
@@ -63,6 +64,8 @@ struct PlanPage<'a> {
     unsearched: Vec<String>,
     outboxes: &'a [String],
     file: Option<FileSection<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gap: Option<&'a GapReport>,
     list: String,
     about: &'a str,
     reason: &'a str,
@@ -132,7 +135,13 @@ async fn plan_page(
         query.filter(&console.names)?
     };
     let is_one_log = form.get("decision") == Some("proof_listing") && filter.provider.is_some();
-    if filter.channel.is_none() && filter.incident.is_none() && !is_one_log {
+    let is_gap = form.get("decision") == Some("gap");
+    if is_gap && form.fields().any(|(name, _)| is_filter_field(name)) {
+        return Err(ConsoleError::bad_request(
+            "Remove the filter: this decision applies to everything that a gap holds.",
+        ));
+    }
+    if filter.channel.is_none() && filter.incident.is_none() && !is_one_log && !is_gap {
         return Err(ConsoleError::bad_request(
             "Choose a channel: a bulk decision applies to one channel.",
         ));
@@ -151,6 +160,7 @@ async fn plan_page(
                 form.get("proof_complete") == Some("yes"),
                 optional(form, "rest", RestAction::parse)?.unwrap_or_default(),
             ))),
+            Some("gap") => Box::pin(after_gap(console, form)).await?,
             _ => BulkAction::All(decision(form, None)?),
         },
         again: form.get("again").is_some(),
@@ -213,6 +223,7 @@ async fn plan_page(
             summary: plan.summary(report),
             told: report.render(now),
         }),
+        gap: plan.gap.as_ref(),
         list: query.href(),
         about: &plan.about,
         reason: &plan.reason,
@@ -230,6 +241,25 @@ async fn plan_page(
         samples: samples.map(|change| list::row(&change.row)).collect(),
     };
     Ok(ConsolePage::new("plan", title, page).with_context(context! { is_unproven }))
+}
+
+/// Reads the logs for everything that a gap holds. A page cannot wait for them to settle, so the plan says when they will.
+async fn after_gap(console: &Console, form: &SubmittedForm) -> Result<BulkAction, ConsoleError> {
+    let named = form
+        .get("without_log")
+        .unwrap_or_default()
+        .split([',', ' ']);
+    let waivers = GapWaivers {
+        is_complete: form.get("proof_complete") == Some("yes"),
+        without_logs: named
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+            .collect(),
+    };
+    let (ledger, names) = (&console.ledger, &console.names);
+    let held = HeldRows::read(ledger).await?;
+    let comparison = held.compare(ledger, names, &console.logs).await?;
+    Ok(BulkAction::after_gap(comparison, waivers))
 }
 
 /// The uploaded export and its options. The fields are named after the flags of `nuncio resolve`.

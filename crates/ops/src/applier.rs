@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::bulk::is_failure;
 use crate::decision::{
     Decision, Declined, FAILED_RESEND_WARNING, cancelled_in_flight, decide_checked,
-    is_too_late_to_cancel,
+    has_only_assumed_request, is_too_late_to_cancel,
 };
 use crate::resend::{LIST_UNREAD, ResendCheck};
 use nuncio_config::ConfiguredNames;
@@ -314,6 +314,10 @@ fn is_unchanged(shown: &DecisionItem, row: &Row) -> bool {
     if shown.action == Action::Cancel {
         // A retry since then is no reason to let it be sent.
         return !row.phase.is_final();
+    }
+    if shown.action == Action::Resend && has_only_assumed_request(row) && !row.phase.is_final() {
+        // It may have come due or been parked since. Only a request or another gap outdates what the logs have shown.
+        return row.last_request_at == shown.last_request_at;
     }
     let is_same = if row.phase == Phase::Sending {
         // A replay is no new send, but may have sent what the log lacked.

@@ -53,6 +53,8 @@ pub(super) fn precedes_gap(ended_at: Option<DateTime<Utc>>, gaps: &[RecordedGap]
 pub(super) struct ResendCheck {
     /// The notifications to leave as they are.
     pub declined: HashMap<Uuid, Declined>,
+    /// Those of them that are cancelled, or whose recipient is suppressed for another reason than a bounce.
+    pub unwanted: HashSet<Uuid>,
     /// This process lacks the secret for the keyed hashes.
     pub is_list_unread: bool,
     gaps: Vec<RecordedGap>,
@@ -79,6 +81,7 @@ impl ResendCheck {
         for rows in Vec::from_iter(rows.chunk_by(|a, b| a.channel == b.channel)) {
             let check = Self::run_on_channel(ledger, names, rows, suppressed_by).await?;
             all.declined.extend(check.declined);
+            all.unwanted.extend(check.unwanted);
             all.is_list_unread |= check.is_list_unread;
         }
         if rows.iter().any(|row| row.phase.is_final()) {
@@ -216,6 +219,9 @@ impl ResendCheck {
             }
         }
         if let Err(blocked) = evaluate(Path::Resend, &facts) {
+            if facts.cancelled || listed_for.is_some_and(|reason| reason != BOUNCED) {
+                self.unwanted.insert(row.id);
+            }
             return Ok(Some(decline(row, blocked, listed_for)));
         }
         self.texts.extend(text);

@@ -13,6 +13,9 @@ use nuncio_ledger::restore::release::GapRelease;
 use nuncio_ledger::restore::report::{DeclaredGap, RecordedGap};
 use nuncio_ledger::{Ledger, LedgerError};
 
+/// The last step after a gap.
+pub(crate) const SEND_REST: &str = "nuncio restored --send-rest";
+
 /// How long a command waits for a gap's rows to be marked. Each worker that has run through a restore extends the gap
 /// when it reconnects, and marks the rows again.
 const MARKING_TIMEOUT: Duration = Duration::from_secs(5);

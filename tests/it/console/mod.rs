@@ -5,6 +5,7 @@ mod audit_log;
 mod browser;
 mod delivery;
 mod extended;
+mod gap;
 mod health;
 mod hidden;
 mod imports;

@@ -10,9 +10,10 @@ use super::form::SubmittedForm;
 use super::list_query::is_filter_field;
 
 /// The flags that messages about a bulk decision name, each with the start of its label in `parts/bulk.html`.
-const FIELD_LABELS: [(&str, &str); 16] = [
+const FIELD_LABELS: [(&str, &str); 17] = [
     ("--rest", "The rest"),
     ("--proof-complete", "It lists every message"),
+    ("--without-log", "Send without the log of"),
     ("--proof-made", "When it was created"),
     ("--proof-zone", "Time zone"),
     ("--proof-status", "Status meanings"),

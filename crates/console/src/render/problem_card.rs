@@ -54,6 +54,9 @@ pub struct StatusProblem {
     channel: Option<String>,
     provider: Option<String>,
     can_acknowledge: bool,
+    /// A gap holds messages.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    can_send_rest: bool,
 }
 
 /// A one-button form for operators with the role `act`.
@@ -76,6 +79,7 @@ impl From<HealthFinding> for StatusProblem {
             href,
             button: button(&finding),
             can_acknowledge: finding.is_acknowledgeable(),
+            can_send_rest: finding.code == FindingCode::LedgerGap && finding.count > 0,
             code: finding.code.as_str(),
             headline: finding.headline,
             message: finding.details,

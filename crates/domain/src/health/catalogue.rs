@@ -282,7 +282,7 @@ catalogue! {
     /// A restore, failover or move has left a [gap](super::gap) that is unacknowledged, or that holds messages.
     LedgerGap = "ledger_gap" => define(Warning, "The ledger has a gap", "runbook.md#task-the-ledger-was-restored")
         .acknowledgeable().alert("NuncioHeldByGap", 5)
-        .remedy("Repeat the gap's opt-outs and cancellations, publish its messages again, decide those that it holds, and then acknowledge it."),
+        .remedy("Repeat the gap's opt-outs and cancellations, publish its messages again, send the rest, and then acknowledge it."),
     /// A provider's log cannot be searched.
     LookupsFailing = "lookups_failing" =>
         define(Warning, "A log cannot be searched", "runbook.md#task-why-is-it-still-in-doubt")

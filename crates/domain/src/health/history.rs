@@ -125,6 +125,8 @@ pub struct Evaluation {
     pub acknowledgements: Vec<Acknowledgement>,
     /// The ledger's unacknowledged gaps, oldest first.
     pub gaps: Vec<GapPeriod>,
+    /// The last gap, which an operator may have acknowledged before its post.
+    pub latest_gap: Option<GapPeriod>,
     /// Each channel, with what its consumer last found in the queue after an interruption.
     pub backlogs: BTreeMap<String, Option<QueueBacklog>>,
     /// When the process lost the database, if this is its first evaluation since.

@@ -8,6 +8,7 @@ mod ended;
 mod evidence;
 mod failures;
 mod gap;
+mod gap_rest;
 mod incident;
 mod listing;
 mod plan;
@@ -25,6 +26,7 @@ use uuid::Uuid;
 pub(crate) use self::apply::{PAGE_SIZE, apply_items, apply_search};
 pub use self::apply::{apply, store};
 pub use self::ended::covers_ended;
+pub use self::gap_rest::{GapComparison, GapReport, GapRequest, GapWaivers, HeldRows};
 pub use self::listing::ProviderLogs;
 pub use self::plan::plan;
 pub use self::proof_file::{ProofContent, ProofRequest, ProofSource, tolerance};
@@ -60,6 +62,8 @@ pub enum BulkAction {
     All(Decision),
     /// A provider's export or listing decides which were sent.
     ByFile(Box<ProofRequest>),
+    /// Sends what a gap holds and every log lacks, whatever the filter.
+    AfterGap(Box<GapRequest>),
 }
 
 pub struct BulkPlan {
@@ -94,6 +98,7 @@ pub struct BulkPlan {
     /// An incident's route still fails, a resend may repeat a text or a lost resend, or a cancel has missed the failed notifications.
     pub warning: Option<String>,
     pub file: Option<ProofReport>,
+    pub gap: Option<GapReport>,
     /// When a complete listing lacked each of these notifications.
     pub absent_at: BTreeMap<Uuid, DateTime<Utc>>,
     /// A description of the evidence that each provider offers, by provider.

@@ -54,6 +54,7 @@ pub async fn plan(
         has_paused_resends: false,
         warning: None,
         file: None,
+        gap: None,
         absent_at: BTreeMap::new(),
         evidence: BTreeMap::new(),
         about: describe(request),
@@ -122,6 +123,7 @@ pub async fn plan(
                 plan.add_offered(ledger, filter).await?;
             }
         }
+        (BulkAction::AfterGap(gap), _) => plan.add_gap(names, request, gap)?,
         (BulkAction::ByFile(file), _) => {
             let rows = rows(ledger, &request.filter, &[Phase::Sending, Phase::Parked]).await?;
             plan_by_file(ledger, names, request, file, rows, &mut plan).await?;
@@ -214,7 +216,14 @@ impl BulkPlan {
     ) -> Result<(), OpsError> {
         // Without a cause nothing suppressed is selected, and the plan lists the causes.
         let cause = request.suppressed_by.as_deref().unwrap_or_default();
-        let check = ResendCheck::run(ledger, names, &self.resends(), Some(cause)).await?;
+        let mut check = ResendCheck::run(ledger, names, &self.resends(), Some(cause)).await?;
+        // Otherwise the gap would hold them until someone closed them.
+        for change in &mut self.changes {
+            if self.gap.is_some() && check.unwanted.contains(&change.row.id) {
+                check.declined.remove(&change.row.id);
+                change.action = Action::Cancel;
+            }
+        }
         (self.changes).retain(|it| !check.declined.contains_key(&it.row.id));
         let mut counted = self.resends();
         counted.retain(|row| check.may_repeat_lost_resend(row));
@@ -292,6 +301,7 @@ fn describe(request: &BulkRequest) -> String {
         BulkAction::All(Decision::LiftBounces) => "lift their bounces from the suppression list",
         BulkAction::All(Decision::Close) => "close",
         BulkAction::All(Decision::Cancel) => "cancel",
+        BulkAction::AfterGap(gap) => return gap.describe(),
         BulkAction::ByFile(file) => {
             let rest = match file.rest {
                 RestAction::Resend => "send the rest again",

@@ -66,7 +66,8 @@ impl BulkPlan {
             let provider = format::name(provider);
             text += &format!("\nEvidence available from {provider}: {evidence}.");
         }
-        if self.has_effect() || !self.quarantined.shared.is_empty() {
+        let has_found = self.gap.as_ref().is_some_and(|it| it.found > 0);
+        if self.has_effect() || has_found || !self.quarantined.shared.is_empty() {
             text += &format!("\n{}\n", self.consequence());
         }
         text
@@ -98,14 +99,16 @@ impl BulkPlan {
     fn group_table(&self) -> comfy_table::Table {
         const HEADER: [&str; 4] = ["SINCE (UTC)", "CAUSE", "PROVIDER", "NOTIFICATIONS"];
         let [since, cause, provider, count] = HEADER;
-        let mut table = match self.file {
-            Some(_) => table([since, cause, provider, count, "DECISION"]),
-            None => table(HEADER),
+        let has_decisions = self.file.is_some() || self.gap.is_some();
+        let mut table = if has_decisions {
+            table([since, cause, provider, count, "DECISION"])
+        } else {
+            table(HEADER)
         };
         let groups = self.groups(Doubt::as_str);
         for group in groups.iter().take(MAX_GROUPS) {
             let (since, count) = (format::time(group.since, self.now), group.count.to_string());
-            let decision = self.file.as_ref().map(|_| group.decision);
+            let decision = has_decisions.then_some(group.decision);
             table.add_row(
                 [&*since, group.why, &group.provider, &count]
                     .into_iter()
@@ -232,6 +235,9 @@ impl BulkPlan {
     }
 
     fn effect(&self) -> String {
+        if let Some(gap) = &self.gap {
+            return self.describe_gap(gap);
+        }
         let again = self.count(Action::Resend);
         let count = self.changes.len();
         let has_sent = |phase| self.changes.iter().any(|change| change.row.phase == phase);

@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::outlooks::{GapLogs, RowOutlook};
 use super::{NextStep, StepKind};
+use crate::restored::SEND_REST;
 use nuncio_domain::evidence::outlook::Outlook;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::alert::plain_name;
@@ -31,13 +32,13 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
     };
     let list = Some(format!("nuncio list {flags} --phase sending,parked"));
     let (kind, command, runbook) = match outlook {
-        Outlook::UnprovenLog { .. } if found.gap.is_some() => (
-            StepKind::Log,
-            resolve("--proof-listing --proof-complete"),
-            AFTER_GAP,
-        ),
-        Outlook::SettledLog | Outlook::UnsettledLog(_) if found.gap.is_some() => {
-            (StepKind::Log, resolve("--proof-listing"), AFTER_GAP)
+        Outlook::SettledLog
+        | Outlook::UnprovenLog { .. }
+        | Outlook::UnsettledLog(_)
+        | Outlook::Restored
+            if found.gap.is_some() && row.possible_duplicates == 0 =>
+        {
+            (StepKind::Gap, Some(SEND_REST.to_owned()), AFTER_GAP)
         }
         Outlook::SettledLog | Outlook::UnprovenLog { .. } | Outlook::UnsettledLog(_) => {
             (StepKind::Log, resolve("--proof-listing"), DECIDE_MANY)
@@ -86,7 +87,9 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
         ),
     };
     let mut text = match &found.gap {
-        Some(gap) if kind == StepKind::Log => describe_gap(outlook, gap, row),
+        Some(gap) if matches!(kind, StepKind::Gap | StepKind::Log) => {
+            describe_gap(outlook, gap, row)
+        }
         Some(gap) => describe(outlook, &join(&gap.providers), row),
         None => describe(outlook, &provider, row),
     };
@@ -139,24 +142,32 @@ fn join(providers: &[String]) -> String {
 }
 
 fn describe_gap(outlook: Outlook, gap: &GapLogs, row: &Row) -> RichText {
+    let repeat = "Repeat the cancellations and opt-outs that the gap in the ledger has lost.";
+    if outlook == Outlook::Restored {
+        return text![format!(
+            "{repeat} The providers' listings cannot prove that a message was not sent in the gap, so the preview says what \
+             you can send as counted copies."
+        )];
+    }
     let mut text = text![format!(
-        "Repeat the cancellations and opt-outs that the gap in the ledger has lost. Then decide from the logs of {}: what \
-         one has is marked as sent, and what all lack is resent.",
+        "{repeat} Then decide from the logs of {}: what one has is marked as sent, and what all lack is resent.",
         join(&gap.providers)
     )];
     if let Outlook::UnsettledLog(at) = outlook {
         text = text![
             text,
-            " They have settled at ",
+            " They will have settled at ",
             RichText::ago(at, row.now),
             "."
         ];
     } else if !gap.idle.is_empty() {
-        text = text.then(format!(
-            " No message has gone through {} since the gap, so nothing shows that the log is current. `--proof-complete` \
-             confirms that it is: if it is behind, each resend is a duplicate.",
-            join(&gap.idle)
-        ));
+        text = text![
+            text,
+            format!(" No message has gone through {} since ", join(&gap.idle)),
+            RichText::time(row.last_request_at.unwrap_or(row.now), row.now),
+            ", the last moment at which a request may have been in flight, so nothing shows that the log is current. \
+             `--proof-complete` confirms that it is: if it is behind, each resend is a duplicate."
+        ];
     }
     text
 }

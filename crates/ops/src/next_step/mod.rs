@@ -18,6 +18,7 @@ use super::incident::cost::RemainingWork;
 use super::incident::resend;
 use super::status::campaigns::PAUSE_COMMAND;
 use super::status::findings::HealthFinding;
+use super::status::gaps;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::history::FindingKey;
@@ -69,6 +70,8 @@ pub enum StepKind {
     Wait,
     /// Decide from the provider's listing.
     Log,
+    /// Send the rest after a gap.
+    Gap,
     /// Any other task about notifications in doubt.
     Review,
     /// Resend what failed.
@@ -79,7 +82,11 @@ pub enum StepKind {
 
 impl NextStep {
     pub fn of_finding(finding: &HealthFinding) -> Self {
-        Self::remedy(&finding.key(), None, Some(&finding.command))
+        Self::remedy(
+            &finding.key(),
+            gaps::remedy(finding),
+            Some(&finding.command),
+        )
     }
 
     /// The sentence for the cause, or else the catalogue's, followed by the finding's command.
@@ -218,7 +225,8 @@ async fn repair(
         .filter(|_| !has_provider)
         .map_or_else(|| incident.key.clone(), HealthFinding::key);
     let command = leading.map_or(incident.command.as_ref(), |it| Some(&it.command));
-    let mut step = NextStep::remedy(&key, incident.remedy(), command);
+    let for_cause = incident.remedy().or_else(|| leading.and_then(gaps::remedy));
+    let mut step = NextStep::remedy(&key, for_cause, command);
     if let Some(provider) = incident.failing_provider()
         && holds_resends(ledger, provider).await?
     {

@@ -49,6 +49,7 @@ impl StatusSnapshot {
             signs: self.fault_signs(names, findings),
             acknowledgements: self.health.acknowledgements.clone(),
             gaps: self.health.gaps.unacknowledged.clone(),
+            latest_gap: self.health.gaps.latest,
             backlogs: names
                 .channels
                 .keys()

@@ -5,12 +5,13 @@
 use chrono::{DateTime, Utc};
 
 use super::findings::HealthFinding;
+use crate::restored::SEND_REST;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::gap::{GapPeriod, POSSIBLE_LOSSES};
 use nuncio_ledger::restore::gaps::ByChannel;
 use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
 use nuncio_ledger::{Ledger, LedgerError};
-use nuncio_output::format::number;
+use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
 
 /// The finding's cause while a gap awaits an acknowledgement. After that, only its messages keep the finding open.
@@ -18,9 +19,14 @@ pub(super) const UNACKNOWLEDGED: &str = "unacknowledged";
 
 const HOW_TO_DECIDE: &str = "Workers mark as sent what a provider's log has. An at-least-once channel sends the rest as \
     possible duplicates, and an at-most-once channel waits for you. Once you have repeated the gap's cancellations and \
-    opt-outs, use `nuncio resolve --channel NAME --proof-listing --rest resend --reason TEXT`, with `--proof-complete` \
-    if a provider has sent nothing since the gap. If no producer uses `reschedule` in the gap or the hour after it, \
-    release the scheduled messages with `nuncio restored --nothing-rescheduled`.";
+    opt-outs, send the rest with `nuncio restored --send-rest`. If no producer uses `reschedule` in the gap or the hour \
+    after it, first release the scheduled messages with `nuncio restored --nothing-rescheduled`.";
+
+/// The next step if the finding is about acknowledged gaps.
+pub(crate) fn remedy(finding: &HealthFinding) -> Option<String> {
+    (finding.code == FindingCode::LedgerGap && !finding.is_acknowledgeable())
+        .then(|| "Send the rest of the messages that the gap holds.".to_owned())
+}
 
 /// What the ledger's gaps still need from an operator.
 #[derive(Default)]
@@ -29,27 +35,49 @@ pub(crate) struct GapStatus {
     pub unacknowledged: Vec<GapPeriod>,
     /// The undecided messages of all gaps.
     held: ByChannel,
+    /// The last gap, even if it is acknowledged.
+    pub latest: Option<GapPeriod>,
+    /// The providers whose last listing for a gap has failed.
+    unlisted: Vec<String>,
 }
 
 impl GapStatus {
-    pub(super) async fn read(ledger: &Ledger, channels: &[String]) -> Result<Self, LedgerError> {
+    pub(super) async fn read(
+        ledger: &Ledger,
+        channels: &[String],
+        providers: &[String],
+    ) -> Result<Self, LedgerError> {
         let mut gaps = ledger.gaps().await?;
         gaps.retain(|it| !it.nothing_lost);
         if gaps.is_empty() {
             return Ok(Self::default());
         }
-        let periods = gaps
-            .iter()
-            .filter(|it| !it.is_acknowledged)
-            .map(|it| GapPeriod {
-                since: it.gap.since,
-                until: it.gap.until,
-            });
-        let unacknowledged = GapPeriod::merge(periods.collect());
-        Ok(Self {
+        let [unacknowledged, mut all] = [false, true].map(|with_acknowledged| {
+            let periods = gaps
+                .iter()
+                .filter(|it| with_acknowledged || !it.is_acknowledged)
+                .map(|it| GapPeriod {
+                    since: it.gap.since,
+                    until: it.gap.until,
+                });
+            GapPeriod::merge(periods.collect())
+        });
+        let mut status = Self {
             unacknowledged,
             held: ledger.count_held_by_gaps(channels).await?,
-        })
+            latest: all.pop(),
+            unlisted: Vec::new(),
+        };
+        if status.unacknowledged.is_empty() && status.held.is_empty() {
+            return Ok(status);
+        }
+        for provider in providers {
+            let recent = ledger.recent_gaps(provider).await?;
+            if recent.is_some_and(|it| it.tried_at > it.listed_at) {
+                status.unlisted.push(provider.clone());
+            }
+        }
+        Ok(status)
     }
 
     pub(super) fn finding(&self, now: DateTime<Utc>) -> Option<HealthFinding> {
@@ -63,15 +91,25 @@ impl GapStatus {
         let details = text![
             self.describe_periods(now),
             self.describe_held(),
+            self.describe_unlisted(),
             " If no write was lost at all, use `nuncio restored --nothing-lost`."
         ];
-        let command = "nuncio restored --dry-run".to_owned();
+        let command = if count > 0 {
+            SEND_REST
+        } else {
+            "nuncio restored --dry-run"
+        };
         Some(HealthFinding {
             cause: latest.map(|_| UNACKNOWLEDGED.to_owned()),
             count: count as u64,
             total: count as u64,
             since: latest.map(|it| it.since),
-            ..HealthFinding::with_times(FindingCode::LedgerGap, headline, details, command)
+            ..HealthFinding::with_times(
+                FindingCode::LedgerGap,
+                headline,
+                details,
+                command.to_owned(),
+            )
         })
     }
 
@@ -90,6 +128,16 @@ impl GapStatus {
                 .then(RichText::time(period.until, now));
         }
         sentence.then(format!(". {POSSIBLE_LOSSES}"))
+    }
+
+    fn describe_unlisted(&self) -> String {
+        let sentences = self.unlisted.iter().map(|provider| {
+            format!(
+                " Listing the log of {} has failed, so what it sent in the gap is unknown: let its credentials read the log.",
+                format::name(provider)
+            )
+        });
+        Vec::from_iter(sentences).concat()
     }
 
     fn describe_held(&self) -> String {
@@ -131,6 +179,7 @@ mod tests {
         let status = GapStatus {
             unacknowledged: periods.collect(),
             held: held.collect(),
+            ..GapStatus::default()
         };
         status.finding(NOW)
     }

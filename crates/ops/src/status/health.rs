@@ -164,7 +164,7 @@ impl HealthData {
                 }
                 None => false,
             },
-            gaps: GapStatus::read(ledger, &channels).await?,
+            gaps: GapStatus::read(ledger, &channels, &providers).await?,
             monitored_channels: ledger.monitored_channels().await?,
             now: Some(recent.now),
             routes: ledger.route_profiles().await?,

@@ -18,7 +18,7 @@ mod failing;
 mod failing_channels;
 mod faults;
 pub mod findings;
-mod gaps;
+pub(crate) mod gaps;
 pub(crate) mod health;
 mod intake_failures;
 mod intake_refusals;

@@ -101,6 +101,12 @@ async fn an_acknowledged_gap_stays_open_until_the_messages_of_all_channels_are_d
     let held = json!([[null, 2, null]]);
     assert_eq!(gap_findings(&world, &config).await, held);
     assert_eq!(run(&world, &config, ACK).await, Some(3));
+    let status = world.nuncio(&config, &["status"]).await.stdout;
+    assert!(
+        status.contains("  nuncio restored --send-rest\n"),
+        "{status}"
+    );
+    assert!(!status.contains("acknowledge it"), "{status}");
 
     let release = "restored --nothing-rescheduled --yes --by ann";
     assert_eq!(run(&world, &config, release).await, Some(0));

@@ -12,6 +12,7 @@ mod marks;
 mod new_messages;
 mod release;
 mod same_text;
+mod send_rest;
 mod strict_order;
 mod switchover;
 

@@ -67,7 +67,7 @@ impl Evaluation {
             self.refresh(incident);
             self.update_command(incident);
             if incident.key.is_ledger_gap()
-                && let Some(gap) = self.gaps.last()
+                && let Some(gap) = self.gaps.last().or(self.latest_gap.as_ref())
             {
                 incident.add_gap(*gap, now);
             }

@@ -65,6 +65,10 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
                     [since, until].map(|it| START + TimeDelta::minutes(it.parse().unwrap()));
                 evaluation.gaps.push(GapPeriod { since, until });
             }
+            "acknowledged_gap" => {
+                let (since, until) = (START, START + TimeDelta::minutes(2));
+                evaluation.latest_gap = Some(GapPeriod { since, until });
+            }
             "acknowledged" => evaluation.acknowledgements.push(Acknowledgement {
                 code: FindingCode::Undelivered,
                 channel: Some("sms".into()),
@@ -660,6 +664,12 @@ fn a_gap_is_one_incident_while_it_grows_or_holds_messages() {
     );
     let gap = play(&steps, 200).0[0].gap.unwrap();
     assert_eq!(gap.until - gap.since, TimeDelta::minutes(4));
+}
+
+#[test]
+fn a_gap_that_is_acknowledged_before_its_post_still_has_its_times() {
+    let incidents = play(&[(10, "acknowledged_gap ledger_gap")], 20).0;
+    assert_eq!(incidents[0].gap.map(|it| it.since), Some(START));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! `nuncio restored`.
 
+mod send_rest;
+
 use chrono::{DateTime, Utc};
 use clap::Args;
 use serde::Serialize;
@@ -15,15 +17,18 @@ use nuncio_ledger::query::filter::Moment;
 use nuncio_ledger::restore::gaps::ByChannel;
 use nuncio_ledger::restore::report::RecordedGap;
 use nuncio_ops::restored::{GapPlan, plan_gap, plan_release};
-use nuncio_ops::{OpsError, time};
+use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::{OpsError, operator, time};
 use nuncio_output::progress::Progress;
 use nuncio_output::table::{indented, table};
 use nuncio_output::{format, plural};
 
-/// After a restore or failover, mark possibly sent messages as in doubt, or release them.
+/// After a restore or failover, mark possibly sent messages as in doubt, release them, or send the rest.
 ///
 /// `nuncio run` does this automatically after a restored dump, a promoted standby or a point-in-time recovery. It
 /// cannot detect a restored disk snapshot: run this command with --since before you start the workers.
+///
+/// With --send-rest, exits with 3 if the gap still holds messages afterwards. It is safe to interrupt and to repeat.
 #[derive(Clone, Debug, Args)]
 pub struct RestoredArgs {
     /// When the backup was made, such as 5m or "2026-02-11 04:12:00" (UTC). [default: the ledger's last heartbeat]
@@ -40,6 +45,19 @@ pub struct RestoredArgs {
     /// after the gap.
     #[arg(long, conflicts_with_all = ["until", "nothing_lost"])]
     nothing_rescheduled: bool,
+    /// Wait until the providers' logs have settled, and send what a gap holds and every log lacks, on all channels. Needs
+    /// the providers' secrets.
+    #[arg(long, conflicts_with_all = NOT_FOR_SENDING)]
+    send_rest: bool,
+    /// With --send-rest: trust a log that no later message shows to be current, such as an idle spare's.
+    #[arg(long, requires = "send_rest", conflicts_with_all = NOT_FOR_SENDING)]
+    proof_complete: bool,
+    /// With --send-rest: also send what cannot be checked against this provider's log. Can be repeated.
+    #[arg(long, value_name = "PROVIDER", requires = "send_rest", conflicts_with_all = NOT_FOR_SENDING)]
+    without_log: Vec<String>,
+    /// With --send-rest: the reason, which is stored with each notification.
+    #[arg(long, value_name = "TEXT", value_parser = operator::text, requires = "send_rest", conflicts_with_all = NOT_FOR_SENDING)]
+    reason: Option<String>,
     /// Print the affected notifications by channel and the manual steps, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -53,6 +71,9 @@ pub struct RestoredArgs {
     json: bool,
 }
 
+/// Clap ignores `requires` if the required flag conflicts with another, so each option of `--send-rest` names these.
+const NOT_FOR_SENDING: [&str; 4] = ["since", "until", "nothing_lost", "nothing_rescheduled"];
+
 /// What no provider lookup can recover.
 const MANUAL_STEPS: &str = "
 These changes made during the gap are not recovered automatically:
@@ -64,8 +85,8 @@ These changes made during the gap are not recovered automatically:
   carry their event time are marked as in doubt instead of being treated as new.
 Then, if no producer uses `reschedule` in the gap or the hour after it, release what is scheduled for later:
   nuncio restored --nothing-rescheduled
-Workers mark as sent what a provider's log has. To resend what an at-most-once channel holds and every log lacks:
-  nuncio resolve --channel NAME --proof-listing --rest resend --reason \"...\"
+Workers mark as sent what a provider's log has. To send the rest, on all channels:
+  nuncio restored --send-rest
 Finally, acknowledge the gap:
   nuncio ack ledger_gap --reason \"...\"
 If the database lost no writes, release the backlog instead: nuncio restored --nothing-lost
@@ -129,9 +150,13 @@ impl From<&RecordedGap> for RecordedGapReport {
 pub async fn run(
     ledger: &Ledger,
     names: &ConfiguredNames,
+    config: BrokerConfigLoader<'_>,
     args: &RestoredArgs,
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
+    if args.send_rest {
+        return Box::pin(send_rest::run(ledger, names, config, args, terminal)).await;
+    }
     if args.nothing_lost || args.nothing_rescheduled {
         return release(ledger, args, terminal).await;
     }
