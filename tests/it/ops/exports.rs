@@ -181,7 +181,8 @@ fn another_text_or_sender_proves_nothing() {
         stage(&h.pool, PHONE, "parked", [60, 63, 66, 69]).await;
         let file = include_str!("exports/twilio-other-text.csv");
         for (file, options, unclear) in [
-            (file, "", 0),
+            // An unknown sender is another application's only if it is in `other_senders`.
+            (file, "", 1),
             (&file.replace("0009", "0006"), "", 1),
             // Only the earlier matches tie the sender to us, so without a text its third line is unclear too.
             (file, "--proof-column text=none", 2),

@@ -342,7 +342,8 @@ async fn an_opt_out_in_an_export_stops_the_resend_of_another_text_to_that_person
         .resolve(&export, "--rest resend --yes --expect 2")
         .await;
     assert_eq!(output["file"]["other_opt_outs"], 1);
-    assert_eq!(account.world.row("c", "first").await.phase, Phase::Parked);
+    let first = account.world.row("c", "first").await;
+    assert_eq!(first.phase, Phase::Unconfirmed);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,10 +1,9 @@
 //! Checks a file for completeness. The controls are the notifications that the provider confirmed in the file's period:
 //! an export that lacks one was filtered, and proves nothing by what else it lacks. Pure.
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 
-use super::verdicts::{ExportVerdicts, RequestedNotification, late, request_period};
-use super::{Covers, Period, ProofFile};
+use super::{Covers, Period, ProofFile, request_period};
 use nuncio_ledger::query::row::Row;
 
 /// At most one part in this many of a file's period counts as its edge.
@@ -20,29 +19,27 @@ pub struct Controls {
 }
 
 impl Controls {
-    /// A control that is missing at or beyond an edge of the file only narrows the period, since clocks differ.
+    /// A control that is missing at or beyond an edge of the file only narrows the period, since clocks differ. `controls`
+    /// has the times of each, and whether it is listed. Lines are dated `delay` after their requests.
     ///
     /// # Errors
     /// The file is incomplete.
     pub fn check(
         file: &ProofFile,
         (start, end): Period,
-        sent: &[RequestedNotification],
-        found: &ExportVerdicts,
+        controls: &[(Period, bool)],
+        delay: TimeDelta,
     ) -> Result<Self, String> {
-        let edge = late(file).min((end - start) / EDGE_DIVISOR);
+        let edge = file.late_tolerance().min((end - start) / EDGE_DIVISOR);
         // The file's period as it is, and by the ledger's clock. The delay is an estimate, so only the overlap is certain.
-        let (start, end) = (start.max(start - found.delay), end.min(end - found.delay));
-        let is_listed = |one: &&RequestedNotification| {
-            found.others.contains_key(&one.id) || found.listed.contains(&one.id)
-        };
-        let (listed, missing): (Vec<&RequestedNotification>, Vec<&RequestedNotification>) = sent
+        let (start, end) = (start.max(start - delay), end.min(end - delay));
+        let (listed, missing): (Vec<(Period, bool)>, Vec<_>) = controls
             .iter()
-            .filter(|one| one.is_control)
-            .partition(is_listed);
+            .copied()
+            .partition(|(_, is_listed)| *is_listed);
         let (mut after, mut before) = (DateTime::<Utc>::MIN_UTC, DateTime::<Utc>::MAX_UTC);
         let (mut inside, mut has_hole) = (0, false);
-        for (first, last) in missing.iter().map(|one| one.between) {
+        for ((first, last), _) in missing {
             inside += usize::from(start < first && last < end);
             if first <= start + edge {
                 after = after.max(first);
@@ -54,16 +51,12 @@ impl Controls {
         }
         let verified = listed
             .iter()
-            .filter(|one| after < one.between.1 && one.between.0 < before)
+            .filter(|((first, last), _)| after < *last && *first < before)
             .count();
         if has_hole || (inside > 0 && verified == 0) {
-            let remedy = if file.listing.is_some() {
-                "Try again when the log has caught up, or use --rest leave"
-            } else {
-                "Get an unfiltered export, or use --rest leave. If its times are off, use --proof-zone or --proof-tolerance"
-            };
             return Err(format!(
-                "it lacks {inside} of the {} notifications that the provider confirmed in the same period. {remedy}",
+                "it lacks {inside} of the {} notifications that the provider confirmed in the same period. Get an unfiltered \
+                 export, or use --rest leave. If its times are off, use --proof-zone or --proof-tolerance",
                 inside + listed.len()
             ));
         }

@@ -10,8 +10,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
 use super::recipients::normalize_recipient;
-use super::verdicts::request_period;
-use super::{ProofFile, ProofOptions};
+use super::{ProofFile, ProofOptions, request_period};
 use nuncio_domain::evidence::matching::MAX_CLOCK_SKEW;
 use nuncio_ledger::query::row::Row;
 
@@ -110,7 +109,6 @@ impl Coverage {
         };
         let sorted = match hints.lines {
             _ if file.relay.is_some() => Some(Sorted::Dense),
-            _ if file.listing.is_some() => Some(Sorted::Time(true)),
             Some(_) => Some(Sorted::Whole),
             None => sorted(file, times.is_some()),
         };

@@ -10,10 +10,14 @@ use nuncio_domain::evidence::matching::MAX_CLOCK_SKEW;
 
 /// What a listing knows about itself, and a file does not.
 pub struct ListedLog {
-    /// The period that it covers.
+    /// It was read for all requests in this period.
     pub period: Period,
     /// How long the log may lag.
     pub settle: TimeDelta,
+    /// nuncio's messages have their send keys in it.
+    pub has_references: bool,
+    /// The provider has returned every record, and all were readable.
+    pub is_whole: bool,
     /// Why nothing follows from what it lacks.
     pub problem: Option<&'static str>,
 }

@@ -2,15 +2,17 @@
 //!
 //! `reader` turns an export into log records, one page of its `table` at a time, with the roles of `columns`.
 //! `stream` passes them on to the reconciliation of a whole log, and a [`ProofFile`] keeps what a bulk decision needs.
-//! `verdicts` matches its lines to notifications, and `coverage` determines what it covers. A missing message
-//! counts as not sent only if `controls` or the operator show that the file is complete.
+//! `pages` prepares its lines for the reconciler's judge, with the ledger's `context`. A missing message counts as not sent
+//! only within the file's `coverage`, and only if `controls` or the operator show that the file is complete.
 //! `relay` reads a Postfix log instead of an export, and `listing` the log that a provider's API returns.
 
 mod amounts;
 mod columns;
+mod context;
 mod controls;
 mod coverage;
 mod listing;
+mod pages;
 mod reader;
 mod recipients;
 mod relay;
@@ -24,8 +26,6 @@ mod table;
 mod tests;
 mod time_reader;
 mod times;
-mod unnamed;
-mod verdicts;
 
 use std::io::BufRead;
 
@@ -35,8 +35,10 @@ use rlibphonenumber::Region;
 use uuid::Uuid;
 
 pub use self::columns::{ColumnRole, role};
+pub use self::context::{LedgerContext, RequestedNotification, request_period};
 pub use self::controls::Controls;
 pub use self::listing::ListedLog;
+pub use self::pages::{ExportMessage, ProofPage};
 use self::reader::ExportReader;
 pub use self::relay::RelayLog;
 pub(crate) use self::statuses::StatusDefinitions;
@@ -45,9 +47,6 @@ pub use self::stream::{ExportFormat, RecordStream};
 pub(crate) use self::table::send_key;
 pub(crate) use self::times::parse_time;
 pub use self::times::{DateOrder, Zone, zone};
-pub use self::verdicts::{
-    ExportVerdict, ExportVerdicts, LedgerContext, RequestedNotification, request_period, verdicts,
-};
 use crate::memory::file_budget;
 use crate::postfix::{self, Detected};
 pub use coverage::{Coverage, Covers};
@@ -59,7 +58,7 @@ use nuncio_ledger::query::row::Row;
 use nuncio_provider::facts::VendorFacts;
 use nuncio_provider::listing::ExportedStatus;
 use recipients::KnownRecipients;
-pub use recipients::normalize_recipient;
+pub use recipients::{fuzzy, normalize_recipient};
 
 /// Why a Postfix log is refused for a provider.
 pub const NOT_A_RELAY: &str = "is a Postfix log, which is evidence only for a provider of kind smtp: select one with --provider";
@@ -69,6 +68,9 @@ const MAX_MEMORY: usize = 1 << 30;
 
 /// The bytes that a line takes besides its cells, including those for matching it.
 const LINE_OVERHEAD: usize = 400;
+
+/// How long after its request a message may be delivered, where the file has only that time.
+const DELIVERED_WITHIN: TimeDelta = TimeDelta::hours(1);
 
 /// How to read a file.
 #[derive(Clone, Default)]
@@ -152,7 +154,7 @@ impl ExportLine {
     /// Of several failures, the greatest counts. An opt-out or a filter outranks all, since no resend may bypass it.
     /// An unreadable code may be either.
     fn severity(&self) -> Option<(bool, bool, RecordMeaning)> {
-        if self.reading == ExportedStatus::UnreadableCode {
+        if self.has_unreadable_code() {
             return Some((false, true, RecordMeaning::Failed));
         }
         let failure = self.failure.as_ref()?;
@@ -182,7 +184,7 @@ pub struct ProofFile {
     /// Why its send times are unknown, if they are.
     pub without_times: Option<String>,
     /// Malformed lines, which may have swallowed others.
-    pub(crate) broken: Vec<u64>,
+    pub broken: Vec<u64>,
     /// The time is that of the delivery, perhaps long after the request.
     pub(crate) times_are_late: bool,
     /// How long a message may have waited in the provider's queue before the time on its line.
@@ -339,6 +341,15 @@ impl ProofFile {
         row.sends <= 1 && self.listing.is_none()
     }
 
+    /// How long after its request a line may be dated.
+    pub fn late_tolerance(&self) -> TimeDelta {
+        if self.times_are_late {
+            DELIVERED_WITHIN.max(self.tolerance)
+        } else {
+            self.tolerance
+        }
+    }
+
     /// The times of its earliest and its latest line, or the period of a log.
     pub fn period(&self) -> Option<Period> {
         let times = || self.lines.iter().filter_map(|line| line.at);
@@ -364,8 +375,14 @@ impl ProofFile {
 
     /// The send keys that it has.
     pub fn keys(&self) -> impl Iterator<Item = Uuid> {
+        let keys = self.lines.iter().filter_map(|line| line.key);
+        keys.chain(self.other_keys())
+    }
+
+    /// The send keys in a relay's log that are not among its lines.
+    pub fn other_keys(&self) -> impl Iterator<Item = Uuid> {
         let others = self.relay.iter().flat_map(|log| &log.other_keys);
-        (self.lines.iter().filter_map(|line| line.key)).chain(others.map(|(_, key)| *key))
+        others.map(|(_, key)| *key)
     }
 
     /// The field of a notification's content that its lines can be compared with, if any.

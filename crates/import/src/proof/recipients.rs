@@ -101,7 +101,7 @@ pub(super) fn is_national(cell: &str) -> bool {
 }
 
 /// The part of a recipient that stays the same if a number is read with the wrong country code.
-pub(super) fn fuzzy(to: &str) -> &str {
+pub fn fuzzy(to: &str) -> &str {
     let end = to.get(to.len().saturating_sub(SUFFIX_DIGITS)..);
     end.filter(|_| !to.contains('@')).unwrap_or(to)
 }

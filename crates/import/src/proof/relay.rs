@@ -11,11 +11,11 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use uuid::Uuid;
 
-use super::verdicts::{ExportVerdict, ExportVerdicts, LedgerContext};
-use super::{ExportLine, ExportStatus, Period, ProofFile, ProofOptions, normalize_recipient};
-use crate::postfix::{Owner, PostfixLog, RelayMatcher, RelayRecord, RelayedEmail};
+use super::{ExportLine, LedgerContext, Period, ProofFile, ProofOptions, normalize_recipient};
+use crate::postfix::{PostfixLog, RelayRecord};
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::evidence::matching::MAX_CLOCK_SKEW;
+use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_ledger::query::row::Row;
 
@@ -35,8 +35,6 @@ pub struct RelayLog {
     /// By a hash of each email's queue id and recipient: a hash of its Message-ID, unless that has a send key.
     fingerprints: HashMap<u64, Option<u64>>,
     hasher: RandomState,
-    /// The lines of emails that were neither accepted nor rejected, as far as the log shows.
-    undecided: HashSet<u64>,
 }
 
 impl RelayLog {
@@ -80,29 +78,21 @@ impl ProofFile {
                     relay.other_keys.extend(key.map(|key| (line, key)));
                     continue;
                 }
-                (relay.undecided).extend(record.delivery.is_none().then_some(line));
-                lines.push(ExportLine {
-                    ids: vec![id],
+                // An accepted email counts as sent, whatever became of it. A rejection without a status is undecided.
+                let rejection = record.delivery.filter(|_| record.rejected);
+                let record = LogRecord {
+                    provider_id: Some(id),
+                    reference: key,
                     to,
-                    text: record.text.map(Into::into),
-                    at: Some(record.at),
-                    status: match record.rejected {
-                        true => ExportStatus::Failed,
-                        false => ExportStatus::Accepted,
-                    },
-                    ..ExportLine::accepted(line, key)
-                });
+                    text: record.text,
+                    at: record.at,
+                    rejected: record.rejected,
+                    delivery: rejection.map(|_| Delivery::Undelivered),
+                    ..LogRecord::default()
+                };
+                lines.push(ExportLine::new(line, record));
             }
         }
-        // A forwarded email keeps its Message-ID, and is no copy.
-        let is_original = |line: &ExportLine| {
-            line.key.and_then(|key| ids.get(&notification_of(key))) == line.to.as_ref()
-        };
-        let originals = lines.iter().filter(|it| it.to.is_some() && is_original(it));
-        let keys: HashSet<Uuid> = originals.filter_map(|it| it.key).collect();
-        lines.retain(|it| {
-            it.to.is_none() || is_original(it) || it.key.is_none_or(|key| !keys.contains(&key))
-        });
         lines.sort_by_key(|line| line.number);
         (relay.period, relay.is_zone_assumed) = (log.summary.log_period, log.is_zone_assumed());
         relay.shared_period = log.sources.shared_period();
@@ -123,73 +113,11 @@ impl ProofFile {
         let open: HashSet<Uuid> = others.open_ids().collect();
         let is_open = |(_, key): &mut (u64, Uuid)| open.contains(&notification_of(*key));
         let keys = relay.other_keys.extract_if(.., is_open);
-        (self.lines).extend(keys.map(|(line, key)| ExportLine::accepted(line, Some(key))));
-        self.lines.sort_by_key(|line| line.number);
-    }
-}
-
-impl ExportLine {
-    fn accepted(number: u64, key: Option<Uuid>) -> Self {
-        Self {
-            key,
+        self.lines.extend(keys.map(|(line, key)| ExportLine {
+            key: Some(key),
             at: None,
-            ..Self::new(number, LogRecord::default())
-        }
-    }
-}
-
-/// Matches the lines of a relay's log that have no known send key.
-pub(super) struct RelayVerdicts<'a> {
-    log: &'a RelayLog,
-    others: &'a LedgerContext,
-    matcher: RelayMatcher<'a>,
-    /// Notifications that a line may be about, or whose email may still go out.
-    unclear: Vec<(Uuid, u64)>,
-}
-
-impl<'a> RelayVerdicts<'a> {
-    pub(super) fn of(file: &'a ProofFile, others: &'a LedgerContext) -> Option<Self> {
-        let rows = others.compared.values();
-        let rows = rows.map(|row| (row, others.texts.get(&row.id).map(String::as_str)));
-        Some(Self {
-            log: file.relay.as_ref()?,
-            others,
-            matcher: RelayMatcher::new(rows, file.tolerance),
-            unclear: Vec::new(),
-        })
-    }
-
-    /// The notification of a line, given the one that its send key names.
-    pub(super) fn identify(&mut self, line: &ExportLine, by_key: Option<Uuid>) -> Option<Uuid> {
-        let owner = match by_key {
-            Some(id) => Owner::Certain(id),
-            None => self.matcher.owner(RelayedEmail {
-                queue_id: line.ids.first().map(String::as_str),
-                message_id: line.text.as_deref(),
-                to: line.to.as_deref(),
-                at: line.at?,
-            }),
-        };
-        let is_undecided = self.log.undecided.contains(&line.number);
-        let (certain, unclear) = match owner {
-            Owner::Certain(id) => (Some(id), Vec::from_iter(is_undecided.then_some(id))),
-            Owner::Possible(ids) if is_undecided || line.status != ExportStatus::Failed => {
-                (None, ids)
-            }
-            Owner::Possible(_) => (None, Vec::new()),
-        };
-        (self.unclear).extend(unclear.into_iter().map(|id| (id, line.number)));
-        certain
-    }
-
-    pub(super) fn finish(self, found: &mut ExportVerdicts) {
-        // A rejection is that of one request. Only a log that covers them all shows that no other was accepted.
-        (found.by_row).retain(|_, verdict| !matches!(verdict, ExportVerdict::Failed { .. }));
-        for (id, line) in self.unclear {
-            (found.by_row.entry(id)).or_insert(ExportVerdict::Unclear { line });
-        }
-        let ids = self.log.other_keys.iter().map(|it| notification_of(it.1));
-        (found.others).extend(ids.filter_map(|id| Some((id, *self.others.phases.get(&id)?))));
-        found.listed.clone_from(&self.others.listed);
+            ..ExportLine::new(line, LogRecord::default())
+        }));
+        self.lines.sort_by_key(|line| line.number);
     }
 }

@@ -13,44 +13,6 @@ fn read(text: &str, hints: &ProofOptions) -> Result<ProofFile, String> {
     ProofFile::read(vec![Box::new(text.as_bytes())], hints, &rows(20))
 }
 
-/// Which of the rows a file proves to be sent, by their numbers.
-fn sent(file: &ProofFile, others: &LedgerContext) -> Vec<usize> {
-    let found = verdicts(file, &rows(20), others);
-    assert_eq!(found.unmatched, [0; 0]);
-    let is_sent = |row: &Row| matches!(found.by_row.get(&row.id), Some(ExportVerdict::Sent { .. }));
-    let rows = rows(20);
-    (0..20).filter(|n| is_sent(&rows[*n])).collect()
-}
-
-#[test]
-fn the_same_messages_are_found_however_a_file_was_saved() {
-    let with_keys = format!(
-        "Reference,Status\n{},delivered\n{},sent\n{},failed\n",
-        key(0),
-        key(1),
-        key(2)
-    );
-    let utf16: Vec<u8> = format!("\u{feff}{}", with_keys.replace(',', "\t"))
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    for file in [
-        with_keys.as_bytes(),
-        &utf16,
-        with_keys.replace(',', ";").as_bytes(),
-        // Titles, both senders and recipients, prices with commas, a total.
-        b"Export of 24.12.2026 04:40 (UTC);;;;;\nMessage ID;From;To;Sent;Status;Price\n\
-          SM00000001;+442079460000;+447700900000;24.12.2026 04:10:00;Delivered;0,05\n\
-          SM00000002;+442079460000;447700900001;24.12.2026 04:10:01;Sent;0,05\n\
-          SM00000003;+442079460000;07700 900002;24.12.2026 04:10:02;Undelivered;0,05\nTotal;3;;;;\n",
-        b"To,Date (UTC),Time\n+447700900000,12/24/2026,4:10:00 AM\n+447700900001,12/24/2026,4:10:01 AM\n",
-        b"\"to\",\"sent_at\"\n\"+447700900000\",\"2026-12-24T05:10:00+01:00\"\n\"+447700900001\",\"2026-12-24T05:10:01+01:00\"\n",
-    ] {
-        let file = ProofFile::read(vec![Box::new(file)], &ProofOptions::default(), &rows(20)).expect("understood");
-        assert_eq!(sent(&file, &LedgerContext::default()), [0, 1], "{:?}", file.read);
-    }
-}
-
 #[test]
 fn an_ambiguous_file_is_refused_with_a_remedy() {
     let refused = |text: &str| {
@@ -119,66 +81,6 @@ fn an_ambiguous_file_is_refused_with_a_remedy() {
     }
 }
 
-#[test]
-fn two_messages_to_one_recipient_are_distinguished_or_left_unclear() {
-    let text = "To,Sent\n+447700900003,2026-12-24T04:10:03Z\n";
-    let file = read(text, &ProofOptions::default()).expect("understood");
-    assert_eq!(sent(&file, &LedgerContext::default()), [3]);
-    // Another one was sent to the same person for certain, and the line may be about that.
-    let other = RequestedNotification {
-        id: Uuid::nil(),
-        is_control: true,
-        to: "+447700900003".into(),
-        between: (utc("2026-12-24T04:10:10Z"), utc("2026-12-24T04:10:11Z")),
-    };
-    let others = LedgerContext {
-        sent: vec![other],
-        ..LedgerContext::default()
-    };
-    let found = verdicts(&file, &rows(20), &others);
-    assert_eq!(
-        found.by_row.get(&row(3).id),
-        Some(&ExportVerdict::Unclear { line: 2 })
-    );
-    // With a line for each, both were.
-    let file = read(
-        &format!("{text}+447700900003,2026-12-24T04:10:10Z\n"),
-        &ProofOptions::default(),
-    );
-    assert_eq!(sent(&file.expect("understood"), &others), [3]);
-    // At another time: no proof, but the notification is not absent either.
-    let file = read(
-        "To,Sent\n+447700900003,2026-12-24T06:10:03Z\n",
-        &ProofOptions::default(),
-    );
-    let found = verdicts(
-        &file.expect("understood"),
-        &rows(20),
-        &LedgerContext::default(),
-    );
-    assert_eq!(found.unmatched, [2]);
-    assert_eq!(
-        found.by_row,
-        [(row(3).id, ExportVerdict::Unclear { line: 2 })].into()
-    );
-}
-
-#[test]
-fn a_provider_id_that_the_ledger_knows_names_its_notification() {
-    let text = "Message ID,Status\nSM00000001,queued\nSM00000001,delivered\nSM00000002,delivered\n";
-    let file = read(text, &ProofOptions::default()).expect("understood");
-    let ids = [
-        ("SM00000001".to_owned(), row(7).id),
-        ("SM00000002".to_owned(), Uuid::nil()),
-    ];
-    let others = LedgerContext {
-        by_provider_id: ids.into(),
-        ..LedgerContext::default()
-    };
-    assert_eq!(sent(&file, &others), [7]);
-    assert_eq!(verdicts(&file, &rows(20), &others).others.len(), 1);
-}
-
 /// What a file with these lines says of the rows that it does not have: covered or not.
 fn covered(lines: impl Iterator<Item = u32>, made: &str) -> Result<Vec<u32>, String> {
     let lines =
@@ -214,41 +116,6 @@ fn a_partial_file_proves_nothing_outside_its_period() {
     // In no order at all, nobody can tell.
     let mixed = covered([7, 2, 9, 4, 0, 8, 1, 11, 3, 10, 5].into_iter(), late);
     assert!(mixed.expect_err("refused").contains("--proof-lines"));
-}
-
-#[test]
-fn a_line_about_an_earlier_message_is_no_evidence_for_the_one_in_doubt() {
-    // It did not arrive, and was sent again under its next key.
-    let row = Row {
-        generation: 2,
-        ..row(3)
-    };
-    let key = |generation| send_key("sms", "order/3", generation);
-    for (lines, is_sent) in [
-        (
-            format!("{},SM1,undelivered\n{},SM2,sent\n", key(1), key(2)),
-            true,
-        ),
-        (
-            format!("{},SM2,sent\n{},SM1,undelivered\n", key(2), key(1)),
-            true,
-        ),
-        (format!("{},SM1,sent\n{},SM9,sent\n", key(1), key(1)), false),
-    ] {
-        let file = read(
-            &format!("Reference,SMS ID,Status\n{lines}"),
-            &ProofOptions::default(),
-        );
-        let rows = std::slice::from_ref(&row);
-        let found = verdicts(&file.expect("understood"), rows, &LedgerContext::default());
-        let verdict = found.by_row.get(&row.id);
-        assert_eq!(
-            matches!(verdict, Some(ExportVerdict::Sent { .. })),
-            is_sent,
-            "{lines}"
-        );
-        assert!(is_sent || verdict.is_none(), "{lines}{verdict:?}");
-    }
 }
 
 #[test]
@@ -307,36 +174,13 @@ fn a_truncated_export_is_not_taken_as_complete() {
 }
 
 #[test]
-fn no_header_or_unknown_word_turns_a_failure_into_proof() {
-    let mut random = fastrand::Rng::with_seed(26);
-    for _ in 0..200 {
-        let mut word = || {
-            (0..8)
-                .filter_map(|_| random.choice(['a', 'x', '@', '_', '.', '1', '6', ' ']))
-                .collect::<String>()
-        };
-        let mut text = format!("{},{}\n{},dropped\n", word(), word(), key(0));
-        let statuses = [word(), "delivered".to_owned(), String::new()];
-        for n in 1..random.u32(1..8) {
-            text += &format!("{},{}\n", key(n), statuses[random.usize(..3)]);
-        }
-        if let Ok(file) = read(&text, &ProofOptions::default()) {
-            let found = verdicts(&file, &rows(20), &LedgerContext::default());
-            assert_eq!(
-                found.by_row.get(&row(0).id),
-                Some(&ExportVerdict::Failed { line: 2 }),
-                "{text}"
-            );
-        }
-    }
-}
-
-#[test]
 fn a_failure_in_a_listing_is_never_conclusive() {
     let row = row(0);
     let log = ListedLog {
         period: request_period(&row),
         settle: TimeDelta::zero(),
+        has_references: false,
+        is_whole: true,
         problem: None,
     };
     assert!(!ProofFile::of_listing(Vec::new(), log, row.now).is_failure_conclusive(&row));

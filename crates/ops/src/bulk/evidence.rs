@@ -7,7 +7,6 @@ use uuid::Uuid;
 
 use super::BulkRequest;
 use crate::OpsError;
-use nuncio_config::visibility::ContentSource;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::phase::Phase;
 use nuncio_import::postfix::MESSAGE_ID_FIELD;
@@ -44,7 +43,6 @@ pub(super) async fn gather(
         provider: provider.to_owned(),
         ..LedgerContext::default()
     };
-    let in_doubt: HashSet<Uuid> = rows.iter().map(|row| row.id).collect();
     let channels: HashSet<&String> = rows.iter().map(|row| &row.channel).collect();
     let recipients = rows.iter().map(|row| normalize_recipient(&row.recipient));
     let recipients: HashSet<String> = recipients.collect();
@@ -52,6 +50,11 @@ pub(super) async fn gather(
     let mut provider_ids: HashMap<&str, Option<&str>> = HashMap::new();
     for line in &file.lines {
         provider_ids.extend(line.ids.iter().map(|id| (&**id, line.to.as_deref())));
+    }
+    others.gaps = ledger.gaps().await?;
+    others.gaps.retain(|gap| !gap.nothing_lost);
+    if let Some((start, end)) = period {
+        others.test_messages = ledger.test_messages(&(start..end + NEARBY)).await?;
     }
     let mut logged_ids = VecDeque::new();
     // A request from long before the first line may explain one that has waited in a queue.
@@ -88,20 +91,16 @@ pub(super) async fn gather(
                 others.by_provider_id.insert(provider_id, one.id);
                 others.phases.insert(one.id, one.phase);
             }
-            if matches!(
-                one.phase,
-                Phase::Sent | Phase::Parked | Phase::Unconfirmed | Phase::Queued | Phase::Sending
-            ) {
-                others.sent.push(RequestedNotification {
-                    id: one.id,
-                    to,
-                    between: one.between,
-                    is_control: is_own
-                        && one.is_confirmed
-                        && channels.contains(&one.channel)
-                        && !one.recipient.is_empty(),
-                });
-            }
+            others.sent.push(RequestedNotification {
+                id: one.id,
+                to,
+                between: one.between,
+                is_control: is_own
+                    && one.phase == Phase::Sent
+                    && one.is_confirmed
+                    && channels.contains(&one.channel)
+                    && !one.recipient.is_empty(),
+            });
         };
         ledger.requested_between(period, visit).await?;
     }
@@ -117,9 +116,7 @@ pub(super) async fn gather(
     }
     let keys = file.keys().map(notification_of);
     let named = keys.chain(others.by_provider_id.values().copied());
-    let named: Vec<Uuid> = named
-        .filter(|id| !in_doubt.contains(id) && !others.phases.contains_key(id))
-        .collect();
+    let named: Vec<Uuid> = named.filter(|id| !others.phases.contains_key(id)).collect();
     for page in named.chunks(PAGE_SIZE) {
         others.phases.extend(
             ledger
@@ -128,33 +125,6 @@ pub(super) async fn gather(
                 .iter()
                 .map(|one| (one.id, one.phase)),
         );
-    }
-    let related = others
-        .sent
-        .iter()
-        .filter(|one| recipients.contains(&one.to));
-    let mut ids: Vec<Uuid> = related.map(|one| one.id).chain(in_doubt).collect();
-    ids.extend(others.open_ids());
-    ids.sort_unstable();
-    ids.dedup();
-    for page in ids.chunks(CONTENT_PAGE_SIZE) {
-        let rows = ledger.compared_rows(page).await?.into_iter();
-        others.compared.extend(rows.map(|row| (row.id, row)));
-    }
-    if let Some(field) = file.text_field() {
-        // The user can write any text into an upload, but not into a listing. A relay's log has only Message-IDs.
-        if file.listing.is_none() && file.relay.is_none() {
-            let is_hidden = |id: &mut Uuid| {
-                let channel = others.compared.get(&*id).map_or("", |row| &row.channel);
-                ledger.hides_content(ContentSource::Channel(channel))
-            };
-            others.hidden_texts = ids.extract_if(.., is_hidden).collect();
-        }
-        for page in ids.chunks(CONTENT_PAGE_SIZE) {
-            others
-                .texts
-                .extend(ledger.content_field(page, field).await?);
-        }
     }
     Ok(others)
 }
@@ -245,20 +215,19 @@ pub(super) async fn moved(ledger: &Ledger, selection: &Filter) -> Result<Vec<Row
     Ok(rows)
 }
 
-/// Notifications in the file that were requeued or closed while in doubt.
+/// Notifications in the file that were requeued or closed while in doubt, except those that are `selected` already.
 pub(super) async fn settled(
     ledger: &Ledger,
     request: &BulkRequest,
     others: &LedgerContext,
+    selected: &[Row],
 ) -> Result<Vec<Row>, OpsError> {
-    let is_selected = |id: &Uuid| {
-        request
-            .filter
-            .ids
-            .as_ref()
-            .is_none_or(|ids| ids.contains(id))
+    let selected: HashSet<Uuid> = selected.iter().map(|row| row.id).collect();
+    let is_wanted = |id: &Uuid| {
+        let keys = request.filter.ids.as_ref();
+        !selected.contains(id) && keys.is_none_or(|ids| ids.contains(id))
     };
-    let ids: Vec<Uuid> = others.open_ids().filter(is_selected).collect();
+    let ids: Vec<Uuid> = others.open_ids().filter(is_wanted).collect();
     let mut rows = Vec::new();
     for page in ids.chunks(PAGE_SIZE) {
         let filter = Filter {
@@ -270,14 +239,14 @@ pub(super) async fn settled(
         let limit = u32::try_from(page.len()).unwrap_or(u32::MAX);
         rows.extend(ledger.rows(&filter, limit).await?);
     }
-    let has_provider = |row: &Row| {
-        let compared = others.compared.get(&row.id);
-        request
-            .filter
-            .provider
-            .as_ref()
-            .is_none_or(|name| compared.is_some_and(|it| it.has_used(name)))
-    };
-    rows.retain(|row| row.attempt > 0 && has_provider(row));
+    rows.retain(|row| row.attempt > 0);
+    if let Some(name) = &request.filter.provider {
+        let mut used = HashSet::new();
+        for page in ids.chunks(CONTENT_PAGE_SIZE) {
+            let compared = ledger.compared_rows(page).await?.into_iter();
+            used.extend(compared.filter(|it| it.has_used(name)).map(|it| it.id));
+        }
+        rows.retain(|row| used.contains(&row.id));
+    }
     Ok(rows)
 }

@@ -28,7 +28,10 @@ impl FileEvidence<'_> {
         let mut failure = *line.failure.clone()?;
         failure.reference = line.key.or(Some(of_generation(row.id, row.generation)));
         failure.at = line.at.or(row.first_request_at).unwrap_or(row.accepted_at);
-        let is_own = |from: &str| self.own_senders.contains(&sender_key(from));
+        let is_own = |from: &str| {
+            let key = sender_key(from);
+            self.context.own_senders.contains(&key) || self.context.matched_senders.contains(&key)
+        };
         if failure.opted_out && line.key.is_none() && !line.from.as_deref().is_none_or(is_own) {
             (failure.opted_out, failure.cause) = (false, Some(FailureCause::Refused));
         }
@@ -104,11 +107,7 @@ pub(super) fn configured_senders(names: &ConfiguredNames, provider: &str) -> Has
 pub(super) fn matched_senders(file: &ProofFile, context: &LedgerContext) -> HashSet<String> {
     file.lines
         .iter()
-        .filter(|line| {
-            line.ids
-                .iter()
-                .any(|id| context.by_provider_id.contains_key(id))
-        })
+        .filter(|line| context.owner_by_id(line).is_some())
         .filter_map(|line| line.from.as_deref())
         .map(sender_key)
         .collect()

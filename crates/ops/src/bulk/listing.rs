@@ -9,15 +9,15 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::BulkPlan;
 use crate::OpsError;
 use nuncio_config::{Channel, Config};
 use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
 use nuncio_domain::evidence::controls::AbsenceTrust;
 use nuncio_domain::evidence::matching::{MAX_CLOCK_SKEW, Period};
+use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::phase::Phase;
 use nuncio_engine::worker::limiter::Limiters;
-use nuncio_import::proof::{LedgerContext, ListedLog, ProofFile, request_period};
+use nuncio_import::proof::{ListedLog, ProofFile, request_period};
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::row::Row;
 use nuncio_output::format;
@@ -25,8 +25,7 @@ use nuncio_provider::client::Client;
 use nuncio_provider::listing::{LogPage, PageQuery};
 use nuncio_provider::{LookupQuery, Provider};
 use nuncio_resolver::reconcile::{
-    FINAL_LOOKUPS, FetchedListing, LISTING_MARGIN, LogPager, Reconciler, SenderQueues,
-    listable_from,
+    FINAL_LOOKUPS, LISTING_MARGIN, LogPager, Reconciler, listable_from,
 };
 use nuncio_telemetry::metrics::Metrics;
 
@@ -39,7 +38,7 @@ const MAX_PAGES: usize = 10_000;
 /// How much further the listing reaches each time that nothing follows the requests: 10 min, 2 h, a day, and so on.
 const MARGIN_GROWTH: i32 = 12;
 
-/// Notifications read per statement.
+/// Records looked up per statement.
 const ROW_BATCH: usize = 2000;
 
 const INCOMPLETE: &str =
@@ -124,17 +123,16 @@ impl ProviderLogs {
             .collect()
     }
 
-    /// Lists the log around `requests`, as far as the first later message of ours. Like an export, it covers no more than that
-    /// unless the operator says that it `is_complete`. Records which requests in doubt it lacks, and adds them to `plan`.
+    /// Lists the log around `requests`, as far as the first later control. It does not look for one if the operator
+    /// says that the log `is_complete`.
     pub(super) async fn read(
         &self,
         ledger: &Ledger,
         name: &str,
         requests: Period,
         is_complete: bool,
-        plan: &mut BulkPlan,
-    ) -> Result<(ListedProvider<'_>, ProofFile), OpsError> {
-        let now = plan.now;
+        now: DateTime<Utc>,
+    ) -> Result<(LogPager<'_>, ProofFile), OpsError> {
         let provider = self.providers.iter().find(|it| *it.name == *name);
         let properties = provider.and_then(|it| Some(it.adapter.listing()?.properties()));
         let Some((pager, properties)) = provider.and_then(|it| self.pager(it)).zip(properties)
@@ -147,98 +145,35 @@ impl ProviderLogs {
         let provider = pager.provider;
         let start = (requests.0 - LISTING_MARGIN).max(listable_from(provider, now));
         let mut margin = LISTING_MARGIN;
-        let (log, listed_until, end) = loop {
+        let (log, end) = loop {
             let end = (requests.1.max(start) + margin).min(now);
             let log = list(pager, start..end + MAX_CLOCK_SKEW).await?;
-            let last = log.records.iter().map(|record| record.at).max();
-            if is_complete {
-                break (log, end, end);
-            } else if end == now || has_own_after(ledger, name, &log, requests.1).await? {
-                break (log, end, last.unwrap_or(start));
+            if is_complete
+                || end == now
+                || has_control_after(ledger, name, &log, requests.1).await?
+            {
+                break (log, end);
             }
             margin = margin * MARGIN_GROWTH;
         };
-        if !self.is_dry_run {
-            let listing = FetchedListing {
-                log: log.clone(),
-                period: start..listed_until + MAX_CLOCK_SKEW,
-                started_at: now,
-            };
-            let absent = self.reconciler.record_absent(provider, listing).await;
-            let absent = absent.map_err(|error| OpsError::Unreachable(error.to_string()))?;
-            plan.absent_at
-                .extend(absent.into_iter().map(|id| (id, now)));
-        }
-        let problem = if log.truncated || log.unreadable > 0 {
+        let is_whole = !log.truncated && log.unreadable == 0;
+        let problem = if !is_whole {
             Some(INCOMPLETE)
         } else {
             (provider.trust_absence == AbsenceTrust::Never && !is_complete).then_some(DISTRUSTED)
         };
-        // Coverage allows a request to precede the start by one skew, and its record may precede it by another.
-        let start = start + MAX_CLOCK_SKEW * 2;
+        // A record may be dated before its request.
+        let start = start + MAX_CLOCK_SKEW;
         let listing = ListedLog {
             period: (start, end.max(start)),
             settle: TimeDelta::from_std(properties.settle).unwrap_or_default(),
+            has_references: properties.has_reference,
+            is_whole,
             problem,
         };
-        let listed = ListedProvider {
-            pager,
-            period: start..listed_until,
-        };
-        Ok((listed, ProofFile::of_listing(log.records, listing, now)))
+        Ok((pager, ProofFile::of_listing(log.records, listing, now)))
     }
-}
 
-/// A provider whose log was listed, for the questions that the listing leaves open.
-pub(super) struct ListedProvider<'a> {
-    pub pager: LogPager<'a>,
-    /// The listing has the requests of this period, unless they are queued.
-    period: Range<DateTime<Utc>>,
-}
-
-impl ListedProvider<'_> {
-    /// Drops the controls that are in the provider's queue, and returns the notifications that may be there too.
-    pub(super) async fn inspect_queues(
-        &self,
-        ledger: &Ledger,
-        context: &mut LedgerContext,
-    ) -> Result<HashSet<Uuid>, OpsError> {
-        let listing = self.pager.provider.adapter.listing();
-        if listing.and_then(|it| it.send_queue()).is_none() {
-            return Ok(HashSet::new());
-        }
-        let listed: HashSet<Uuid> = context.by_provider_id.values().copied().collect();
-        let requested: Vec<Uuid> = context
-            .sent
-            .iter()
-            .filter(|it| self.period.contains(&it.between.0))
-            .map(|it| it.id)
-            .collect();
-        let mut queues = SenderQueues::default();
-        for ids in requested.chunks(ROW_BATCH) {
-            for row in ledger.compared_rows(ids).await? {
-                if row.is_answered && row.provider == context.provider {
-                    queues.add_control(&row, listed.contains(&row.id), true);
-                }
-            }
-        }
-        queues.fetch(self.pager).await;
-        let queued: HashSet<Uuid> = queues
-            .unlisted()
-            .filter_map(|(control, is_explained)| is_explained.then_some(control.id))
-            .collect();
-        for sent in &mut context.sent {
-            sent.is_control &= !queued.contains(&sent.id);
-        }
-        let held = context
-            .compared
-            .values()
-            .filter(|row| queues.may_hold(&row.sender, row.request_period().1));
-        Ok(held.map(|row| row.id).collect())
-    }
-}
-
-impl ProviderLogs {
     /// The rows that a final lookup keeps from being resent. It ignores the records whose ids are `listed`. A lookup by send
     /// key would find only what a listing has.
     pub(super) async fn look_up(
@@ -303,8 +238,8 @@ pub(super) fn describe_hold(hold: &AbsenceHold) -> String {
     format!("{}{}", hold.reason.describe(), record.unwrap_or_default())
 }
 
-/// Whether the log shows a notification after this time. Another application's message is no control.
-async fn has_own_after(
+/// Whether the log shows a control that was requested after this time.
+async fn has_control_after(
     ledger: &Ledger,
     provider: &str,
     log: &LogPage,
@@ -316,8 +251,17 @@ async fn has_own_after(
             .iter()
             .filter_map(|it| Some((it.provider_id.as_deref()?, it.to.as_deref())))
             .collect();
-        let has_send_key = batch.iter().any(|it| it.reference.is_some());
-        if has_send_key || !ledger.record_owners(provider, &ids).await?.is_empty() {
+        let owners = ledger.record_owners(provider, &ids).await?;
+        let named: Vec<Uuid> = batch
+            .iter()
+            .filter_map(|it| it.reference)
+            .map(notification_of)
+            .chain(owners.into_iter().map(|(_, id)| id))
+            .collect();
+        let rows = ledger.compared_rows(&named).await?;
+        if rows.iter().any(|row| {
+            row.is_answered && row.provider == provider && row.first_request_at > Some(time)
+        }) {
             return Ok(true);
         }
     }

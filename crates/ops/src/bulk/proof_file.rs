@@ -14,7 +14,6 @@ use super::{BulkPlan, BulkRequest, PlannedChange, ProviderLogs};
 use crate::OpsError;
 use crate::decision::{Decision, Declined};
 use nuncio_config::ConfiguredNames;
-use nuncio_domain::evidence::matching::Senders;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::mailbox::sender_key;
 use nuncio_import::proof::{NOT_A_RELAY, ProofFile, ProofOptions, request_period};
@@ -24,7 +23,7 @@ use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::{Filter, Moment};
 use nuncio_ledger::query::row::Row;
 use nuncio_output::format;
-use nuncio_resolver::reconcile::hidden_emails;
+use nuncio_resolver::reconcile::{hidden_emails, judge_proof};
 use nuncio_runtime::lock::Mutex;
 
 /// The assumed lag of a provider's log, if it is not known. Most are faster.
@@ -152,10 +151,16 @@ pub(super) async fn plan_by_file(
             let gaps = ledger.gap_doubts(&ids).await?.into_iter();
             let first = gaps.map(|it| it.period.0).fold(first, Ord::min);
             plan.now = ledger.now().await?;
-            let (listed, file) = logs
-                .read(ledger, &provider, (first, last), hints.is_complete, plan)
+            let (pager, file) = logs
+                .read(
+                    ledger,
+                    &provider,
+                    (first, last),
+                    hints.is_complete,
+                    plan.now,
+                )
                 .await?;
-            (Some((logs, listed)), file)
+            (Some((logs, pager)), file)
         }
     };
     if file.relay.is_some() && settings.is_some_and(|it| it.kind != "smtp") {
@@ -163,33 +168,34 @@ pub(super) async fn plan_by_file(
     }
     let period = file.period().or(requests);
     let mut others = gather(ledger, &provider, &file, period, &rows).await?;
-    let mut own_senders = configured_senders(names, &provider);
-    let matched = matched_senders(&file, &others);
+    others.own_senders = configured_senders(names, &provider);
+    others.matched_senders = matched_senders(&file, &others);
     let mut other_senders = settings.map_or(Vec::new(), |it| it.other_senders.to_vec());
-    other_senders.retain(|sender| !matched.contains(&sender_key(sender)));
-    others.senders = Senders::new(own_senders.clone(), &other_senders);
-    for sender in matched {
-        others.senders.infer_own(Some(&sender));
-        own_senders.insert(sender);
-    }
+    other_senders.retain(|sender| !others.matched_senders.contains(&sender_key(sender)));
+    others.other_senders = other_senders;
     file.resolve_recipients(&others.sent);
     file.add_open_lines(&others);
-    let may_be_queued = match &listed {
-        Some((_, listed)) => Box::pin(listed.inspect_queues(ledger, &mut others)).await?,
-        None => HashSet::new(),
-    };
 
     // The file can also prove that a requeued or closed notification was sent.
-    rows.extend(settled(ledger, request, &others).await?);
+    let open = settled(ledger, request, &others, &rows).await?;
+    rows.extend(open);
+    let pager = listed.map(|(_, pager)| pager);
+    let found = judge_proof(ledger, &file, &others, &rows, pager).await?;
+    if let Some(((logs, pager), listing)) = listed.zip(found.listing.as_ref())
+        && !logs.is_dry_run
+    {
+        for id in listing.record_absences(ledger, pager.provider).await? {
+            plan.absent_at.insert(id, plan.now);
+        }
+    }
     let evidence = FileEvidence {
         name: &export.name,
         file: &file,
         hints: &hints,
         context: &others,
-        own_senders,
+        found: &found,
         period,
         log_lag: log_lag(names, &provider),
-        may_be_queued,
     };
     let mut planned = FilePlan::new(&evidence, rows, in_doubt, export.rest);
     // With nothing in doubt, a channel's first provider is only a guess if it has a spare.
@@ -201,10 +207,10 @@ pub(super) async fn plan_by_file(
         .await?;
     if export.rest != RestAction::Leave {
         let ids = planned.absent_ids();
-        let (in_gap, hidden) = match &listed {
-            Some((_, listed)) => (
+        let (in_gap, hidden) = match pager {
+            Some(pager) => (
                 HashSet::new(),
-                hidden_emails(ledger, listed.pager.provider, &ids).await?,
+                hidden_emails(ledger, pager.provider, &ids).await?,
             ),
             None => (ledger.in_gap(&ids).await?, HashSet::new()),
         };
@@ -216,11 +222,11 @@ pub(super) async fn plan_by_file(
         planned.report.can_trust = waits.iter().all(|it| !it.has_later_acceptance);
     }
     let mut holds = HashMap::new();
-    if let Some((logs, listed)) = &listed {
+    if let Some((logs, pager)) = listed {
         let mut absent = planned.absent_resends();
         let ids = file.lines.iter().flat_map(|line| &line.ids);
         let ids = HashSet::from_iter(ids.map(|id| &**id));
-        for (id, hold) in Box::pin(logs.look_up(ledger, listed.pager, &absent, &ids)).await? {
+        for (id, hold) in Box::pin(logs.look_up(ledger, pager, &absent, &ids)).await? {
             let hold = describe_hold(&hold);
             holds.insert(
                 id,

@@ -1,4 +1,4 @@
-//! Decides from a provider's export or listing, without I/O. Notifications in the file were sent. Those that it reports as
+//! Turns the verdicts on a provider's export or listing into a plan, without I/O. Notifications in the file were sent. Those that it reports as
 //! failed, or would list if they had been sent, are "the rest".
 
 use std::collections::{BTreeMap, HashSet};
@@ -11,11 +11,12 @@ use crate::decision::Decision;
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::phase::Phase;
 use nuncio_import::proof::{
-    Controls, Coverage, Covers, ExportStatus, ExportVerdict, ExportVerdicts, LedgerContext, Period,
-    ProofFile, ProofOptions, request_period, verdicts,
+    Controls, Coverage, Covers, ExportStatus, LedgerContext, Period, ProofFile, ProofOptions,
+    request_period,
 };
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::row::Row;
+use nuncio_resolver::reconcile::{ListingCoverage, LogVerdict, ProofVerdicts};
 
 /// With this many controls, a file may be in any order: a missing part would show.
 const MIN_CONTROLS_IF_UNSORTED: usize = 20;
@@ -45,10 +46,7 @@ pub(super) struct FileEvidence<'e> {
     pub file: &'e ProofFile,
     pub hints: &'e ProofOptions,
     pub context: &'e LedgerContext,
-    /// The keys of the configured senders, and of those on lines with a known id.
-    pub own_senders: HashSet<String>,
-    /// The notifications that may be in the provider's queue, which its listing omits.
-    pub may_be_queued: HashSet<Uuid>,
+    pub found: &'e ProofVerdicts,
     /// The period of the file's lines, or else that of the requests.
     pub period: Option<Period>,
     /// How long the provider's log may lag.
@@ -81,30 +79,38 @@ impl FilePlan {
             file,
             hints,
             context,
+            found,
             ..
-        } = evidence;
-        let found = verdicts(file, &rows, context);
-        let coverage = evidence.coverage(&found);
+        } = *evidence;
+        let coverage = evidence.coverage();
         let range = coverage.as_ref().ok().and_then(Option::as_ref);
         let only_failures = evidence.lists_only_failures();
         let mut plan = Self {
             decisions: Vec::new(),
-            report: ProofReport::of(file, &found, range, rest),
+            report: ProofReport::of(file, found, range, rest),
             newer: Vec::new(),
             rest: Vec::new(),
             absent: HashSet::new(),
         };
         let mut taken = HashSet::new();
         for (index, row) in rows.into_iter().enumerate() {
-            let mut verdict = found.by_row.get(&row.id).cloned();
-            if let Some(ExportVerdict::Failed { line }) = verdict
-                && let Some(failure) = evidence.failure(&row, line)
+            let Some(mut verdict) = found.by_row.get(&row.id).copied() else {
+                continue; // It has been pruned meanwhile.
+            };
+            if let LogVerdict::Failed {
+                record,
+                is_exclusive,
+            } = verdict
+                && let Some(failure) = evidence.failure(&row, record)
             {
                 let action = evidence.action_for(&failure, rest);
                 plan.report.failures.insert(row.id, failure);
                 if action == Some(Action::Sent) && index < in_doubt {
                     plan.report.undelivered += 1;
-                    verdict = file.line(line).map(|line| ExportVerdict::sent(file, line));
+                    verdict = LogVerdict::Sent {
+                        record,
+                        is_exclusive,
+                    };
                 } else if action == Some(Action::Close)
                     && row.phase != Phase::Unconfirmed
                     && row.in_doubt_since().is_some()
@@ -120,36 +126,44 @@ impl FilePlan {
                     continue;
                 }
             }
-            match &verdict {
-                Some(ExportVerdict::Sent {
-                    line,
-                    provider_id,
-                    status,
-                }) => {
+            match verdict {
+                LogVerdict::Sent {
+                    record,
+                    is_exclusive,
+                } => {
                     // One id is proof for one notification.
-                    let provider_id = provider_id.clone().filter(|id| {
+                    let id = file.line(record).and_then(|line| file.message_id(line));
+                    let provider_id = id.cloned().filter(|id| {
                         let owner = context.by_provider_id.get(id);
-                        owner.is_none_or(|owner| *owner == row.id) && taken.insert(id.clone())
+                        is_exclusive
+                            && owner.is_none_or(|owner| *owner == row.id)
+                            && taken.insert(id.clone())
                     });
-                    let proof = evidence.cite(*line, *status);
+                    let proof = evidence.cite(record);
                     plan.decisions
                         .push((row, Ok(Decision::Sent { proof, provider_id })));
                 }
-                Some(ExportVerdict::Unclear { .. }) => {
+                LogVerdict::Unclear { .. } => {
                     if matches!(row.phase, Phase::Sending | Phase::Parked) {
                         plan.report.unclear.push(row.id);
                     }
                 }
                 _ if index >= in_doubt => {}
-                Some(ExportVerdict::Failed { .. }) if file.is_failure_conclusive(&row) => {
+                LogVerdict::Failed {
+                    is_exclusive: true, ..
+                } if file.is_failure_conclusive(&row) => {
                     plan.report.failed += 1;
                     plan.rest.push(row);
                 }
-                _ if evidence.may_be_queued.contains(&row.id) => {
+                _ if found
+                    .listing
+                    .as_ref()
+                    .is_some_and(|it| it.may_be_queued(&row)) =>
+                {
                     plan.decisions.push((row, Err(QUEUED)))
                 }
                 _ if only_failures => plan.report.unverified += 1,
-                failure @ (Some(ExportVerdict::Failed { .. }) | None) => {
+                LogVerdict::Failed { .. } | LogVerdict::Absent => {
                     let settles_at = file
                         .listing
                         .as_ref()
@@ -158,7 +172,8 @@ impl FilePlan {
                         .report
                         .settles_at
                         .max(settles_at.filter(|at| Some(*at) > file.made_at));
-                    plan.add_absent(row, failure.is_some(), range)
+                    let covers = range.map_or(Covers::Yes, |it| it.covers(&row, hints));
+                    plan.add_absent(row, verdict != LogVerdict::Absent, covers)
                 }
             }
         }
@@ -166,21 +181,26 @@ impl FilePlan {
             let unconfirmed =
                 plan.report
                     .missing_confirmation(file, hints, !plan.absent.is_empty());
-            plan.report.rest_refused = coverage.err().or(unconfirmed.map(str::to_owned));
+            // A listing that is only behind proves nothing absent, which needs no refusal.
+            let listing = found.listing.as_ref().filter(|_| !plan.absent.is_empty());
+            plan.report.rest_refused = coverage
+                .err()
+                .or(listing.and_then(ListingCoverage::flaw))
+                .or(unconfirmed.map(str::to_owned));
         }
         plan
     }
 
     /// Adds a row without an accepted message to the rest, unless its requests are outside the file's range.
-    fn add_absent(&mut self, row: Row, has_failure: bool, range: Option<&CoveredRange>) {
-        match range.map(|range| range.extent.covers(&row).max(range.controls.covers(&row))) {
-            Some(Covers::Newer) => {
+    fn add_absent(&mut self, row: Row, has_failure: bool, covers: Covers) {
+        match covers {
+            Covers::Newer => {
                 self.report.newer += 1;
                 self.newer.push(row.id);
             }
-            Some(Covers::Older) => self.report.older += 1,
-            Some(Covers::Beyond) => self.report.behind_last_line += 1,
-            Some(Covers::Yes) | None => {
+            Covers::Older => self.report.older += 1,
+            Covers::Beyond => self.report.behind_last_line += 1,
+            Covers::Yes => {
                 self.report.failed += usize::from(has_failure);
                 self.report.absent += usize::from(!has_failure);
                 self.absent.insert(row.id);
@@ -226,33 +246,44 @@ impl FilePlan {
     }
 }
 
-/// Where absence from a file is evidence.
-struct CoveredRange {
-    extent: Coverage,
-    controls: Controls,
+/// Where absence is evidence.
+enum CoveredRange<'e> {
+    File(Coverage, Controls),
+    Listing(&'e ListingCoverage),
 }
 
-impl FileEvidence<'_> {
+impl CoveredRange<'_> {
+    fn covers(&self, row: &Row, hints: &ProofOptions) -> Covers {
+        match self {
+            Self::File(extent, controls) => extent.covers(row).max(controls.covers(row)),
+            Self::Listing(listing) => listing.covers(row, hints.is_complete),
+        }
+    }
+}
+
+impl<'e> FileEvidence<'e> {
     /// `None` if the file has no period or lists only failures. An error says why absence from it proves nothing.
-    fn coverage(&self, found: &ExportVerdicts) -> Result<Option<CoveredRange>, String> {
-        let Self { file, context, .. } = self;
-        check_unmatched(file, found)?;
-        let listing = file.listing.as_ref();
-        if let Some(problem) = context
-            .message_id_problem
-            .or(listing.and_then(|it| it.problem))
-        {
+    fn coverage(&self) -> Result<Option<CoveredRange<'e>>, String> {
+        let (file, found) = (self.file, self.found);
+        let problem = file.listing.as_ref().and_then(|it| it.problem);
+        if let Some(problem) = self.context.message_id_problem.or(problem) {
             return Err(problem.to_owned());
         }
+        if let Some(listing) = &found.listing {
+            return Ok(Some(CoveredRange::Listing(listing)));
+        }
+        check_unmatched(file, found)?;
         let period = file.covered_period().or(self.period);
         let Some(period) = period.filter(|_| !self.lists_only_failures()) else {
             return Ok(None);
         };
-        let controls = Controls::check(file, period, &context.sent, found)?;
+        let controls = Controls::check(file, period, &found.controls, found.delay)?;
         let is_dense = controls.listed >= MIN_CONTROLS_IF_UNSORTED;
-        let lag = listing.map_or(self.log_lag, |it| it.settle);
-        let extent = Coverage::of(file, self.hints, lag, is_dense)?.delayed_by(found.delay);
-        Ok(Some(CoveredRange { extent, controls }))
+        let extent = Coverage::of(file, self.hints, self.log_lag, is_dense)?;
+        Ok(Some(CoveredRange::File(
+            extent.delayed_by(found.delay),
+            controls,
+        )))
     }
 
     /// Whether the export may have been filtered by status.
@@ -264,10 +295,12 @@ impl FileEvidence<'_> {
     }
 
     /// The proof that a line gives, for the history.
-    fn cite(&self, line: u64, status: ExportStatus) -> String {
-        let status = match status {
-            ExportStatus::Arrived => "delivered",
-            ExportStatus::Accepted | ExportStatus::Failed => "accepted by the provider",
+    fn cite(&self, line: u64) -> String {
+        let status = match self.file.line(line).map(|it| it.status) {
+            Some(ExportStatus::Arrived) => "delivered",
+            Some(ExportStatus::Accepted | ExportStatus::Failed) | None => {
+                "accepted by the provider"
+            }
         };
         if self.file.listing.is_some() {
             format!("the log of {}: {status}", self.context.provider)
@@ -414,14 +447,20 @@ impl ProofReport {
 
     fn of(
         file: &ProofFile,
-        found: &ExportVerdicts,
-        range: Option<&CoveredRange>,
+        found: &ProofVerdicts,
+        range: Option<&CoveredRange<'_>>,
         rest: RestAction,
     ) -> Self {
         let mut others: BTreeMap<&str, usize> = BTreeMap::new();
         for phase in found.others.values() {
             *others.entry(phase.as_str()).or_default() += 1;
         }
+        let (extent, controls) = match range {
+            Some(CoveredRange::File(extent, controls)) => (Some(extent), controls.listed),
+            Some(CoveredRange::Listing(listing)) => (None, listing.controls()),
+            None => (None, 0),
+        };
+        let damage = file.broken.first().filter(|_| file.is_export());
         Self {
             lines: file.records(),
             is_listing: file.listing.is_some(),
@@ -432,11 +471,12 @@ impl ProofReport {
             without_times: file
                 .without_times
                 .clone()
+                .or(damage.map(|line| format!("line {line} is damaged")))
                 .filter(|_| !found.unmatched.is_empty()),
             sent_twice: found.twice.clone(),
-            is_guessed: range.is_some_and(|range| range.extent.is_guessed),
-            until: range.map(|range| range.extent.complete_until()),
-            controls: range.map_or(0, |range| range.controls.listed),
+            is_guessed: extent.is_some_and(|it| it.is_guessed),
+            until: extent.map(Coverage::complete_until),
+            controls,
             others,
             rest,
             ..Self::default()
@@ -445,7 +485,7 @@ impl ProofReport {
 }
 
 /// An unmatched line with a recipient only affects that recipient. One without could be about any notification.
-fn check_unmatched(file: &ProofFile, found: &ExportVerdicts) -> Result<(), String> {
+fn check_unmatched(file: &ProofFile, found: &ProofVerdicts) -> Result<(), String> {
     let unmatched = &found.unmatched;
     // Its lines have a Message-ID or a recipient, and so are never about any notification. Its controls are checked.
     if file.relay.is_some() {
@@ -469,12 +509,6 @@ fn check_unmatched(file: &ProofFile, found: &ExportVerdicts) -> Result<(), Strin
     let anonymous: Vec<u64> = anonymous
         .filter(|number| unmatched.binary_search(number).is_ok())
         .collect();
-    if !anonymous.is_empty() && file.listing.is_some() {
-        let count = anonymous.len();
-        return Err(format!(
-            "{count} records have no known id and no recipient, and could be about any notification. Use --rest leave"
-        ));
-    }
     if !anonymous.is_empty() {
         return Err(format!(
             "{}, for lack of a known id or a readable recipient. Use --region or --proof-column to=COLUMN, or --rest leave. Do \
@@ -482,7 +516,7 @@ fn check_unmatched(file: &ProofFile, found: &ExportVerdicts) -> Result<(), Strin
             lines(&anonymous, "could be about any notification")
         ));
     }
-    if file.is_export() && unmatched.len() + found.skipped == file.lines.len() {
+    if file.broken.is_empty() && unmatched.len() + found.skipped == file.lines.len() {
         return Err("no line matches a notification. Check that it is the right export; if its times are off, use --proof-zone \
                     or --proof-tolerance; if none of its senders is recognized, --proof-column from=none".to_owned());
     }
@@ -511,7 +545,8 @@ fn lines(numbers: &[u64], what: &str) -> String {
 mod tests {
     use super::*;
     use nuncio_domain::message::identity::send_key;
-    use nuncio_import::proof::samples::rows;
+    use nuncio_import::proof::samples::{compared, rows};
+    use nuncio_resolver::reconcile::judge_samples;
 
     /// The decisions about rows 0 and 5 to 8, from an export of every tenth row. Row 6 is in a gap, 7 is hidden, and 8
     /// has moved to another provider.
@@ -530,13 +565,18 @@ mod tests {
         };
         let file = ProofFile::read(vec![Box::new(text.as_bytes())], &hints, &rows)
             .expect("a valid export");
+        let context = LedgerContext {
+            provider: rows[0].provider.clone(),
+            ..LedgerContext::default()
+        };
+        let ledger = Vec::from_iter(rows.iter().map(compared));
+        let found = judge_samples(&file, &context, &rows, &ledger);
         let evidence = FileEvidence {
             name: "export.csv",
             file: &file,
             hints: &hints,
-            context: &LedgerContext::default(),
-            own_senders: HashSet::new(),
-            may_be_queued: HashSet::new(),
+            context: &context,
+            found: &found,
             period: file.period(),
             log_lag: TimeDelta::minutes(5),
         };

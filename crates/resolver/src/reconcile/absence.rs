@@ -1,5 +1,5 @@
-//! Which requests in doubt a complete listing lacks. Every listing records that for operators. `resend_absent` acts on it,
-//! and so needs the stricter [`Absences::prove`].
+//! Which requests in doubt a complete listing lacks. Every listing records that, and an operator may decide by it.
+//! `resend_absent` acts unattended, and so needs the stricter [`Absences::prove`].
 //!
 //! Pages follow recipients, so the controls (notifications that the provider confirmed) are known only after the last.
 //!
@@ -27,24 +27,24 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::apply::WRITE_BATCH;
-use super::assign::{Assignment, Basis};
-use super::judge::{Judgement, Presence};
+use super::assign::Basis;
+use super::judge::{JudgedPage, Judgement, Presence};
 use super::scope::{LISTING_MARGIN, Scope};
 use super::sender_queues::{QueueStatus, SenderQueues};
+use super::verdict::Obstacle;
 use super::{Purpose, ReconcileError, ReconcileRequest, Reconciler, RecordSource, Run};
 use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
 use nuncio_domain::evidence::controls::AbsenceTrust;
 use nuncio_domain::evidence::matching::{Likeness, MAX_CLOCK_SKEW, Period};
 use nuncio_domain::request::{RequestOutcome, Requests};
-use nuncio_ledger::LedgerError;
 use nuncio_ledger::reconcile::pages::{ComparedRow, StagedRecord};
+use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::Provider;
-use nuncio_provider::listing::LogPage;
 
 /// The most unexplained records that a run holds in memory, at about 300 bytes each.
 const MAX_UNEXPLAINED: usize = 200_000;
 
-/// What a run's pages show about requests in doubt. Pure.
+/// What a run's pages show about requests in doubt.
 #[derive(Default)]
 pub(crate) struct Absences {
     /// When the listing began.
@@ -70,6 +70,9 @@ pub(crate) struct Absences {
     with_new_id: HashSet<Uuid>,
     /// The time of the latest control that is listed.
     last_control: Option<DateTime<Utc>>,
+    pub(super) listed_controls: usize,
+    /// Those that the log should have by now, and that no queue explains.
+    pub(super) missing_controls: usize,
     /// The listing lacks a control, or has a record that is unreadable or may belong to any notification.
     pub(super) flaw: Option<AbsenceHold>,
     progress: LogProgress,
@@ -93,14 +96,6 @@ struct LogProgress {
     latest_settled: Option<DateTime<Utc>>,
     /// A control is not listed yet. The log may be out of order, so only settled controls count.
     is_pending: bool,
-}
-
-/// A listing that an operator's command has already read.
-pub struct FetchedListing {
-    /// All its pages, as one.
-    pub log: LogPage,
-    pub period: Range<DateTime<Utc>>,
-    pub started_at: DateTime<Utc>,
 }
 
 impl Absences {
@@ -136,92 +131,79 @@ impl Absences {
             .get(&id)
             .filter(|(requests, _)| requests.1 >= last_request);
         let (requests, sender) = absent.ok_or(HoldReason::IncompleteListing)?;
+        self.check_progress(sender, requests.1)?;
+        Ok(*requests)
+    }
+
+    /// Whether the controls show that the log has caught up with a request of this sender.
+    pub(super) fn check_progress(
+        &self,
+        sender: &str,
+        last_request: DateTime<Utc>,
+    ) -> Result<(), HoldReason> {
         let current_until = if self.progress.is_pending {
             self.progress.latest_settled
         } else {
             self.progress.latest
         };
-        if self.queues.may_hold(sender, requests.1) {
-            Err(HoldReason::SenderQueue.into())
-        } else if current_until <= Some(requests.1) {
-            Err(HoldReason::NoLaterControl.into())
+        if self.queues.may_hold(sender, last_request) {
+            Err(HoldReason::SenderQueue)
+        } else if current_until <= Some(last_request) {
+            Err(HoldReason::NoLaterControl)
         } else {
-            Ok(*requests)
+            Ok(())
         }
     }
 
-    pub(super) fn add_page(&mut self, scope: &Scope, assignment: &Assignment<'_>) {
+    pub(super) fn add_page(&mut self, scope: &Scope, page: &JudgedPage<'_>) {
         if !scope.is_whole() {
             self.flaw = Some(HoldReason::IncompleteListing.into());
         }
-        self.add_refusals(scope, assignment);
-        let mut unexplained = HashMap::new();
-        for (record, _) in &assignment.unassigned {
+        let in_doubt: HashSet<String> = page
+            .rows
+            .iter()
+            .filter(|it| it.row.is_in_doubt)
+            .map(|it| it.row.recipient.to_ascii_lowercase())
+            .collect();
+        for record in &page.refusals {
+            let to = record.recipient.as_ref();
+            if record.owner.is_none() && !to.is_some_and(|to| in_doubt.contains(to)) {
+                self.add_unexplained(scope, record);
+            }
+        }
+        for (record, _) in &page.unassigned {
             // Its send key names a notification that the gap has lost.
             if record.reference.is_some() && !self.gap_rows.is_empty() {
                 continue;
             }
             self.add_unexplained(scope, record);
-            if !scope.has_other_sender(record) {
-                unexplained.extend(record.recipient.as_deref().map(|to| (to, *record)));
-                if record.recipient.is_none() && !scope.has_references {
-                    self.flaw =
-                        Some(HoldReason::SimilarRecord.naming(record.provider_id.as_deref()));
-                }
+            if record.recipient.is_none()
+                && !scope.has_references
+                && !scope.has_other_sender(record)
+            {
+                self.flaw = Some(HoldReason::SimilarRecord.naming(record.provider_id.as_deref()));
             }
         }
-        for assigned in &assignment.rows {
-            let row = assigned.row;
-            if !has_doubt_at(row, &scope.provider) {
-                continue;
-            }
-            let mut known: HashSet<&String> = row.other_ids().chain(&row.provider_id).collect();
-            let new = assigned
-                .links
-                .iter()
-                .map(|it| it.record)
-                .find(|it| !it.provider_id.as_ref().is_some_and(|id| known.remove(id)));
-            let similar = unexplained
-                .get(&*row.recipient.to_ascii_lowercase())
-                .copied();
-            let is_ambiguous = assigned.is_ambiguous || similar.is_some();
-            if !is_ambiguous && new.is_none() {
-                self.add_absent(scope, row);
-                continue;
-            }
-            self.unclear.push(row.id);
-            let record = similar.or(new).and_then(|it| it.provider_id.as_deref());
-            self.blocked
-                .insert(row.id, HoldReason::SimilarRecord.naming(record));
-            if !is_ambiguous && assigned.links.len() == 1 {
-                self.with_new_id.insert(row.id);
+        for judged in &page.rows {
+            self.add_judgement(scope, judged);
+            if has_doubt_at(judged.row, &scope.provider) {
+                self.add_doubt(scope, judged);
             }
         }
     }
 
-    fn add_refusals(&mut self, scope: &Scope, assignment: &Assignment<'_>) {
-        let refused =
-            |record: &StagedRecord| HoldReason::Refused.naming(record.provider_id.as_deref());
-        let mut by_recipient = HashMap::<String, Vec<Uuid>>::new();
-        for assigned in assignment.rows.iter().filter(|it| it.row.is_in_doubt) {
-            let row = assigned.row;
-            self.blocked
-                .extend(assigned.refusal.map(|it| (row.id, refused(it))));
-            by_recipient
-                .entry(row.recipient.to_ascii_lowercase())
-                .or_default()
-                .push(row.id);
-        }
-        for record in &assignment.refusals {
-            let rows = record
-                .recipient
-                .as_ref()
-                .and_then(|to| by_recipient.get(to));
-            for id in rows.into_iter().flatten().chain(&record.owner) {
-                self.blocked.insert(*id, refused(record));
-            }
-            if rows.is_none() && record.owner.is_none() {
-                self.add_unexplained(scope, record);
+    fn add_doubt(&mut self, scope: &Scope, judged: &Judgement<'_>) {
+        let id = judged.row.id;
+        self.blocked
+            .extend(judged.obstacle.map(|it| (id, it.hold())));
+        match judged.obstacle {
+            // A refused request has sent nothing either.
+            None | Some(Obstacle::Refusal(_)) => self.add_absent(scope, judged.row),
+            Some(Obstacle::Ambiguous(_) | Obstacle::Stray(_)) => self.unclear.push(id),
+            Some(Obstacle::NewMessage(_)) => {
+                self.unclear.push(id);
+                self.with_new_id
+                    .extend((judged.links.len() == 1).then_some(id));
             }
         }
     }
@@ -263,7 +245,7 @@ impl Absences {
         }
     }
 
-    pub(super) fn add_judgement(&mut self, scope: &Scope, judged: &Judgement<'_>) {
+    fn add_judgement(&mut self, scope: &Scope, judged: &Judgement<'_>) {
         let row = judged.row;
         if judged.proof.is_some() && self.gap_rows.contains(&row.id) {
             self.found.insert(row.id);
@@ -275,18 +257,18 @@ impl Absences {
             }
         }
         if row.is_answered && row.provider == scope.provider {
-            self.add_control(scope, row, judged.presence);
+            self.add_control(scope, judged);
         }
     }
 
-    fn add_control(&mut self, scope: &Scope, row: &ComparedRow, presence: Presence) {
+    fn add_control(&mut self, scope: &Scope, judged: &Judgement<'_>) {
+        let row = judged.row;
         let (sent_at, progress) = (scope.sent_at(row), &mut self.progress);
-        let (is_listed, is_settled) = (
-            presence == Presence::Present,
-            sent_at < scope.settled_before,
-        );
-        let is_missing = matches!(presence, Presence::Missing | Presence::MayBeQueued);
+        let (is_listed, is_settled) = (judged.is_listed(), sent_at < scope.settled_before);
+        let is_missing =
+            !is_listed && matches!(judged.presence, Presence::Missing | Presence::MayBeQueued);
         if is_listed {
+            self.listed_controls += 1;
             self.last_control = self.last_control.max(Some(sent_at));
             progress.latest = progress.latest.max(row.first_request_at);
             if is_settled {
@@ -307,8 +289,10 @@ impl Absences {
         for (control, is_explained) in self.queues.unlisted() {
             if !control.is_settled {
                 self.progress.is_pending |= control.status != QueueStatus::Queued;
-            } else if !is_explained && self.flaw.is_none() {
-                self.flaw = Some(HoldReason::MissingControl.naming(control.provider_id.as_deref()));
+            } else if !is_explained {
+                self.missing_controls += 1;
+                let hold = HoldReason::MissingControl.naming(control.provider_id.as_deref());
+                self.flaw.get_or_insert(hold);
             }
         }
     }
@@ -324,6 +308,44 @@ impl Absences {
             self.flaw.is_none() && is_checked(*end) && !self.queues.may_hold(sender, *end)
         });
         checked.map(|(id, _)| *id).collect()
+    }
+
+    /// Applies the unlisted controls, and drops the absences that the ledger can excuse.
+    pub(super) async fn finish(
+        &mut self,
+        ledger: &Ledger,
+        provider: &Provider,
+    ) -> Result<(), LedgerError> {
+        self.add_unlisted_controls();
+        for ids in Vec::from_iter(self.absent.keys().copied()).chunks(WRITE_BATCH) {
+            for id in super::hidden_emails(ledger, provider, ids).await? {
+                self.absent.remove(&id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Marks the requests that the listing lacks, and unmarks those that it may have. Returns the notifications of the former.
+    pub(super) async fn record(
+        &self,
+        ledger: &Ledger,
+        provider: &Provider,
+        scope: &Scope,
+    ) -> Result<Vec<Uuid>, LedgerError> {
+        let name = &*scope.provider;
+        for ids in self.unclear.chunks(WRITE_BATCH) {
+            let mut withdraw = |requests: &mut Requests| requests.withdraw_absence(name);
+            ledger.edit_requests(ids, &mut withdraw).await?;
+        }
+        let ended_by = scope.settled_before.min(scope.covered.1);
+        let checked = self.checked(provider.trust_absence);
+        for ids in checked.chunks(WRITE_BATCH) {
+            let mut record = |requests: &mut Requests| {
+                requests.record_absence(name, ended_by, self.listed_at);
+            };
+            ledger.edit_requests(ids, &mut record).await?;
+        }
+        Ok(checked)
     }
 }
 
@@ -350,25 +372,6 @@ impl Reconciler {
             Box::pin(self.execute(provider, request, RecordSource::Listing, &|_| {})).await?;
         Ok(result.map(|it| it.absences))
     }
-
-    /// Records what an operator's listing lacks, and returns those notifications. The operator decides everything else.
-    #[nuncio_runtime::boxed]
-    pub async fn record_absent(
-        &self,
-        provider: &Provider,
-        listing: FetchedListing,
-    ) -> Result<Vec<Uuid>, ReconcileError> {
-        let name = format!("operator {}", listing.started_at);
-        let request = ReconcileRequest {
-            scan_from: self.scan_start_for_doubt(listing.period.start).await?,
-            ..ReconcileRequest::new(&name, listing.period.clone(), Purpose::Inspect)
-        };
-        let source = RecordSource::Fetched(listing);
-        let result = Box::pin(self.execute(provider, request, source, &|_| {})).await?;
-        Ok(result
-            .map(|it| it.absences.checked(provider.trust_absence))
-            .unwrap_or_default())
-    }
 }
 
 impl Run<'_> {
@@ -378,32 +381,15 @@ impl Run<'_> {
         absences: &mut Absences,
         scope: &Scope,
     ) -> Result<(), LedgerError> {
-        let (ledger, provider) = (&self.reconciler.ledger, &*scope.provider);
+        let ledger = &self.reconciler.ledger;
         if let Some(pager) = self.reconciler.pager(self.provider)
             && !absences.absent.is_empty()
         {
             Box::pin(absences.queues.fetch(pager)).await;
         }
-        absences.add_unlisted_controls();
-        for ids in Vec::from_iter(absences.absent.keys().copied()).chunks(WRITE_BATCH) {
-            for id in super::hidden_emails(ledger, self.provider, ids).await? {
-                absences.absent.remove(&id);
-            }
-        }
-        if self.gap.is_some() {
-            return Ok(());
-        }
-        for ids in absences.unclear.chunks(WRITE_BATCH) {
-            let mut withdraw = |requests: &mut Requests| requests.withdraw_absence(provider);
-            ledger.edit_requests(ids, &mut withdraw).await?;
-        }
-        let ended_by = scope.settled_before.min(scope.covered.1);
-        let checked = absences.checked(self.provider.trust_absence);
-        for ids in checked.chunks(WRITE_BATCH) {
-            let mut record = |requests: &mut Requests| {
-                requests.record_absence(provider, ended_by, absences.listed_at);
-            };
-            ledger.edit_requests(ids, &mut record).await?;
+        absences.finish(ledger, self.provider).await?;
+        if self.gap.is_none() {
+            absences.record(ledger, self.provider, scope).await?;
         }
         Ok(())
     }

@@ -8,8 +8,8 @@ use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 use super::absence::Absences;
-use super::assign::{Basis, assign};
-use super::judge::{Judgement, Presence, judge};
+use super::assign::Basis;
+use super::judge::{JudgedPage, Judgement, Presence, judge};
 use super::lost::{is_unclaimed_arrival, lost_records};
 use super::relay::correct_records;
 use super::scope::Scope;
@@ -26,7 +26,7 @@ use nuncio_domain::send::settle::Source;
 use nuncio_engine::receipts::record::ReceiptRecorder;
 use nuncio_import::postfix::MESSAGE_ID_FIELD;
 use nuncio_ledger::receipt::IncomingReceipt;
-use nuncio_ledger::reconcile::pages::{ComparedRow, StagedPage};
+use nuncio_ledger::reconcile::pages::StagedPage;
 use nuncio_ledger::transition::{DoubtAfter, Move};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::Provider;
@@ -51,6 +51,62 @@ pub async fn hidden_emails(
         hiding_header(provider, content).is_some_and(|it| it != ScopeHeader::MessageId)
     };
     ledger.emails_with(ids, &is_hidden).await
+}
+
+/// Excuses the missing emails that a header keeps out of the provider's listing.
+pub(super) async fn excuse_hidden(
+    ledger: &Ledger,
+    provider: &Provider,
+    judgements: &mut [Judgement<'_>],
+) -> Result<(), LedgerError> {
+    let missing: Vec<Uuid> = judgements
+        .iter()
+        .filter(|it| it.presence == Presence::Missing)
+        .map(|it| it.row.id)
+        .collect();
+    let hidden = hidden_emails(ledger, provider, &missing).await?;
+    for judged in judgements {
+        if hidden.contains(&judged.row.id) {
+            judged.presence = Presence::NotCompared(LimitationReason::NotCovered);
+        }
+    }
+    Ok(())
+}
+
+/// Loads this field of the content as the text of the emails that a record may match by its own text.
+pub(super) async fn load_texts(
+    ledger: &Ledger,
+    page: &mut StagedPage,
+    field: &str,
+) -> Result<(), LedgerError> {
+    let (mut recipients, mut owners) = (HashSet::new(), HashSet::new());
+    for record in &page.records {
+        if record.content.is_some() && (record.owner.is_none() || record.reference.is_none()) {
+            recipients.insert(record.recipient.clone());
+            owners.extend(record.owner);
+        }
+    }
+    // A relay's record without a recipient is matched by its Message-ID alone.
+    let needs_all = recipients.contains(&None);
+    let ids: Vec<Uuid> = page
+        .rows
+        .iter()
+        .filter(|row| row.recipient.contains('@'))
+        .filter(|row| {
+            needs_all
+                || owners.contains(&row.id)
+                || recipients.contains(&Some(row.recipient.to_ascii_lowercase()))
+        })
+        .map(|row| row.id)
+        .collect();
+    let mut texts = HashMap::new();
+    for ids in ids.chunks(CONTENT_BATCH) {
+        texts.extend(ledger.content_field(ids, field).await?);
+    }
+    for row in &mut page.rows {
+        row.text = texts.remove(&row.id).or(row.text.take());
+    }
+    Ok(())
 }
 
 /// Reopens the rows that an operator has resent in a gap, so that their records settle them.
@@ -103,27 +159,28 @@ impl Run<'_> {
         if self.purpose.applies_records() {
             reopen_lost_resends(&recorder.ledger, &mut page, scope).await?;
         }
-        self.load_texts(&mut page, scope).await?;
+        let field = if scope.is_relay_log {
+            MESSAGE_ID_FIELD
+        } else {
+            "subject"
+        };
+        load_texts(&recorder.ledger, &mut page, field).await?;
         refusals::load_known(&recorder.ledger, &mut page).await?;
-        let assignment = assign(scope, &page);
-        absences.add_page(scope, &assignment);
-        let rows = assignment.rows.into_iter();
-        let mut judgements: Vec<Judgement<'_>> = rows.map(|row| judge(scope, row)).collect();
-        let missing = judgements
-            .iter()
-            .filter(|it| it.presence == Presence::Missing);
-        let missing: Vec<Uuid> = missing.map(|it| it.row.id).collect();
-        let hidden = hidden_emails(&recorder.ledger, self.provider, &missing).await?;
-        for judged in &mut judgements {
-            if hidden.contains(&judged.row.id) {
-                judged.presence = Presence::NotCompared(LimitationReason::NotCovered);
-            } else if judged.presence == Presence::Missing && unconfirmed.contains(&judged.row.id) {
+        let mut result = judge(scope, &page);
+        excuse_hidden(&recorder.ledger, self.provider, &mut result.rows).await?;
+        for judged in &mut result.rows {
+            if judged.presence == Presence::Missing && unconfirmed.contains(&judged.row.id) {
                 judged.presence = Presence::MayBeQueued;
             }
-            absences.add_judgement(scope, judged);
         }
+        absences.add_page(scope, &result);
+        let JudgedPage {
+            rows: mut judgements,
+            unassigned,
+            ..
+        } = result;
         if let Some(gaps) = self.gap.as_ref().and_then(|it| it.recent.as_ref()) {
-            let lost = lost_records(scope, gaps, &judgements, &assignment.unassigned);
+            let lost = lost_records(scope, gaps, &judgements, &unassigned);
             recorder.ledger.store_lost_records(gaps, &lost).await?;
             // Their records first put them in doubt, because any provider may have sent them.
             judgements.retain(|it| !is_unclaimed_arrival(gaps, it.row));
@@ -146,37 +203,8 @@ impl Run<'_> {
         for judgement in &judgements {
             tally.add_row(judgement);
         }
-        for (record, excuse) in assignment.unassigned {
+        for (record, excuse) in unassigned {
             tally.add_record(record, excuse);
-        }
-        Ok(())
-    }
-
-    /// Loads the subjects of the emails that a record may match by recipient, or for a relay's log their Message-IDs.
-    async fn load_texts(&self, page: &mut StagedPage, scope: &Scope) -> Result<(), LedgerError> {
-        let field = if scope.is_relay_log {
-            MESSAGE_ID_FIELD
-        } else {
-            "subject"
-        };
-        let with_text = page.records.iter().filter(|it| it.content.is_some());
-        let with_text = with_text.filter(|it| it.owner.is_none() || it.reference.is_none());
-        let recipients: HashSet<&str> = with_text
-            .clone()
-            .filter_map(|it| it.recipient.as_deref())
-            .collect();
-        let owners: HashSet<Uuid> = with_text.filter_map(|it| it.owner).collect();
-        let is_wanted = |row: &&ComparedRow| {
-            let is_recipient = recipients.contains(&*row.recipient.to_ascii_lowercase());
-            row.recipient.contains('@') && (is_recipient || owners.contains(&row.id))
-        };
-        let ids: Vec<Uuid> = page.rows.iter().filter(is_wanted).map(|it| it.id).collect();
-        let mut subjects = HashMap::new();
-        for ids in ids.chunks(CONTENT_BATCH) {
-            subjects.extend(self.reconciler.ledger.content_field(ids, field).await?);
-        }
-        for row in &mut page.rows {
-            row.text = subjects.remove(&row.id).or(row.text.take());
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use chrono::TimeDelta;
 use uuid::Uuid;
 
 use super::scope::Scope;
+use super::verdict::severity;
 use super::{relay, requests};
 use nuncio_domain::evidence::log_record::RecordMeaning;
 use nuncio_domain::evidence::matching::{
@@ -42,6 +43,11 @@ pub(super) struct Link<'p> {
 }
 
 impl Link<'_> {
+    /// Whether it lacks the send key that a message of this row would have in the log.
+    pub(super) fn is_only_similar(&self, scope: &Scope, row: &ComparedRow) -> bool {
+        scope.has_references && self.basis != Basis::Named && row.phase != Phase::Sent
+    }
+
     /// Whether this record of `provider` belongs to a request from before a resend moved the row to another, or from a gap.
     pub(super) fn precedes_move(&self, row: &ComparedRow, provider: &str) -> bool {
         let has_earlier_key = self.basis == Basis::Named
@@ -60,6 +66,10 @@ pub(super) struct Assigned<'p> {
     pub(super) is_ambiguous: bool,
     /// The record that forbids a resend of its request in doubt.
     pub(super) refusal: Option<&'p StagedRecord>,
+    /// All rejected records that may be those of its requests in doubt, or else one that has its send key.
+    pub(super) rejections: Vec<&'p StagedRecord>,
+    /// One of them may be another notification's.
+    pub(super) has_shared_rejection: bool,
 }
 
 #[derive(Debug)]
@@ -90,6 +100,8 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
             links: Vec::new(),
             is_ambiguous: needs_recipient && lacks_recipient,
             refusal: None,
+            rejections: Vec::new(),
+            has_shared_rejection: false,
         }
     });
     let mut all = Assignment {
@@ -106,6 +118,9 @@ pub(super) fn assign<'p>(scope: &Scope, page: &'p StagedPage) -> Assignment<'p> 
     });
     let mut left = all.link_named(scope, &page.records, relay.as_ref());
     let rules = all.rules(scope, page);
+    if let Some(matcher) = &relay {
+        all.mark_undecided(matcher);
+    }
     all.link_refusals(scope, &rules, &page.known_refusals);
     let tests = left.extract_if(.., |record| scope.is_test_message(record));
     all.unassigned.extend(tests.map(|it| (it, None)));
@@ -302,12 +317,13 @@ impl<'p> Assignment<'p> {
             tolerance: scope.tolerance,
             queue_wait: scope.queue_wait,
             senders,
-            is_lenient: scope.from_file,
+            is_lenient: scope.from_file || scope.is_chosen,
             is_lookup: scope.is_lookup,
         };
+        let logged = page.records.iter().filter_map(|it| it.sender.as_ref());
         rules.with_senders(
             used,
-            page.records.iter().filter_map(|it| it.sender.as_deref()),
+            logged.chain(&scope.logged_senders).map(String::as_str),
         )
     }
 
@@ -349,6 +365,14 @@ impl<'p> Assignment<'p> {
         // Without ids, several records may be events of one message.
         let are_copies = group.by_text && records.iter().all(|it| it.provider_id.is_some());
         let pairing = Pairing::of(capacity, records.len() - failed, failed);
+        // Nothing says which of several notifications had which failure. A lookup settles only that they were accepted.
+        let hides_failure = !scope.is_lookup
+            && records
+                .iter()
+                .any(|it| severity(it) != severity(records[0]))
+            && slots
+                .iter()
+                .any(|it| self.rows[it.row].row.phase != Phase::Sent);
         let basis = match (&slots[..], pairing) {
             ([_], _) if records.len() <= capacity => Some(Basis::Inferred),
             // As after a lookup, a surplus does not settle doubt. But a gap hides how many requests were made.
@@ -357,7 +381,7 @@ impl<'p> Assignment<'p> {
                 ((row.phase == Phase::Sent || row.is_in_gap()) && are_copies)
                     .then_some(Basis::Inferred)
             }
-            (_, Pairing::Interchangeable) => Some(Basis::Interchangeable),
+            (_, Pairing::Interchangeable) => (!hides_failure).then_some(Basis::Interchangeable),
             (_, Pairing::Unique | Pairing::Surplus | Pairing::Unclear) => None,
         };
         // Doubt is settled only by the log of a provider that it has used, and only if no similar message can be unseen.

@@ -84,30 +84,23 @@ impl Checkpoint {
                 is_relay_log: file.format.is_relay_log,
                 lines: None,
             }),
-            RecordSource::Listing | RecordSource::Fetched(_) => None,
+            RecordSource::Listing => None,
         };
         let (early, late) = export.map(|it| it.tolerance).unwrap_or_default();
         let period = request.period.clone();
         // A continuous run applies the newest delivery states too, although it cannot compare those messages yet.
         let end = match request.purpose {
             Purpose::Continuous(_) => now + MAX_CLOCK_SKEW,
-            Purpose::Manual
-            | Purpose::DryRun
-            | Purpose::Settle
-            | Purpose::Inspect
-            | Purpose::Gap { .. } => (period.end + LISTING_MARGIN).min(now + MAX_CLOCK_SKEW),
+            Purpose::Manual | Purpose::DryRun | Purpose::Settle | Purpose::Gap { .. } => {
+                (period.end + LISTING_MARGIN).min(now + MAX_CLOCK_SKEW)
+            }
         };
         let retained = retained_from(provider, now).filter(|_| export.is_none());
         let start = request.list_from - LISTING_MARGIN - early;
-        let (listed, started_at) = if let RecordSource::Fetched(listing) = source {
-            (listing.period.clone(), listing.started_at)
-        } else {
-            (retained.map_or(start, |at| at.max(start))..end + late, now)
-        };
         Self {
-            listed,
+            listed: retained.map_or(start, |at| at.max(start))..end + late,
             period,
-            started_at,
+            started_at: now,
             pages_left: request.max_pages,
             scan: Some(request.scan_from),
             export,
@@ -151,15 +144,9 @@ impl Checkpoint {
             unreadable: self.unreadable,
             truncated: self.truncated,
             failure: self.failure.clone(),
-            pruned_before: None,
-            gaps: Vec::new(),
             uncovered: partial_export.map(|export| export.explain(&self.period)),
-            own_senders: Default::default(),
-            matched_senders: Default::default(),
-            is_lookup: false,
-            other_senders: Vec::new(),
             shared_senders: provider.shared_senders.to_vec(),
-            test_messages: Vec::new(),
+            ..Scope::default()
         }
     }
 }

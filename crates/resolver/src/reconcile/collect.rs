@@ -44,7 +44,6 @@ impl Run<'_> {
         self.scan(state, started, progress).await?;
         match source {
             RecordSource::Listing => self.list(state, progress).await?,
-            RecordSource::Fetched(listing) => self.stage(state, listing.log).await?,
             RecordSource::Export(file) => self.import(state, file, progress).await?,
         }
         // The log may have messages that were accepted while it was listed.

@@ -1,27 +1,44 @@
-//! What a notification's messages prove, by the rules for receipts. Pure.
+//! The judge of a provider's log: what a page of records proves about each notification. Pure.
+//!
+//! Listings, exports and a relay's log are its sources. The reconciliation, `resend_absent`, gaps and operators' decisions
+//! act on its [verdicts](super::verdict). What a verdict changes in the ledger follows the rules for receipts.
 //!
 //! Suppose that a provider and a spare each confirmed a request with an id. The first provider's request is missing
 //! only if its log has no record of the notification at all.
 
 use uuid::Uuid;
 
-use super::assign::{Assigned, Basis, Link};
+use super::assign::{Assigned, Basis, Link, assign};
 use super::refusals::closes;
 use super::requests::{RequestMatch, confirmed_elsewhere, match_requests};
 use super::scope::Scope;
+use super::verdict::{LogVerdict, Obstacle, StrayRecords, verdict};
 use nuncio_domain::evidence::receipt::{
     Delivery, FailureCause, Receipt, ReceiptEffect, ReceiptScope,
 };
 use nuncio_domain::evidence::reconciliation::LimitationReason;
 use nuncio_domain::message::identity::of_generation;
 use nuncio_domain::phase::Phase;
-use nuncio_ledger::reconcile::pages::{ComparedRow, StagedRecord};
+use nuncio_ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
+
+/// The result of [`judge`].
+pub(super) struct JudgedPage<'p> {
+    pub(super) rows: Vec<Judgement<'p>>,
+    /// Each with the reason why it may belong to a notification after all.
+    pub(super) unassigned: Vec<(&'p StagedRecord, Option<LimitationReason>)>,
+    /// The records that forbid a resend, and that neither an accepted request nor a known refusal explains.
+    pub(super) refusals: Vec<&'p StagedRecord>,
+}
 
 /// The comparison of one notification with the log.
 #[derive(Clone, Debug)]
 pub(super) struct Judgement<'p> {
     pub(super) row: &'p ComparedRow,
     pub(super) links: Vec<Link<'p>>,
+    pub(super) rejections: Vec<&'p StagedRecord>,
+    pub(super) verdict: LogVerdict<&'p StagedRecord>,
+    pub(super) obstacle: Option<Obstacle<'p>>,
+    /// How it counts in a report.
     pub(super) presence: Presence,
     /// The message that makes it `sent`.
     pub(super) proof: Option<Link<'p>>,
@@ -61,18 +78,41 @@ pub(super) enum Presence {
     NotExpected,
 }
 
-pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> {
+/// Gives each notification of a page its verdict.
+pub(super) fn judge<'p>(scope: &Scope, page: &'p StagedPage) -> JudgedPage<'p> {
+    let assignment = assign(scope, page);
+    let strays = StrayRecords::of(scope, &assignment);
+    let rows = assignment.rows.into_iter();
+    JudgedPage {
+        rows: rows.map(|it| judge_row(scope, it, &strays)).collect(),
+        unassigned: assignment.unassigned,
+        refusals: assignment.refusals,
+    }
+}
+
+fn judge_row<'p>(
+    scope: &Scope,
+    assigned: Assigned<'p>,
+    strays: &StrayRecords<'p>,
+) -> Judgement<'p> {
+    let obstacle = strays.obstacle(&assigned);
+    let verdict = verdict(scope, &assigned, obstacle);
     let Assigned {
         row,
         links,
         is_ambiguous,
         refusal,
+        rejections,
+        ..
     } = assigned;
     let (is_own, is_sent) = (row.provider == scope.provider, row.phase == Phase::Sent);
     let may_be_refusal = |link: &&Link<'_>| scope.may_be_refusal(link.record.delivery);
-    let evidence = links.iter().filter(|link| link.is_current);
-    let is_only_similar =
-        |link: &&Link<'_>| scope.has_references && link.basis != Basis::Named && !is_sent;
+    let is_only_similar = |link: &&Link<'_>| link.is_only_similar(scope, row);
+    let stays_in_doubt =
+        !is_sent && row.is_in_doubt && matches!(verdict, LogVerdict::Unclear { .. });
+    let evidence = links
+        .iter()
+        .filter(|link| link.is_current && !stays_in_doubt);
     let evidence = evidence.filter(|link| is_sent || !may_be_refusal(link));
     let evidence = evidence.filter(|link| !is_only_similar(link));
     let best = evidence.max_by_key(|link| (link.record.delivery, link.basis == Basis::Named));
@@ -151,11 +191,15 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
     let known = extra_copies + 1 + confirmed_elsewhere(scope, row, &links);
     Judgement {
         row,
+        rejections,
+        verdict,
+        obstacle,
         presence,
         proof,
         is_sender: is_own || proof.is_some_and(|it| precedes_move(&it)),
         refusal,
         is_closed: proof.is_none()
+            && matches!(verdict, LogVerdict::Failed { .. })
             && !is_ambiguous
             && refusal.is_some_and(|it| closes(scope, row, it)),
         receipt,
@@ -169,6 +213,11 @@ pub(super) fn judge<'p>(scope: &Scope, assigned: Assigned<'p>) -> Judgement<'p> 
 }
 
 impl Judgement<'_> {
+    /// Whether the log shows the request of a sent notification. It may have rejected the message since.
+    pub(super) fn is_listed(&self) -> bool {
+        self.presence == Presence::Present || self.row.sends <= 1 && !self.rejections.is_empty()
+    }
+
     /// The segments that the ledger accounts for and those in the log, for the messages that have both.
     pub(super) fn segments(&self) -> Option<(u64, u64)> {
         let own = self

@@ -5,11 +5,13 @@
 //! | stage | `collect`, `pager`, `export`, `withheld` | the period's notifications and the log go into working tables, with a checkpoint after each page |
 //! | opt out | `keywords` | inbound STOP and START texts to our numbers apply like pushed ones |
 //! | match | `segments`, `assign`, `relay` | records are assigned to notifications by [`nuncio_domain::evidence::matching`] |
-//! | decide | `judge`, `requests`, `scope`, `queued`, `sender_queues` | what each notification's records prove, and what their absence means |
+//! | decide | `judge`, `verdict`, `requests`, `scope`, `queued`, `sender_queues` | what each notification's records prove, and what their absence means |
 //! | apply | `apply`, `absence` | fenced transitions, delivery states through the receipt recorder, and which requests in doubt the log lacks |
 //! | report | `tally` | counts, totals and findings |
 //!
 //! The last four steps work on one page of recipients at a time. They are idempotent, so a resumed run repeats them.
+//! `judge::judge` does "match" and "decide" for every source and every caller. `proof` runs it on the file or listing of
+//! an operator's decision, with `proof_listing` for what a listing covers.
 //! `lookup` applies the same matching to the result of one lookup by recipient. `final_lookup` precedes a resend of what a
 //! listing lacks. `gap` lists a log for a gap, with `confirm` for its rows, and `lost` for the rows that it has lost.
 
@@ -28,6 +30,8 @@ mod keywords;
 mod lookup;
 mod lost;
 mod pager;
+mod proof;
+mod proof_listing;
 mod queued;
 mod refusals;
 mod relay;
@@ -38,6 +42,7 @@ mod sender_queues;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod verdict;
 mod withheld;
 
 use std::ops::Range;
@@ -50,7 +55,6 @@ use thiserror::Error;
 use tokio::time::timeout;
 
 pub(crate) use self::absence::Absences;
-pub use self::absence::FetchedListing;
 pub use self::apply::hidden_emails;
 use self::checkpoint::Checkpoint;
 pub use self::checkpoint::listable_from;
@@ -60,10 +64,12 @@ pub use self::gap::GapEvidence;
 pub(crate) use self::gap::GapListing;
 pub use self::judge::as_receipt;
 pub use self::pager::LogPager;
+pub use self::proof::{ProofVerdicts, judge_proof, judge_samples};
+pub use self::proof_listing::ListingCoverage;
 pub use self::scope::LISTING_MARGIN;
 use self::scope::Scope;
-pub use self::sender_queues::SenderQueues;
 use self::tally::Tally;
+pub use self::verdict::LogVerdict;
 use nuncio_config::Channel;
 use nuncio_domain::evidence::absence_hold::HoldReason;
 use nuncio_domain::evidence::reconciliation::{
@@ -119,8 +125,6 @@ enum Purpose {
     Continuous(Duration),
     /// For the resolver, which needs no report.
     Settle,
-    /// For an operator's decision from a listing. It only records absences.
-    Inspect,
     /// For the rows of a gap. It records no absences.
     Gap {
         is_dry_run: bool,
@@ -129,7 +133,7 @@ enum Purpose {
 
 impl Purpose {
     const fn applies_records(self) -> bool {
-        !self.is_dry_run() && !matches!(self, Self::Inspect)
+        !self.is_dry_run()
     }
 
     const fn is_dry_run(self) -> bool {
@@ -137,7 +141,7 @@ impl Purpose {
     }
 
     const fn has_report(self) -> bool {
-        !matches!(self, Self::Settle | Self::Inspect | Self::Gap { .. })
+        !matches!(self, Self::Settle | Self::Gap { .. })
     }
 }
 
@@ -152,8 +156,6 @@ struct RunOutput {
 pub enum RecordSource {
     /// The provider's API.
     Listing,
-    /// The provider's API, already read.
-    Fetched(FetchedListing),
     /// The provider's export.
     Export(ExportPages),
 }
@@ -313,11 +315,7 @@ impl Reconciler {
             resumes: is_listing && purpose.has_report() || request.gap.is_some(),
             every: match purpose {
                 Purpose::Continuous(every) => Some(every),
-                Purpose::Manual
-                | Purpose::DryRun
-                | Purpose::Settle
-                | Purpose::Inspect
-                | Purpose::Gap { .. } => None,
+                Purpose::Manual | Purpose::DryRun | Purpose::Settle | Purpose::Gap { .. } => None,
             },
             checkpoint: &fresh.to_json(),
         };

@@ -6,7 +6,6 @@ use futures_util::future::join_all;
 use uuid::Uuid;
 
 use super::Run;
-use super::assign::assign;
 use super::judge::{Presence, judge};
 use super::scope::{Scope, before};
 use nuncio_ledger::reconcile::pages::{StagedPage, StagedRecord};
@@ -33,9 +32,9 @@ impl Run<'_> {
             return unconfirmed;
         };
         let mut wanted: Vec<(Uuid, String)> = Vec::new();
-        for assigned in assign(scope, page).rows {
-            let (row, at) = (assigned.row, scope.sent_at(assigned.row));
-            if judge(scope, assigned).presence != Presence::Missing || !scope.period.contains(&at) {
+        for judged in judge(scope, page).rows {
+            let (row, at) = (judged.row, scope.sent_at(judged.row));
+            if judged.presence != Presence::Missing || !scope.period.contains(&at) {
                 continue;
             }
             // Whoever compares an export may have no access to the API.

@@ -1,6 +1,6 @@
 //! Logged refusals that forbid a resend: which request in doubt they belong to, and what they change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -38,16 +38,16 @@ pub(super) async fn load_known(ledger: &Ledger, page: &mut StagedPage) -> Result
 
 impl Assignment<'_> {
     /// Drops one record for each refusal that a response has reported, and gives the others to the requests in doubt.
-    /// Equal messages to one recipient share a record, since its reason applies to all of them.
+    /// Equal messages to one recipient share a record, since its reason applies to all of them. Only the records that
+    /// forbid a resend remain in `refusals`.
     pub(super) fn link_refusals(
         &mut self,
         scope: &Scope,
         rules: &MatchRules,
         known: &[KnownRefusal],
     ) {
-        self.refusals.retain(|it| {
-            it.meaning().forbids_resend() && !scope.is_relay_log && !scope.is_test_message(it)
-        });
+        self.refusals
+            .retain(|it| !scope.is_relay_log && !scope.is_test_message(it));
         self.refusals.sort_by_key(|it| it.at);
         for refusal in known {
             let row = self
@@ -57,6 +57,7 @@ impl Assignment<'_> {
             let mut left = refusal.requests;
             self.refusals.retain(|record| {
                 let is_explained = left > 0
+                    && record.meaning().forbids_resend()
                     && record.error_code.as_ref() == Some(&refusal.code)
                     && row
                         .is_some_and(|it| may_belong(scope, rules, it.row, refusal.period, record));
@@ -64,22 +65,46 @@ impl Assignment<'_> {
                 !is_explained
             });
         }
+        let named: HashMap<Uuid, &StagedRecord> = self
+            .refusals
+            .iter()
+            .filter_map(|it| Some((notification_of(it.reference?), *it)))
+            .collect();
+        let rows = Vec::from_iter(self.rows.iter().map(|it| it.row));
         for assigned in &mut self.rows {
             let row = assigned.row;
+            let is_current = |record: &&StagedRecord| {
+                record
+                    .reference
+                    .is_none_or(|key| generation_of(key) >= row.first_generation)
+            };
             let Some(period) = doubt_period(row, &scope.provider) else {
+                let record = named.get(&row.id).copied();
+                assigned.rejections.extend(record.filter(is_current));
                 continue;
             };
-            assigned.refusal = self
+            assigned.rejections = self
                 .refusals
                 .iter()
                 .copied()
-                .filter(|it| {
-                    it.reference
-                        .is_none_or(|key| generation_of(key) >= row.first_generation)
-                })
+                .filter(is_current)
                 .filter(|it| may_belong(scope, rules, row, period, it))
+                .collect();
+            let own = || assigned.rejections.iter().copied();
+            let refusal = own()
+                .filter(|it| it.meaning().forbids_resend())
                 .max_by_key(|it| (it.opted_out_at, it.meaning()));
+            let is_shared = own().filter(|it| it.reference.is_none()).any(|record| {
+                row.content_erased
+                    || rows.iter().any(|other| {
+                        other.id != row.id
+                            && other.recipient.eq_ignore_ascii_case(&row.recipient)
+                            && may_belong(scope, rules, other, other.request_period(), record)
+                    })
+            });
+            (assigned.refusal, assigned.has_shared_rejection) = (refusal, is_shared);
         }
+        self.refusals.retain(|it| it.meaning().forbids_resend());
     }
 }
 

@@ -75,6 +75,25 @@ pub(super) fn owner(matcher: &RelayMatcher<'_>, record: &StagedRecord) -> Owner 
 }
 
 impl<'p> Assignment<'p> {
+    /// Marks the notifications in doubt whose email the relay has neither accepted nor rejected, as far as its log shows.
+    /// Such an email may still go out.
+    pub(super) fn mark_undecided(&mut self, matcher: &RelayMatcher<'_>) {
+        let mut undecided = HashSet::new();
+        for record in &self.refusals {
+            if record.delivery.is_some_and(Delivery::is_failure) {
+                continue;
+            }
+            match (record.reference, owner(matcher, record)) {
+                (Some(key), _) => undecided.extend([notification_of(key)]),
+                (None, Owner::Certain(id)) => undecided.extend([id]),
+                (None, Owner::Possible(ids)) => undecided.extend(ids),
+            }
+        }
+        for assigned in self.rows.iter_mut().filter(|it| it.row.is_in_doubt) {
+            assigned.is_ambiguous |= undecided.contains(&assigned.row.id);
+        }
+    }
+
     /// Completes an assignment with the records that have no certain owner.
     pub(super) fn finish_relayed(
         &mut self,

@@ -38,6 +38,8 @@ pub(super) struct Scope {
     pub(super) gaps: Vec<Period>,
     /// An export's "failed" may mean that the provider refused the request.
     pub(super) from_file: bool,
+    /// An operator has chosen this evidence for a decision.
+    pub(super) is_chosen: bool,
     /// The records are those of a lookup, and not of a listing.
     pub(super) is_lookup: bool,
     /// The file is a relay's log. Its records have a Message-ID as their text, and ids that the relay reuses.
@@ -62,6 +64,8 @@ pub(super) struct Scope {
     pub(super) other_senders: Vec<String>,
     /// The senders that both nuncio and another application use.
     pub(super) shared_senders: Vec<String>,
+    /// Two of the log's senders, if they are known. One page may have fewer than the log.
+    pub(super) logged_senders: Vec<String>,
     pub(super) test_messages: Vec<TestMessageIds>,
 }
 

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use futures_util::future::join_all;
-use uuid::Uuid;
 
 use super::LogPager;
 use super::queued::CONCURRENCY;
@@ -23,7 +22,7 @@ const MAX_REORDERING: TimeDelta = TimeDelta::minutes(1);
 
 /// The controls of a listing, by [`ComparedRow::sender`].
 #[derive(Default)]
-pub struct SenderQueues(HashMap<String, SenderControls>);
+pub(super) struct SenderQueues(HashMap<String, SenderControls>);
 
 #[derive(Default)]
 struct SenderControls {
@@ -32,8 +31,7 @@ struct SenderControls {
     unlisted: Vec<UnlistedControl>,
 }
 
-pub struct UnlistedControl {
-    pub id: Uuid,
+pub(super) struct UnlistedControl {
     pub(super) provider_id: Option<String>,
     /// The log has had time to show it.
     pub(super) is_settled: bool,
@@ -53,13 +51,12 @@ pub(super) enum QueueStatus {
 }
 
 impl SenderQueues {
-    pub fn add_control(&mut self, row: &ComparedRow, is_listed: bool, is_settled: bool) {
+    pub(super) fn add_control(&mut self, row: &ComparedRow, is_listed: bool, is_settled: bool) {
         let sender = self.0.entry(row.sender.clone()).or_default();
         if is_listed {
             sender.last_listed = sender.last_listed.max(row.first_request_at);
         } else {
             sender.unlisted.push(UnlistedControl {
-                id: row.id,
                 provider_id: row.provider_id.clone(),
                 is_settled,
                 status: QueueStatus::NotFetched,
@@ -70,7 +67,7 @@ impl SenderQueues {
 
     /// Asks the provider which of the unlisted controls are queued.
     #[nuncio_runtime::boxed]
-    pub async fn fetch<'a>(&'a mut self, pager: LogPager<'a>) {
+    pub(super) async fn fetch<'a>(&'a mut self, pager: LogPager<'a>) {
         let adapter = pager.provider.current_adapter();
         let Some(queue) = adapter.listing().and_then(|it| it.send_queue()) else {
             return;
@@ -115,7 +112,7 @@ impl SenderQueues {
     }
 
     /// The unlisted controls, each with whether its sender's queue explains that.
-    pub fn unlisted(&self) -> impl Iterator<Item = (&UnlistedControl, bool)> {
+    pub(super) fn unlisted(&self) -> impl Iterator<Item = (&UnlistedControl, bool)> {
         self.0.values().flat_map(|sender| {
             let has_queue = sender.has_queue();
             sender.unlisted.iter().map(move |it| {
@@ -132,7 +129,7 @@ impl SenderQueues {
     }
 
     /// Whether a request that ended at this time may still be in its sender's queue.
-    pub fn may_hold(&self, sender: &str, last_request: DateTime<Utc>) -> bool {
+    pub(super) fn may_hold(&self, sender: &str, last_request: DateTime<Utc>) -> bool {
         self.0
             .get(sender)
             .filter(|it| it.has_queue())

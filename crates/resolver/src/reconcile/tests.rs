@@ -2,8 +2,10 @@
 
 mod absence;
 mod gaps;
+mod proof;
 mod refusals;
 mod requests;
+mod verdicts;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
@@ -100,17 +102,16 @@ fn page(rows: &[ComparedRow], records: &[StagedRecord]) -> StagedPage {
 }
 
 fn judgements(page: &StagedPage) -> Vec<Judgement<'_>> {
-    let rows = assign(&scope(), page).rows.into_iter();
-    rows.map(|row| judge(&scope(), row)).collect()
+    judge(&scope(), page).rows
 }
 
 fn report(scope: &Scope, rows: &[ComparedRow], records: &[StagedRecord]) -> Reconciliation {
     let (page, mut tally) = (page(rows, records), Tally::new(scope));
-    let assignment = assign(scope, &page);
-    for row in assignment.rows {
-        tally.add_row(&judge(scope, row));
+    let judged = judge(scope, &page);
+    for row in &judged.rows {
+        tally.add_row(row);
     }
-    for (record, excuse) in assignment.unassigned {
+    for (record, excuse) in judged.unassigned {
         tally.add_record(record, excuse);
     }
     let mut report = Reconciliation::default();

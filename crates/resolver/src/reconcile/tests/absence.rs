@@ -2,7 +2,6 @@
 
 use super::{minute, page, record, row, scope};
 use crate::reconcile::absence::Absences;
-use crate::reconcile::assign::assign;
 use crate::reconcile::judge::judge;
 use crate::reconcile::scope::Scope;
 use crate::reconcile::sender_queues::QueueStatus::{self, Left, NotFound, Queued};
@@ -46,11 +45,7 @@ fn fetched(
         });
     }
     let (page, mut absences) = (page(&rows, &records), Absences::default());
-    let assignment = assign(scope, &page);
-    absences.add_page(scope, &assignment);
-    for assigned in assignment.rows {
-        absences.add_judgement(scope, &judge(scope, assigned));
-    }
+    absences.add_page(scope, &judge(scope, &page));
     for control in absences.queues.sample() {
         let index: usize = control
             .provider_id

@@ -15,7 +15,7 @@ fn failed(id: &str, cause: FailureCause) -> StagedRecord {
 }
 
 fn is_closed(scope: &Scope, page: &StagedPage) -> bool {
-    judge(scope, assign(scope, page).rows.remove(0)).is_closed
+    judge(scope, page).rows[0].is_closed
 }
 
 #[test]

@@ -1,0 +1,125 @@
+//! The verdict on a notification in doubt.
+
+use super::*;
+use crate::reconcile::LogVerdict;
+use nuncio_domain::evidence::receipt::FailureCause::{self, Recipient, Refused, Route};
+
+fn rejected(cause: FailureCause) -> StagedRecord {
+    StagedRecord {
+        is_rejected: true,
+        cause: Some(cause),
+        error_code: Some("code".into()),
+        ..undelivered()
+    }
+}
+
+fn undelivered() -> StagedRecord {
+    StagedRecord {
+        delivery: Some(Delivery::Undelivered),
+        ..record("failure")
+    }
+}
+
+/// An unknown message of 20 minutes later.
+fn stray(to: &str) -> StagedRecord {
+    StagedRecord {
+        recipient: Some(to.into()),
+        at: minute(50),
+        ..record("stray")
+    }
+}
+
+/// The verdict on the first row, and whether the reconciliation settles or closes it.
+fn describe(scope: &Scope, rows: &[ComparedRow], records: &[StagedRecord]) -> String {
+    let page = page(rows, records);
+    let judged = judge(scope, &page).rows.remove(0);
+    let shared = |is_exclusive| if is_exclusive { "" } else { " shared" };
+    let verdict = match judged.verdict {
+        LogVerdict::Sent { is_exclusive, .. } => format!("sent{}", shared(is_exclusive)),
+        LogVerdict::Failed { is_exclusive, .. } => format!("failed{}", shared(is_exclusive)),
+        LogVerdict::Absent => "absent".to_owned(),
+        LogVerdict::Unclear { reason, .. } => format!("{reason:?}"),
+    };
+    match (judged.proof, judged.is_closed) {
+        (Some(_), _) => format!("{verdict}, settled"),
+        (None, true) => format!("{verdict}, closed"),
+        (None, false) => verdict,
+    }
+}
+
+#[test]
+fn a_verdict_needs_a_record_that_nothing_else_contests() {
+    let later = |record| StagedRecord {
+        at: minute(50),
+        ..record
+    };
+    let named = StagedRecord {
+        reference: referenced("", "a", 1).reference,
+        ..undelivered()
+    };
+    #[rustfmt::skip]
+    let table = [
+        (1, vec![], "absent"),
+        (1, vec![record("x")], "sent, settled"),
+        (1, vec![record("x"), stray(TO)], "sent, settled"),
+        (1, vec![record("x"), rejected(Refused)], "sent, settled"),
+        (1, vec![record("x"), record("y")], "SimilarRecord"),
+        (1, vec![stray(TO)], "SimilarRecord"),
+        (1, vec![stray("+44612345678")], "SimilarRecord"),
+        (1, vec![stray("+33612345679")], "absent"),
+        (1, vec![undelivered()], "failed, settled"),
+        (1, vec![undelivered(), stray(TO)], "SimilarRecord"),
+        (1, vec![named, stray(TO)], "failed, settled"),
+        (1, vec![rejected(Route)], "failed"),
+        (1, vec![later(rejected(Route))], "absent"),
+        (1, vec![rejected(Route), later(rejected(Refused))], "Refused"),
+        (1, vec![rejected(Recipient)], "failed, closed"),
+        (1, vec![rejected(Recipient), stray(TO)], "SimilarRecord"),
+        (1, vec![rejected(Refused), stray(TO)], "failed, closed"),
+        (2, vec![record("x"), record("y")], "sent shared, settled"),
+        (2, vec![record("x"), undelivered()], "SimilarRecord"),
+        (2, vec![rejected(Route)], "failed shared"),
+    ];
+    let rows = [row("a", Phase::Parked), row("b", Phase::Parked)];
+    for (index, (count, records, expected)) in table.into_iter().enumerate() {
+        let found = describe(&scope(), &rows[..count], &records);
+        assert_eq!(found, expected, "case {index}");
+    }
+}
+
+#[test]
+fn only_a_row_of_a_gap_is_absent_beside_an_unknown_send_key() {
+    for (row, expected) in [
+        (row_of_gap(), "absent"),
+        (row("a", Phase::Parked), "SimilarRecord"),
+    ] {
+        assert_eq!(
+            describe(&scope(), &[row], &[referenced("x", "lost", 1)]),
+            expected
+        );
+    }
+}
+
+#[test]
+fn an_email_that_a_relay_has_neither_accepted_nor_rejected_is_unclear() {
+    let scope = Scope {
+        is_relay_log: true,
+        ..scope()
+    };
+    for (delivery, expected) in [
+        (None, "SimilarRecord"),
+        (Some(Delivery::Undelivered), "absent"),
+    ] {
+        for email in [record("x"), referenced("x", "a", 1)] {
+            let email = StagedRecord {
+                is_rejected: true,
+                delivery,
+                ..email
+            };
+            assert_eq!(
+                describe(&scope, &[row("a", Phase::Parked)], &[email]),
+                expected
+            );
+        }
+    }
+}
