@@ -79,7 +79,7 @@ impl<'a> StoppedMessages<'a> {
                     channel: Some(row.channel),
                     provider: Some(row.provider),
                     error,
-                    ..report.recipient_key(&query.scope, &row.recipient)
+                    ..report.recipient_key(&row.recipient, row.accepted_at)
                 };
                 if let Some(at) = row.settled_at
                     && at < report.coverage.until

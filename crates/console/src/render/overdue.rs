@@ -48,7 +48,7 @@ pub fn in_scope(
             let key = GroupKey {
                 channel: channel.cloned(),
                 provider: Some(row.provider.clone()),
-                ..report.recipient_key(scope, &row.recipient)
+                ..report.recipient_key(&row.recipient, row.accepted_at)
             };
             all.push((key, row.since, 1));
             rest -= 1;

@@ -51,6 +51,7 @@ pub struct WaitingRow {
     pub recipient: String,
     pub wait: Wait,
     pub doubt: Option<Doubt>,
+    pub accepted_at: DateTime<Utc>,
     /// When it first came due.
     pub since: DateTime<Utc>,
 }
@@ -104,7 +105,7 @@ impl Ledger {
             -- read and sort a whole backlog.
             select page.* from arg, lateral (
                 select n.id as "id!", n.channel as "channel!", provider as "provider!", recipient as "recipient!",
-                    wait as "wait!", doubt_cause, since as "since!"
+                    wait as "wait!", doubt_cause, accepted_at as "accepted_at!", since as "since!"
                 from found
                 cross join lateral (
                     select *, greatest(accepted_at, send_at) as since from entry where id = found.id offset 0) n
@@ -135,6 +136,7 @@ impl Ledger {
                 recipient: row.recipient,
                 wait: Wait::from_name(&row.wait)?,
                 doubt: row.doubt_cause.as_deref().and_then(Doubt::from_name),
+                accepted_at: row.accepted_at,
                 since: row.since,
             })
         });

@@ -1,9 +1,12 @@
 //! Chooses the email domains and number prefixes that statistics count by name.
 
+use std::ops::Range;
+
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::state::Cursor;
 use crate::{Ledger, LedgerError};
+use nuncio_domain::recipient::destination::{OTHER, in_domain, in_range};
 
 /// A name outlives the erasure of its recipients, so it must be shared by too many to identify one. The health rules
 /// need as many messages.
@@ -18,7 +21,33 @@ const MAX_NAMES: i64 = 250;
 /// How long a name is counted before it has to qualify again.
 const TERM: TimeDelta = TimeDelta::days(1);
 
+/// Each named domain and prefix, with the times of acceptance to which it applies.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DestinationNames(Vec<(String, Range<DateTime<Utc>>)>);
+
+impl DestinationNames {
+    /// The name under which the collector counts a notification.
+    pub(super) fn of(&self, to: &str, accepted_at: DateTime<Utc>) -> &str {
+        let current = self
+            .0
+            .iter()
+            .filter(|(_, period)| period.contains(&accepted_at));
+        let mut names = current.map(|(name, _)| name.as_str());
+        names
+            .find(|name| in_domain(to, name) || in_range(to, name))
+            .unwrap_or(OTHER)
+    }
+}
+
 impl Ledger {
+    pub(super) async fn destination_names(&self) -> Result<DestinationNames, LedgerError> {
+        let query = sqlx::query!("select name, since, until from stats_destination");
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(DestinationNames(
+            rows.map(|row| (row.name, row.since..row.until)).collect(),
+        ))
+    }
+
     /// Names the largest destinations for a batch that is about to be counted, and for the following [`TERM`] in the
     /// direction of counting. Does nothing if another process has taken over.
     pub(super) async fn name_destinations(
@@ -66,5 +95,26 @@ impl Ledger {
         );
         cursor.version = self.fetch_optional(query).await?.unwrap_or(cursor.version);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_applies_only_to_what_was_accepted_in_its_period() {
+        let at = |hour| DateTime::UNIX_EPOCH + TimeDelta::hours(hour);
+        let names = ["+4917112", "gmail.com"].map(|name| (name.to_owned(), at(2)..at(4)));
+        let names = DestinationNames(names.into());
+        for (to, hour, expected) in [
+            ("+491711234567", 1, OTHER),
+            ("+491711234567", 2, "+4917112"),
+            ("+491711234567", 4, OTHER),
+            ("+491721234567", 3, OTHER),
+            ("ann@gmail.com", 3, "gmail.com"),
+        ] {
+            assert_eq!(names.of(to, at(hour)), expected, "{to} {hour}");
+        }
     }
 }

@@ -20,11 +20,11 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 pub use self::collect::StatsPass;
 pub use self::coverage::Coverage;
+use self::destinations::DestinationNames;
 use super::query::filter::Moment;
 use super::{Ledger, LedgerError};
 use crate::named_query::named_query;
 use nuncio_domain::recipient::country;
-use nuncio_domain::recipient::destination::{OTHER, in_domain, in_range};
 use nuncio_domain::stats::period::{self, DAY, MINUTE, RESOLUTIONS, Resolution, Span};
 use nuncio_domain::stats::{
     Dimension, GroupKey, Histogram, REPLACED_PREFIX, REQUEST_PREFIX, RESCUE_PREFIX, Totals, rollup,
@@ -79,6 +79,8 @@ pub struct StatsReport {
     pub coverage: Coverage,
     /// Sorted by key.
     pub groups: Vec<StatsGroup>,
+    /// Empty unless the query involves domains or prefixes.
+    names: DestinationNames,
 }
 
 impl StatsReport {
@@ -90,21 +92,15 @@ impl StatsReport {
         total
     }
 
-    /// The country, domain and prefix under which this report counts a recipient. `scope` is that of its query.
+    /// The country, domain and prefix under which this report counts a notification to this recipient.
     #[must_use]
-    pub fn recipient_key(&self, scope: &GroupKey, to: &str) -> GroupKey {
-        let named = |dimension, matches: fn(&str, &str) -> bool| {
-            let keys = self.groups.iter().map(|group| &group.key).chain([scope]);
-            let found = keys
-                .filter_map(|key| key.get(dimension))
-                .find(|name| matches(to, name));
-            found.unwrap_or(OTHER).to_owned()
-        };
+    pub fn recipient_key(&self, to: &str, accepted_at: DateTime<Utc>) -> GroupKey {
+        let name = self.names.of(to, accepted_at);
         let is_email = to.contains('@');
         GroupKey {
             country: country::of(to).map(str::to_owned),
-            domain: is_email.then(|| named(Dimension::Domain, in_domain)),
-            prefix: (!is_email).then(|| named(Dimension::Prefix, in_range)),
+            domain: is_email.then(|| name.to_owned()),
+            prefix: (!is_email).then(|| name.to_owned()),
             ..GroupKey::default()
         }
     }
@@ -157,7 +153,20 @@ impl Ledger {
             totals: steps.remove(&0).unwrap_or_default(),
         });
         let groups = groups.collect();
-        Ok(StatsReport { coverage, groups })
+        let is_by_destination = query
+            .by
+            .iter()
+            .any(|by| matches!(by, Dimension::Domain | Dimension::Prefix));
+        let names = if is_by_destination || query.selects_destination() {
+            self.destination_names().await?
+        } else {
+            DestinationNames::default()
+        };
+        Ok(StatsReport {
+            coverage,
+            groups,
+            names,
+        })
     }
 
     /// Totals by group and `step`, which is rounded down to whole minutes. Steps are aligned to the epoch.
