@@ -1,6 +1,6 @@
 //! Plans the resend of what failed in an incident, on all its channels.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use uuid::Uuid;
 
@@ -44,6 +44,8 @@ impl BulkPlan {
         let failed = messages.iter().filter(|it| it.has(Effect::Failed));
         let failed = Vec::from_iter(failed.map(|it| it.id));
         let repeated = ledger.find_repeats(&failed).await?.repeated;
+        let by_id: HashMap<Uuid, &AffectedMessage> =
+            messages.iter().map(|it| (it.id, it)).collect();
         for effect in Effect::ALL
             .into_iter()
             .filter(|effect| only.is_none_or(|only| only == *effect))
@@ -65,6 +67,13 @@ impl BulkPlan {
                         let why =
                             "Their recipients have, or will get, the same text under another key.";
                         self.leave_out(Declined::new(why, &[]), 1);
+                    } else if by_id
+                        .get(&row.id)
+                        .is_some_and(|it| it.has_only_failed_copies(row.possible_duplicates))
+                    {
+                        // nuncio's own resend has failed too. Only an operator's must not be repeated.
+                        let was_resent = row.was_resent;
+                        self.add_unless_resent(names, request, row, Decision::Resend, was_resent);
                     } else {
                         self.add(names, request, row, Decision::Resend);
                     }

@@ -166,12 +166,23 @@ impl BulkPlan {
         row: Row,
         decision: Decision,
     ) {
-        self.now = row.now;
-        let action = decision.action();
         // Skipping earlier resends makes an interrupted command safe to repeat. An undelivered notification gets a new
         // send key when it is resent, and so does one that failed over to another provider.
         let has_new_key = row.phase == Phase::Sent && row.generation > 1;
         let was_resent = has_new_key || row.duplicates_maybe_sent() > 0;
+        self.add_unless_resent(names, request, row, decision, was_resent);
+    }
+
+    pub(super) fn add_unless_resent(
+        &mut self,
+        names: &ConfiguredNames,
+        request: &BulkRequest,
+        row: Row,
+        decision: Decision,
+        was_resent: bool,
+    ) {
+        self.now = row.now;
+        let action = decision.action();
         let checked = match action == Action::Resend && was_resent && !request.again {
             true => Err(Declined::new(
                 "They may have been sent more than once already.",

@@ -79,12 +79,52 @@ impl AffectedMessage {
         })
     }
 
+    /// Whether its first request and each of its `possible_duplicates` were reported as not delivered.
+    #[must_use]
+    pub fn has_only_failed_copies(&self, possible_duplicates: u32) -> bool {
+        self.has(Effect::Undelivered) && self.causes.len() > possible_duplicates as usize
+    }
+
     #[must_use]
     pub fn has(&self, effect: Effect) -> bool {
         if effect == Effect::Duplicate {
             self.phase == Phase::Sent && self.has_possible_duplicates
         } else {
             self.effect() == Some(effect)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use FailureCause::{Recipient, Route, Unclear};
+
+    #[test]
+    fn all_copies_have_failed_only_if_each_has_a_cause_that_allows_a_resend() {
+        for (causes, possible_duplicates, expected) in [
+            (&[Route][..], 0, true),
+            (&[Route, Unclear], 1, true),
+            (&[Route], 1, false),
+            (&[Route, Unclear], 2, false),
+            (&[Route, Recipient], 1, false),
+        ] {
+            let message = AffectedMessage {
+                id: Uuid::nil(),
+                channel: "sms".into(),
+                phase: Phase::Sent,
+                delivery: Some(Delivery::Undelivered),
+                causes: causes.to_vec(),
+                is_curable: false,
+                is_late: false,
+                is_resend_waiting: false,
+                has_possible_duplicates: possible_duplicates > 0,
+            };
+            assert_eq!(
+                message.has_only_failed_copies(possible_duplicates),
+                expected,
+                "{causes:?}"
+            );
         }
     }
 }
