@@ -69,12 +69,20 @@ pub async fn test(
         .filter(|it| it.latest_only)
         .map(|it| &*it.name)
         .collect();
+    let is_failing = |outages: &Outages| outages.lasting_runs().any(|run| run.provider == name);
     let was_avoided = ledger.end_avoidance(name).await?;
     let Some(before) = outages.provider(name) else {
         return Ok(if ledger.release_probe_resend(name, &latest_only).await? {
             ProviderTest::Released
         } else if was_avoided {
             ProviderTest::Restored
+        } else if is_failing(&outages) {
+            let reason = format!(
+                "Provider {} was not tested: it still gets every request, but has accepted none since its failures. The \
+                 next message will be the test.",
+                format::name(name)
+            );
+            ProviderTest::Untested(reason.into())
         } else {
             ProviderTest::Available
         });
@@ -89,7 +97,12 @@ pub async fn test(
     let started = Instant::now();
     loop {
         sleep(POLL_INTERVAL).await;
-        let Some(current) = Outages::read(ledger).await?.provider(name).cloned() else {
+        let outages = Outages::read(ledger).await?;
+        let Some(current) = outages.provider(name).cloned() else {
+            // The worker records the acceptance a moment later. Until then, the findings would contradict the result.
+            if is_failing(&outages) && started.elapsed() < start_timeout {
+                continue;
+            }
             return Ok(ProviderTest::Available);
         };
         if current.times != times {

@@ -54,7 +54,7 @@ impl Outages {
     }
 
     /// The providers whose requests keep failing. With little traffic, their circuit breakers take minutes to trip.
-    pub(super) fn lasting_runs(&self) -> impl Iterator<Item = &FailureRun> {
+    pub(crate) fn lasting_runs(&self) -> impl Iterator<Item = &FailureRun> {
         self.runs.iter().filter(|run| {
             let is_lasting = |(first, last): (DateTime<Utc>, DateTime<Utc>)| {
                 last - first >= MIN_RUN_SPAN && run.now - last < TRIPPED_FAILING_FOR
