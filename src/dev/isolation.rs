@@ -12,6 +12,7 @@ use super::ports::{Ports, local};
 use super::providers::Sandboxes;
 use nuncio_config::console::ConsoleConfig;
 use nuncio_config::intake::{DevAccess, IntakeConfig};
+use nuncio_config::purpose::Condition;
 use nuncio_config::smtp::SmtpConfig;
 use nuncio_config::{
     Broker, Channel, Config, ConfiguredNames, Database, EventsConfig, HttpConfig, LogConfig,
@@ -123,8 +124,9 @@ impl LocalServices {
             providers: self.sandboxes.replace(&original.providers)?,
             ..original.clone()
         };
-        if let Some(url) = &mut channel.settings.consent.unsubscribe_url {
-            *url = unsubscribe_url("https", local(self.ports.http)).parse()?;
+        if has_unsubscribe_links(original) {
+            let url = unsubscribe_url("https", local(self.ports.http));
+            channel.settings.consent.unsubscribe_url = Some(url.parse()?);
         }
         // Developers need to read their codes.
         channel.settings.hide_content = false;
@@ -207,11 +209,7 @@ impl LocalServices {
         if self.ignores_send_windows {
             lines.push("send_window: ignored".to_owned());
         }
-        if file
-            .channels
-            .iter()
-            .any(|it| it.consent.unsubscribe_url.is_some())
-        {
+        if file.channels.iter().any(|it| has_unsubscribe_links(it)) {
             lines.push("one_click_unsubscribe: the links lead to this process".to_owned());
         }
         if !file.unchecked_variables.is_empty() {
@@ -222,6 +220,12 @@ impl LocalServices {
         }
         lines
     }
+}
+
+/// Also if its purpose would add them but for the lack of `[receipts]`, which `nuncio dev` provides.
+fn has_unsubscribe_links(channel: &Channel) -> bool {
+    let unmet = channel.effective.left_out.get("one_click_unsubscribe");
+    channel.consent.unsubscribe_url.is_some() || matches!(unmet, Some(Condition::HttpsReceipts))
 }
 
 /// The channel of SMTP clients that do not log in: the file's, or else one for ordinary emails.

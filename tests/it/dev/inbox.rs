@@ -105,3 +105,31 @@ async fn the_console_of_nuncio_run_has_no_inbox() {
     }
     worker.stop().await;
 }
+
+#[tokio::test]
+async fn a_campaign_gets_a_working_unsubscribe_link_without_a_configuration() {
+    let mut dev = Dev::new();
+    dev.start(&[], &[]).await;
+    let email = json!({ "key": "news/1", "to": "ann@example.org", "subject": "News", "text": "NUNCIO_UNSUBSCRIBE_URL" });
+    assert_eq!(dev.post("email-marketing", email, &[]).await, 202);
+    let copy = dev.wait_for_copies("news/1", 1).await.remove(0);
+    let link = copy["text"].as_str().expect("a text").trim();
+    let page = async || {
+        dev.client
+            .get(link)
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap()
+    };
+    assert!(page().await.contains("<button"));
+    assert_eq!(dev.post_to(link, json!({}), &[]).await, 200);
+    let page = page().await;
+    assert!(
+        page.contains("You are unsubscribed") && !page.contains("<button"),
+        "{page}"
+    );
+    dev.stop().await;
+}

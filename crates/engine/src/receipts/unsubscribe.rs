@@ -60,12 +60,13 @@ async fn respond(
     };
     // Signed by us, and only a-z, 0-9 and hyphens, so it needs no escaping.
     let category = &token.category;
-    if *method != Method::POST {
+    if *method == Method::POST {
+        ledger.unsubscribe(&token).await?;
+    } else if !ledger.is_unsubscribed(&token).await? {
         let content =
             format!("<p>Stop receiving <b>{category}</b> emails from this sender?</p>{BUTTON}");
         return Ok((StatusCode::OK, content));
     }
-    ledger.unsubscribe(&token).await?;
     Ok((
         StatusCode::OK,
         format!("<p>You are unsubscribed from <b>{category}</b> emails.</p>"),

@@ -73,6 +73,17 @@ fn sign(key: &ListKey, fields: &[u8]) -> Vec<u8> {
 }
 
 impl Ledger {
+    /// Whether the token's recipient is on the list of its category.
+    pub async fn is_unsubscribed(&self, token: &UnsubscribeToken) -> Result<bool, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select exists (select from suppression_entries($1, $2, $3)) as "is_listed!""#,
+            Kind::Email.as_str(),
+            token.category,
+            std::slice::from_ref(&token.recipient),
+        );
+        self.fetch_one(query).await
+    }
+
     /// Adds the token's recipient to the list of its category. Safe to retry after an error.
     pub async fn unsubscribe(&self, token: &UnsubscribeToken) -> Result<(), LedgerError> {
         self.key_for_entries().await?;
