@@ -80,7 +80,7 @@ pub const FIELDS: &[FilterField] = &[
     FilterField {
         flag: "phase",
         value_name: "PHASE",
-        help: "Only these phases, separated by commas. Or one of: lost, stopped, refused, offered, due, retrying, resolving, resent, sent_twice, resend_waiting, resendable",
+        help: "Only these phases, separated by commas. Or one of: lost, stopped, refused, offered, due, scheduled, retrying, resolving, resent, sent_twice, resend_waiting, resendable",
         scope: NOTIFICATIONS,
         repeatable: true,
         set: |filter, text| text.split(',').try_for_each(|name| add_phase(filter, name)),
@@ -379,6 +379,12 @@ pub fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<Filter, 
 pub(crate) fn describe(filter: &Filter) -> String {
     let masked = Filter {
         to: filter.to.as_deref().map(format::mask),
+        // Every phase is no condition.
+        phases: if filter.phases == Phase::ALL {
+            Vec::new()
+        } else {
+            filter.phases.clone()
+        },
         ..filter.clone()
     };
     let conditions = FIELDS.iter().filter_map(|field| {

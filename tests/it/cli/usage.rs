@@ -85,7 +85,7 @@ async fn an_unknown_name_is_an_error_that_lists_the_valid_ones() {
     "#);
     let ended = world.nuncio(&config, &["list", "--phase", "Parked"]).await;
     assert_eq!(ended.code, Some(2));
-    insta::assert_snapshot!(lines_with(&ended.stderr, "Parked"), @r#"error: invalid value 'Parked' for '--phase <PHASE>': there is no phase "Parked": did you mean parked? There are cancelled, due, expired, failed, lost, offered, parked, queued, refused, resend_waiting, resendable, resent, resolving, retrying, sending, sent, sent_twice, stopped, superseded, suppressed and unconfirmed"#);
+    insta::assert_snapshot!(lines_with(&ended.stderr, "Parked"), @r#"error: invalid value 'Parked' for '--phase <PHASE>': there is no phase "Parked": did you mean parked? There are cancelled, due, expired, failed, lost, offered, parked, queued, refused, resend_waiting, resendable, resent, resolving, retrying, scheduled, sending, sent, sent_twice, stopped, superseded, suppressed and unconfirmed"#);
 
     // A name that is only in the ledger is valid, even if no row matches the filter.
     for name in ["--channel", "--provider"] {

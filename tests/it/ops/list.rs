@@ -245,7 +245,7 @@ fn an_invalid_filter_is_refused_with_the_valid_values() {
     let error = try_args::<ListArgs>(&["--phase", "gone"])
         .unwrap_err()
         .to_string();
-    insta::assert_snapshot!(lines_with(&error, "gone"), @r#"error: invalid value 'gone' for '--phase <PHASE>': there is no phase "gone". There are cancelled, due, expired, failed, lost, offered, parked, queued, refused, resend_waiting, resendable, resent, resolving, retrying, sending, sent, sent_twice, stopped, superseded, suppressed and unconfirmed"#);
+    insta::assert_snapshot!(lines_with(&error, "gone"), @r#"error: invalid value 'gone' for '--phase <PHASE>': there is no phase "gone". There are cancelled, due, expired, failed, lost, offered, parked, queued, refused, resend_waiting, resendable, resent, resolving, retrying, scheduled, sending, sent, sent_twice, stopped, superseded, suppressed and unconfirmed"#);
 }
 
 #[test]

@@ -123,6 +123,7 @@ macro_rules! matching {
             }
             "arg.subset is null or case arg.subset
                 when 'due' then due_at <= now()
+                when 'scheduled' then due_at > now()
                 when 'retrying' then due_at > now()
                     and (sends > 0 or attempt > 1 and (select true from failed_request d
                         where d.notification_id = n.id and d.attempt = n.attempt limit 1))

@@ -53,6 +53,8 @@ codes! {
         Offered = "offered",
         /// Queued, and its time has come.
         Due = "due",
+        /// Queued, and its time is still to come.
+        Scheduled = "scheduled",
         /// Queued for a retry, 15 minutes or more after it first came due.
         Retrying = "retrying",
         /// Sending, and in doubt.
@@ -82,7 +84,7 @@ impl Subset {
             ],
             Self::Refused => &[Phase::Failed, Phase::Unconfirmed],
             Self::Offered => &[Phase::Failed],
-            Self::Due | Self::Retrying => &[Phase::Queued],
+            Self::Due | Self::Scheduled | Self::Retrying => &[Phase::Queued],
             Self::Resolving => &[Phase::Sending],
             Self::Resent => &Phase::ALL,
             Self::SentTwice | Self::ResendWaiting | Self::Resendable => &[Phase::Sent],
