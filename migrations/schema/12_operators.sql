@@ -167,3 +167,10 @@ create table console_key (
     constraint console_key_one_row_check check (one_row)
 );
 comment on table console_key is 'Signs the sessions and forms of the console. Delete its row to end all sessions.';
+
+create table console_logout (
+    session_id uuid primary key,
+    -- When the session would have ended by itself. A later logout then deletes the row.
+    expires_at timestamptz not null
+);
+comment on table console_logout is 'Console sessions whose users have logged out, so that no process accepts their cookies.';

@@ -23,7 +23,8 @@ use nuncio_ledger::query::filter::Moment;
 use nuncio_ledger::query::recipient::Erasure;
 use nuncio_ledger::query::row::{HistoryEntry, Row};
 use nuncio_ops::find::{
-    FindRequest, FoundNotification, RecipientReport, describe_duplicates, find, identify_recipient,
+    Ambiguity, FindRequest, FoundNotification, RecipientReport, describe_duplicates, find,
+    identify_recipient,
 };
 use nuncio_ops::status::queues::BrokerConfigLoader;
 use nuncio_ops::unsearched::Unsearched;
@@ -77,7 +78,8 @@ pub async fn run(
     terminal: &mut Terminal<'_>,
 ) -> Result<u8, OpsError> {
     // The shell splits an unquoted phone number at its spaces.
-    let to = identify_recipient(ledger, names, &args.to.join(" "), args.region, "--region").await?;
+    let (text, ambiguity) = (args.to.join(" "), Ambiguity::PreferDefaultRegion);
+    let to = identify_recipient(ledger, names, &text, args.region, ambiguity, "--region").await?;
     let to = to.map_err(|why| OpsError::Usage(format!("the recipient {why}")))?;
     let request = FindRequest {
         // First, because messages move from the queues to the ledger.

@@ -64,6 +64,8 @@ struct StartPage<'a> {
     urgent: usize,
     #[serde(skip_serializing_if = "is_json")]
     has_crash: bool,
+    #[serde(skip_serializing_if = "is_json")]
+    has_worker: bool,
     troubles: Vec<StatusProblem>,
     /// The same, by their cause.
     incidents: Vec<IncidentView<StatusProblem>>,
@@ -264,6 +266,8 @@ impl Console {
         let (ended_incidents, incidents) = all.into_iter().partition(IncidentView::awaits_resend);
         let problems: Vec<_> = findings.into_iter().map(StatusProblem::from).collect();
         let urgent = problems.iter().filter(|problem| problem.urgent).count();
+        // No finding reports this until messages have waited for longer than a restart takes.
+        let has_worker = status.processes.iter().any(|it| it.is_running_worker());
         let title = match cards
             .iter()
             .filter(|it| it.level == Level::Critical)
@@ -272,6 +276,7 @@ impl Console {
             0 if cards.is_empty() && status.unsettled_after_crashes > 0 => {
                 "A worker has died".to_owned()
             }
+            0 if !has_worker => "No worker is running".to_owned(),
             0 if cards.is_empty() && status.resend_offers.is_empty() => "No problems".to_owned(),
             0 => "No urgent problems".to_owned(),
             1 => "1 urgent problem".to_owned(),
@@ -284,6 +289,7 @@ impl Console {
             notice,
             urgent,
             has_crash: status.unsettled_after_crashes > 0,
+            has_worker,
             troubles: problems,
             incidents,
             ended_incidents,

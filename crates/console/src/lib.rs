@@ -191,7 +191,7 @@ fn routes(console: Arc<Console>) -> Router {
             "/list.xlsx",
             get(export::masked).post(export::with_recipients),
         )
-        .route("/find", get(find::by_address).post(find::by_form))
+        .route(find::PATH, get(find::show).post(find::submit))
         .route("/find/content", post(find::reveal))
         .route("/notifications/{id}", get(notification::show))
         .route("/notifications/{id}/content", post(notification::reveal))
@@ -205,6 +205,7 @@ fn routes(console: Arc<Console>) -> Router {
         .route("/workers", get(workers::list))
         .route("/quarantine", get(quarantine::list))
         .route("/quarantine/release", post(quarantine::release))
+        .route("/quarantine/drop", post(quarantine::drop_many))
         .route("/quarantine/{id}", get(quarantine::show))
         .route("/quarantine/{id}/content", post(quarantine::reveal))
         .route("/quarantine/{id}/drop", post(quarantine::drop))

@@ -270,7 +270,7 @@ impl Console {
                 .map(|(label, condition)| (label, vec![condition])),
         );
         // A narrower filter, such as the phase `expired`.
-        let typed = Vec::from_iter(selected.iter().map(|(_, value)| *value)).join(", ");
+        let typed = describe_selection(&selected);
         if choices
             .iter()
             .all(|(_, conditions)| *conditions != selected)
@@ -370,6 +370,25 @@ impl Total {
     }
 }
 
+/// The label of a tab for phases and delivery statuses that have none of their own.
+fn describe_selection(conditions: &[(&str, &str)]) -> String {
+    let describe = |name: &str| match name {
+        "queued" => "not sent yet".to_owned(),
+        "sending" => "being sent".to_owned(),
+        "resolving" => "in doubt".to_owned(),
+        "offered" => "failed, can be resent".to_owned(),
+        "resend_waiting" => "waiting to be resent".to_owned(),
+        "resendable" => "may still be resent".to_owned(),
+        other => other.replace('_', " "),
+    };
+    let names = conditions.iter().flat_map(|(_, value)| value.split(','));
+    let mut label = Vec::from_iter(names.map(describe)).join(" or ");
+    if let Some(first) = label.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    label
+}
+
 /// The channel for a bulk decision: the selected one, or the only one in the list.
 fn only_channel<'a>(
     filter: &'a Filter,
@@ -444,4 +463,23 @@ pub(super) fn row(row: &Row) -> ListRow<'_> {
     };
     let row = row.into();
     ListRow { row, why }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::describe_selection;
+
+    #[test]
+    fn a_tab_for_a_typed_filter_has_a_label_in_words() {
+        for (phase, expected) in [
+            ("offered", "Failed, can be resent"),
+            (
+                "queued,sending,parked",
+                "Not sent yet or being sent or parked",
+            ),
+            ("sent_twice", "Sent twice"),
+        ] {
+            assert_eq!(describe_selection(&[("phase", phase)]), expected);
+        }
+    }
 }

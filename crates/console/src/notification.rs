@@ -90,6 +90,7 @@ impl Console {
     ) -> Result<ConsolePage, ConsoleError> {
         let explanation = Explanation::read(&self.ledger, &self.names, row, content).await?;
         let row = &explanation.row;
+        let recipient_link = self.recipient_link(row).await?;
         let extended = explanation.content.iter().flat_map(|it| &it.extended);
         let page = NotificationPage {
             explanation: explanation.json(),
@@ -108,7 +109,8 @@ impl Console {
         };
         Ok(
             ConsolePage::new("notification", format::key(&row.key), page)
-                .with_context(context! { incidents => Serde(self.incidents_of(row).await?), logs => Serde(self.logs.deciding([row])) }),
+                .at(format!("/notifications/{}", row.id))
+                .with_context(context! { incidents => Serde(self.incidents_of(row).await?), logs => Serde(self.logs.deciding([row])), recipient_link => Serde(recipient_link) }),
         )
     }
 }

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use super::Console;
 use super::decide::{operator_name, optional, text};
 use super::forms::form::{AuthorizedForm, SubmittedForm};
-use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use super::render::page::{ConsoleError, redirect, wants_json};
 use super::render::period::Period;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ops::pause::PausePlan;
@@ -52,8 +52,9 @@ pub(super) async fn resume(
 
 pub(super) async fn test(
     State(console): State<Arc<Console>>,
+    headers: HeaderMap,
     AuthorizedForm(form): AuthorizedForm,
-) -> Result<ConsolePage, ConsoleError> {
+) -> Result<Response, ConsoleError> {
     let (PauseTarget::Provider, name) = target(&form)? else {
         return Err(ConsoleError::bad_request("Only a provider can be tested."));
     };
@@ -64,8 +65,14 @@ pub(super) async fn test(
             format!("Provider {name} is being tested. The overview will show the result.").into()
         }
     };
+    if !wants_json(&headers) {
+        return console.redirect_with_notice("/", &notice.to_string()).await;
+    }
     console.health.invalidate();
-    Ok(console.start(Some(notice), Period::default()).await?)
+    Ok(console
+        .start(Some(notice), Period::default())
+        .await?
+        .into_response())
 }
 
 fn target(form: &SubmittedForm) -> Result<(PauseTarget, &str), ConsoleError> {

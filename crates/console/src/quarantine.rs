@@ -3,22 +3,29 @@
 use std::sync::Arc;
 
 use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, Utc};
+use minijinja::context;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use super::Console;
+use super::access::audit_log::AuditedIds;
+use super::access::login::local_path;
 use super::decide::{label, lines, operator_name, text};
-use super::forms::form::AuthorizedForm;
+use super::forms::form::{AuthorizedForm, SubmittedForm};
+use super::forms::retry::reason_form;
 use super::render::links;
-use super::render::page::{ConsoleError, ConsolePage};
+use super::render::page::{ConsoleError, ConsolePage, wants_json};
 use super::render::paging::{FETCH, PageQuery, Pager, Paging};
 use nuncio_ledger::quarantine::review::{QuarantineLine, QuarantinedRow};
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ops::OpsError;
 use nuncio_ops::quarantine::release::{self, ReleaseRequest};
 use nuncio_ops::quarantine::{self, QuarantinePlan, QuarantineSummary};
+
+const PATH: &str = "/quarantine";
 
 /// Longer bodies are truncated.
 const MAX_BODY_BYTES: usize = 16 << 10;
@@ -118,23 +125,44 @@ pub(super) async fn reveal(
 pub(super) async fn drop(
     State(console): State<Arc<Console>>,
     Path(id): Path<i64>,
+    headers: HeaderMap,
     AuthorizedForm(form): AuthorizedForm,
-) -> Result<ConsolePage, ConsoleError> {
-    let reason = text(&form, "reason", "The reason")?;
-    let (by, stop) = (&form.user.name, CancellationToken::new());
-    quarantine::drop(&console.ledger, &[id], (by, &reason), |_, _| {}, &stop).await?;
-    show(State(console), Path(id)).await
+) -> Result<Response, ConsoleError> {
+    let retry = reason_form(&form, &format!("{PATH}/{id}/drop"), "Drop it");
+    let dropped = console.drop_quarantined(&[id], &form).await;
+    let notice = dropped.map_err(|error| error.with_form("reason", retry))?;
+    if wants_json(&headers) {
+        return Ok(show(State(console), Path(id)).await?.into_response());
+    }
+    console
+        .redirect_with_notice(&format!("{PATH}/{id}"), &notice)
+        .await
+}
+
+/// Drops the messages that the form lists, and none that has arrived since.
+pub(super) async fn drop_many(
+    State(console): State<Arc<Console>>,
+    headers: HeaderMap,
+    AuthorizedForm(form): AuthorizedForm,
+) -> Result<Response, ConsoleError> {
+    let (ids, retry) = (
+        ids(&form)?,
+        reason_form(&form, "/quarantine/drop", "Drop them"),
+    );
+    let dropped = console.drop_quarantined(&ids, &form).await;
+    let notice = dropped.map_err(|error| error.with_form("reason", retry))?;
+    console
+        .report_change(&form, &ids, notice, wants_json(&headers))
+        .await
 }
 
 pub(super) async fn release(
     State(console): State<Arc<Console>>,
+    headers: HeaderMap,
     AuthorizedForm(form): AuthorizedForm,
-) -> Result<ConsolePage, ConsoleError> {
-    let ids = lines(&form, "id", |id| id.parse::<u32>().map(i64::from))?;
-    if ids.is_empty() {
-        return Err(ConsoleError::bad_request("Give the ids of the messages."));
-    }
-    let audited_ids = Some(ids.iter().collect());
+) -> Result<Response, ConsoleError> {
+    let (ids, as_json) = (ids(&form)?, wants_json(&headers));
+    let (selected, as_new) = (ids.clone(), form.get("as_new").is_some());
     let (shared, by) = (console.clone(), operator_name(&form)?);
     // A task of its own, so that it continues when the connection closes.
     let task = tokio::spawn(async move {
@@ -142,27 +170,74 @@ pub(super) async fn release(
             broker: &shared.queues.broker,
             direct: shared.direct.as_ref(),
             channels: &shared.queues.channels,
-            as_new: form.get("as_new").is_some(),
+            as_new,
             by: &by,
         };
         let (ledger, stop) = (&shared.ledger, CancellationToken::new());
-        let mut plan = QuarantinePlan::by_id(ledger, &ids).await?;
-        let outcome = release::apply(ledger, &request, &mut plan, |_, _| {}, &stop).await?;
+        let mut plan = QuarantinePlan::by_id(ledger, &selected).await?;
+        let mut outcome = release::apply(ledger, &request, &mut plan, |_, _| {}, &stop).await?;
+        // A double click must not report a failure.
+        if !as_json {
+            let current = ledger.quarantined_by_id(&selected).await?;
+            outcome.released += plan.count_as_done(&current, "released");
+        }
         Ok::<_, OpsError>(outcome.render(&plan, label))
     });
-    let notice = task.await.map_err(|_| {
+    let released = task.await.map_err(|_| {
         let message =
             "The release was interrupted. Check the messages and repeat it: none is sent twice.";
         ConsoleError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
-    })??;
-    let mut page = console
-        .quarantine_page(QuarantineQuery::default(), None, Some(notice))
-        .await?;
-    page.audited_ids = audited_ids;
-    Ok(page)
+    })?;
+    let retry = reason_form(&form, "/quarantine/release", "Release");
+    let notice = released.map_err(|error| {
+        ConsoleError::from(error).with_form("reason", context! { is_button => true, ..retry })
+    })?;
+    console.report_change(&form, &ids, notice, as_json).await
+}
+
+fn ids(form: &SubmittedForm) -> Result<Vec<i64>, ConsoleError> {
+    let ids = lines(form, "id", |id| id.parse::<u32>().map(i64::from))?;
+    if ids.is_empty() {
+        return Err(ConsoleError::bad_request("Give the ids of the messages."));
+    }
+    Ok(ids)
 }
 
 impl Console {
+    /// Reports the state of the messages afterwards, so that a repeated form gets the same result.
+    async fn drop_quarantined(
+        &self,
+        ids: &[i64],
+        form: &SubmittedForm,
+    ) -> Result<String, ConsoleError> {
+        let (by, reason) = (operator_name(form)?, text(form, "reason", "The reason")?);
+        let stop = CancellationToken::new();
+        quarantine::drop(&self.ledger, ids, (&by, &reason), |_, _| {}, &stop).await?;
+        let mut plan = QuarantinePlan::by_id(&self.ledger, ids).await?;
+        let dropped = plan.count_as_done(&self.ledger.quarantined_by_id(ids).await?, "dropped");
+        Ok(plan.render_result("Dropped", dropped, label))
+    }
+
+    /// The list as JSON, or a redirect to the page that the form was on.
+    async fn report_change(
+        &self,
+        form: &SubmittedForm,
+        ids: &[i64],
+        notice: String,
+        as_json: bool,
+    ) -> Result<Response, ConsoleError> {
+        let mut response = if as_json {
+            self.quarantine_page(QuarantineQuery::default(), None, Some(notice))
+                .await?
+                .into_response()
+        } else {
+            self.redirect_with_notice(local_path(form.get("then").or(Some(PATH))), &notice)
+                .await?
+        };
+        response.extensions_mut().insert(AuditedIds::from_iter(ids));
+        Ok(response)
+    }
+
     async fn quarantine_page(
         &self,
         wanted: QuarantineQuery<bool>,
@@ -180,33 +255,39 @@ impl Console {
             wanted.reason.as_deref().map(|reason| ("reason", reason)),
             wanted.decided.then_some(("decided", "yes")),
         ];
-        let paging = Paging::new("/quarantine", params.into_iter().flatten(), after);
+        let paging = Paging::new(PATH, params.into_iter().flatten(), after);
         let rows = self
             .ledger
             .quarantined(&filter, paging.position()?, Some(FETCH));
         let mut rows = rows.await?;
         let paging = paging.cut(&mut rows, |row| (row.last_at, row.id));
-        let link = |name, value: &str| links::href("/quarantine", &[(name, value)]);
+        // This page with one condition changed.
+        let link = |name: &str, value: Option<&str>| {
+            let all = ["queue", "reason", "decided"].into_iter().zip(params);
+            let all = all.filter_map(|(own, current)| {
+                if own == name {
+                    Some((own, value?))
+                } else {
+                    current
+                }
+            });
+            links::href(PATH, &Vec::from_iter(all))
+        };
         let linked = rows.iter().map(|row| LinkedSummary {
             summary: row.into(),
-            same_queue: link("queue", &row.queue),
-            same_reason: link("reason", &row.reason),
+            same_queue: link("queue", Some(&row.queue)),
+            same_reason: link("reason", Some(&row.reason)),
         });
         let counts = self.ledger.quarantine_counts(&filter).await?;
         let listed = (counts.iter())
             .filter(|(reason, _)| wanted.reason.as_ref().is_none_or(|only| only == reason));
         let count = listed.map(|(_, count)| count).sum();
-        let reasons = counts.into_iter().map(|(reason, count)| {
-            let [queue, _, decided] = params;
-            let params = [queue, Some(("reason", &*reason)), decided];
-            let params: Vec<_> = params.into_iter().flatten().collect();
-            let href = links::href("/quarantine", &params);
-            ReasonCount {
-                href,
-                reason,
-                count,
-            }
+        let reasons = counts.into_iter().map(|(reason, count)| ReasonCount {
+            href: link("reason", Some(&reason)),
+            reason,
+            count,
         });
+        let toggle_decided = link("decided", (!wanted.decided).then_some("yes"));
         let page = QuarantinePage {
             count,
             reasons: reasons.collect(),
@@ -217,7 +298,8 @@ impl Console {
             notice,
             wanted,
         };
-        Ok(ConsolePage::new("quarantine", "Quarantine", page))
+        Ok(ConsolePage::new("quarantine", "Quarantine", page)
+            .with_context(context! { toggle_decided }))
     }
 
     async fn quarantined(&self, id: i64) -> Result<QuarantinedRow, ConsoleError> {
@@ -238,6 +320,6 @@ impl Console {
             content_hidden: self.ledger.hides_content(row.source()),
         };
         let title = format!("Message {}", row.id);
-        Ok(ConsolePage::new("quarantined", title, page))
+        Ok(ConsolePage::new("quarantined", title, page).at(format!("{PATH}/{}", row.id)))
     }
 }

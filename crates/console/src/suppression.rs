@@ -2,22 +2,45 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Query, State};
+use axum::extract::{FromRequest as _, Query, Request, State};
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, Utc};
 use minijinja::context;
 use minijinja::value::Serde;
 use rlibphonenumber::Region;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::Console;
 use super::decide::text;
 use super::forms::form::{AuthorizedForm, SubmittedForm};
-use super::render::page::{ConsoleError, ConsolePage};
-use super::render::paging::{PageQuery, Pager, Paging};
-use nuncio_import::region::{Regions, region};
+use super::forms::retry::reason_form;
+use super::forms::search::{REGION_FIELD, Search, search_url};
+use super::render::page::{ConsoleError, ConsolePage, wants_json};
+use super::render::paging::{Pager, Paging};
+use super::{Console, find};
+use nuncio_import::recipients::addresses::canonical;
+use nuncio_import::region::Regions;
 use nuncio_ledger::suppression::SuppressionGroup;
 use nuncio_ops::OpsError;
+use nuncio_ops::find::{Ambiguity, identify_recipient};
 use nuncio_ops::suppress::{self, ListChange, ListUpdate, SuppressRequest, SuppressionStatus};
+
+const PATH: &str = "/suppression";
+
+#[derive(Deserialize)]
+pub(super) struct SuppressionQuery {
+    /// The sealed address to look up.
+    search: Option<String>,
+    after: Option<String>,
+}
+
+/// Whom a request is about.
+struct Recipient {
+    search: Search,
+    /// The text and the region to parse.
+    to: String,
+    region: Option<Region>,
+}
 
 #[derive(Serialize)]
 struct SuppressionPage<'a> {
@@ -41,81 +64,151 @@ struct TypedAddress<'a> {
 
 pub(super) async fn list(
     State(console): State<Arc<Console>>,
-    Query(page): Query<PageQuery>,
+    Query(query): Query<SuppressionQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
-    console.suppression(None, None, page.after.as_deref()).await
+    let Some(sealed) = query.search else {
+        return console
+            .suppression(None, None, query.after.as_deref())
+            .await;
+    };
+    let search = console.open_search(&sealed).await?;
+    if search.is_masked {
+        return Err(ConsoleError::not_found("There is no such page."));
+    }
+    let page = async {
+        let recipient = console.recipient(search.clone(), false).await?;
+        console.suppression(Some(&recipient), None, None).await
+    };
+    page.await.map_err(|error| {
+        let typed = context! { to => Serde(&search.text), region => Serde(&search.region) };
+        error.with_form("address", typed)
+    })
 }
 
 pub(super) async fn lookup(
     State(console): State<Arc<Console>>,
-    form: SubmittedForm,
-) -> Result<ConsolePage, ConsoleError> {
-    let page = console.suppression(Some(&form), None, None).await;
-    page.map_err(|error| with_address(error, &form))
+    request: Request,
+) -> Result<Response, ConsoleError> {
+    if !wants_json(request.headers()) {
+        return console.redirect_search(request, "to").await;
+    }
+    let form = SubmittedForm::from_request(request, &console).await?;
+    let recipient = console.recipient_in(&form, true).await?;
+    Ok(console
+        .suppression(Some(&recipient), None, None)
+        .await?
+        .into_response())
 }
 
 pub(super) async fn add(
     State(console): State<Arc<Console>>,
+    headers: HeaderMap,
     AuthorizedForm(form): AuthorizedForm,
-) -> Result<ConsolePage, ConsoleError> {
-    let added = console.change(&form, ListChange::Add).await;
-    let notice = match added.map_err(|error| with_address(error, &form))? {
-        true if category(&form).is_some() => {
-            "Added. The recipient gets no more messages of this category."
-        }
-        true => "Added. The recipient gets no more messages.",
-        false => "The recipient was already on the list.",
+) -> Result<Response, ConsoleError> {
+    let as_json = wants_json(&headers);
+    let recipient = console.recipient_in(&form, as_json).await?;
+    let added = console.change(&form, &recipient, ListChange::Add).await;
+    let retry = reason_form(&form, "/suppression/add", "Opt out");
+    let notice = match (
+        added.map_err(|error| error.with_form("reason", retry))?,
+        category(&form),
+    ) {
+        (true, Some(_)) => "Added. The recipient gets no more messages of this category.",
+        (true, None) => "Added. The recipient gets no more messages.",
+        (false, _) => "The recipient was already on the list.",
     };
-    console.page_after_change(&form, notice).await
+    console
+        .respond_to_change(&form, recipient, notice, as_json)
+        .await
 }
 
 pub(super) async fn remove(
     State(console): State<Arc<Console>>,
+    headers: HeaderMap,
     AuthorizedForm(form): AuthorizedForm,
-) -> Result<ConsolePage, ConsoleError> {
-    let removed = console.change(&form, ListChange::Remove).await;
-    let notice = match removed.map_err(|error| with_address(error, &form))? {
+) -> Result<Response, ConsoleError> {
+    let as_json = wants_json(&headers);
+    let recipient = console.recipient_in(&form, as_json).await?;
+    let removed = console.change(&form, &recipient, ListChange::Remove).await;
+    let retry = reason_form(&form, "/suppression/remove", "Remove");
+    let notice = match removed.map_err(|error| error.with_form("reason", retry))? {
         true if category(&form).is_some() => "Removed the opt-out from this category.",
         true => "Removed. The recipient gets new messages again.",
         false => "The recipient was not on the list.",
     };
-    console.page_after_change(&form, notice).await
+    console
+        .respond_to_change(&form, recipient, notice, as_json)
+        .await
 }
 
 fn category(form: &SubmittedForm) -> Option<&str> {
     form.get("category").filter(|name| !name.is_empty())
 }
 
-fn with_address(error: ConsoleError, form: &SubmittedForm) -> ConsoleError {
-    let typed = context! { to => Serde(form.get("to")), region => Serde(form.get("region")) };
-    error.with_form("address", typed)
-}
-
 impl Console {
-    fn region(&self, code: Option<&str>) -> Result<Option<Region>, ConsoleError> {
-        let explicit = code
-            .map(region)
-            .transpose()
-            .map_err(ConsoleError::bad_request)?;
-        Ok(Regions::select(explicit, None, &self.names).agreed())
+    /// The recipient that a form names: sealed in `search`, or typed in `to` and `region`.
+    async fn recipient_in(
+        &self,
+        form: &SubmittedForm,
+        as_json: bool,
+    ) -> Result<Recipient, ConsoleError> {
+        let search = match form.get("search").filter(|_| !as_json) {
+            Some(sealed) => self.open_search(sealed).await?,
+            None => Search::typed(form.get("to"), form.get("region")),
+        };
+        let typed = context! { to => Serde(form.get("to")), region => Serde(form.get("region")) };
+        self.recipient(search, as_json)
+            .await
+            .map_err(|error| error.with_form("address", typed))
+    }
+
+    /// Reads a national number as the search does, but never prefers one of several countries. Like a command, a
+    /// script tries only the default region.
+    async fn recipient(&self, search: Search, as_json: bool) -> Result<Recipient, ConsoleError> {
+        let explicit = search.region()?;
+        let region = Regions::select(explicit, None, &self.names).agreed();
+        let mut to = search.text.clone();
+        if !as_json {
+            let found = identify_recipient(
+                &self.ledger,
+                &self.names,
+                &to,
+                explicit,
+                Ambiguity::Refuse,
+                REGION_FIELD,
+            )
+            .await?;
+            let found =
+                found.map_err(|why| ConsoleError::bad_request(format!("The address {why}.")))?;
+            // Otherwise the typed text stays, so that stray characters in it are still refused.
+            if !canonical(&to, region).is_ok_and(|(_, address)| address == found) {
+                to = found;
+            }
+        }
+        Ok(Recipient { search, to, region })
     }
 
     /// Returns whether the list changed.
-    async fn change(&self, form: &SubmittedForm, change: ListChange) -> Result<bool, ConsoleError> {
+    async fn change(
+        &self,
+        form: &SubmittedForm,
+        recipient: &Recipient,
+        change: ListChange,
+    ) -> Result<bool, ConsoleError> {
         let reason = text(form, "reason", "The reason")?;
         suppress::check_category(category(form), self.ledger.consent().categories())?;
         let request = SuppressRequest {
             change,
             category: category(form),
             dry_run: false,
-            region: self.region(form.get("region"))?,
+            region: recipient.region,
             list_refused: false,
             by: &form.user.name,
             reason: &reason,
         };
         let mut update = ListUpdate::new(&self.ledger, request);
         update
-            .addresses(&[form.get("to").unwrap_or_default().to_owned()])
+            .addresses(std::slice::from_ref(&recipient.to))
             .await?;
         match update.parser.errors.first() {
             Some(error) => Err(OpsError::Usage(format!("the address {}", error.why)).into()),
@@ -123,41 +216,51 @@ impl Console {
         }
     }
 
-    /// The page that the form was on.
-    async fn page_after_change(
+    /// The suppression page as JSON, or a redirect to the page that the form was on.
+    async fn respond_to_change(
         &self,
         form: &SubmittedForm,
+        recipient: Recipient,
         notice: &str,
-    ) -> Result<ConsolePage, ConsoleError> {
-        if let (Some("recipient"), Some(to)) = (form.get("then"), form.get("to"))
-            && let Some(page) = self.recipient_page(to, None, None).await?
-        {
-            let notice =
-                "Saved. It applies to this number or address, and to no other of the same person.";
-            return Ok(page.with_context(context! { notice }));
+        as_json: bool,
+    ) -> Result<Response, ConsoleError> {
+        if as_json {
+            return Ok(self
+                .suppression(Some(&recipient), Some(notice), None)
+                .await?
+                .into_response());
         }
-        self.suppression(Some(form), Some(notice), None).await
+        let sealed = self.seal_search(recipient.search).await?;
+        if form.get("then") != Some("recipient") {
+            return self
+                .redirect_with_notice(&search_url(PATH, &sealed), notice)
+                .await;
+        }
+        let notice = format!(
+            "{notice} It applies to this number or address, and to no other of the same person."
+        );
+        self.redirect_with_notice(&search_url(find::PATH, &sealed), &notice)
+            .await
     }
 
     async fn suppression(
         &self,
-        form: Option<&SubmittedForm>,
+        recipient: Option<&Recipient>,
         notice: Option<&str>,
         after: Option<&str>,
     ) -> Result<ConsolePage, ConsoleError> {
-        let asked = form.and_then(|form| {
-            let (to, region) = (form.get("to")?, form.get("region"));
-            Some(TypedAddress { to, region })
+        let recipient = recipient.filter(|it| !it.to.is_empty());
+        let asked = recipient.map(|it| TypedAddress {
+            to: &it.search.text,
+            region: it.search.region.as_deref(),
         });
-        let found = match &asked {
-            Some(typed) => Some(
-                suppress::status(&self.ledger, typed.to, self.region(typed.region)?, None).await?,
-            ),
+        let found = match recipient {
+            Some(it) => Some(suppress::status(&self.ledger, &it.to, it.region, None).await?),
             None => None,
         };
         let mut groups = self.ledger.suppressions().await?;
         let count = groups.iter().map(|group| group.people).sum();
-        let paging = Paging::new("/suppression", [], after).slice(&mut groups)?;
+        let paging = Paging::new(PATH, [], after).slice(&mut groups)?;
         for group in &mut groups {
             group.reason = suppress::describe_reason(&group.reason).to_owned();
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use chrono::{DateTime, Utc};
+use minijinja::context;
 use serde::Serialize;
 
 use super::Console;
@@ -32,5 +33,8 @@ pub(super) async fn list(State(console): State<Arc<Console>>) -> Result<ConsoleP
         told: report.restarting.iter().map(ToString::to_string).collect(),
         report,
     };
-    Ok(ConsolePage::new("workers", "Workers", page).live())
+    let workers = all.iter().filter(|one| one.is_running_worker()).count();
+    Ok(ConsolePage::new("workers", "Workers", page)
+        .with_context(context! { workers })
+        .live())
 }

@@ -6,9 +6,9 @@
 //! 2. the `default_region` of the selected channel;
 //! 3. with no channel selected, the `default_region` of every channel.
 //!
-//! Files, the suppression list and erasure need the candidates to [agree](Regions::agreed). A [search](Regions::search)
-//! also accepts a number that is valid in only one of them. `nuncio find` and the console's search box, which change nothing,
-//! also try the [`readings`] in the channels' `regions`.
+//! Files, `nuncio suppress` and erasure need the candidates to [agree](Regions::agreed). A [search](Regions::search)
+//! also accepts a number that is valid in only one of them. `nuncio find`, and the console's search box and
+//! suppression page, also try the [`readings`] in the channels' `regions`.
 
 use std::collections::BTreeSet;
 

@@ -23,14 +23,14 @@ use nuncio_telemetry::AUDIT_TARGET;
 const MAX_REFUSALS: u64 = 30;
 const REFUSAL_WINDOW: Duration = Duration::from_mins(1);
 
-/// The filters with which a list finds one customer's messages.
-const SEARCH_FILTERS: [&str; 3] = ["key_prefix", "metadata", "stream"];
+/// The parameters with which a page finds one customer.
+const SEARCH_FILTERS: [&str; 4] = ["key_prefix", "metadata", "search", "stream"];
 
 /// A response's extension: who has logged in.
 #[derive(Clone)]
 pub struct LoggedIn(pub String);
 
-/// The ids of the messages that a request concerned.
+/// The ids of the messages that a request concerned. A redirect has them as an extension.
 #[derive(Clone, Debug)]
 pub struct AuditedIds(String);
 
@@ -108,7 +108,8 @@ impl AuditEntry<'_> {
             self.user = Some(name.clone());
         }
         let page = response.extensions().get::<ConsolePage>();
-        if let Some(AuditedIds(ids)) = page.and_then(|it| it.audited_ids.as_ref()) {
+        let ids = page.and_then(|it| it.audited_ids.as_ref());
+        if let Some(AuditedIds(ids)) = ids.or(response.extensions().get::<AuditedIds>()) {
             self.id = Some(ids.clone());
         }
     }
@@ -124,6 +125,12 @@ impl AuditEntry<'_> {
                 (refusals.fetch_add(1, Ordering::Relaxed) < MAX_REFUSALS).then_some("refusal")
             }
             Some(StatusCode::METHOD_NOT_ALLOWED) => None,
+            // A search form only redirects to the search.
+            Some(StatusCode::SEE_OTHER)
+                if self.action == Some("search") && self.method == Some(Method::POST) =>
+            {
+                None
+            }
             Some(_) | None => self.action.filter(|_| self.user.is_some()),
         }
     }
@@ -155,7 +162,7 @@ fn action(method: &Method, route: &str, query: &str) -> Option<&'static str> {
     };
     Some(match route {
         "/find" => "search",
-        "/list" if is_search() => "search",
+        "/list" | "/suppression" if is_search() => "search",
         "/list.csv" | "/list.xlsx" => "export",
         _ if method.is_safe() => return None,
         LOGIN => "login",
@@ -192,6 +199,7 @@ mod tests {
             (Method::GET, "/list", "channel=sms&metadata=", None),
             (Method::GET, "/list", "metadata=customer%3D7", Some("search")),
             (Method::GET, "/suppression", "", None),
+            (Method::GET, "/suppression", "search=x", Some("search")),
             (Method::POST, "/suppression", "", Some("search")),
             (Method::HEAD, "/list.xlsx", "", Some("export")),
             (Method::POST, "/quarantine/{id}/content", "", Some("view_content")),

@@ -45,14 +45,14 @@ impl Authenticator {
         self.0.operators.is_empty() && self.0.proxy.is_none()
     }
 
-    /// Returns `None` if the user has to log in first.
+    /// Returns `None` if the user has to log in first. `session` is the request's cookie, unless it has logged out.
     pub fn authenticate(
         &self,
         key: &Key,
         headers: &HeaderMap,
+        session: Option<SessionCookie>,
         peer: IpAddr,
     ) -> Result<Option<ConsoleUser>, ConsoleError> {
-        let session = cookie(headers).and_then(SessionCookie::parse);
         let user = |name: &str, role, by| {
             Some(ConsoleUser {
                 name: name.to_owned(),
@@ -129,13 +129,15 @@ impl ConsoleUser {
     }
 }
 
-fn cookie(headers: &HeaderMap) -> Option<&str> {
+/// The request's session cookie, not yet verified.
+pub fn cookie(headers: &HeaderMap) -> Option<SessionCookie> {
     let provided = headers.get_all(COOKIE).iter();
     let mut provided = provided.filter_map(|cookies| cookies.to_str().ok());
-    provided.find_map(|cookies| {
+    let value = provided.find_map(|cookies| {
         let mut each = cookies
             .split(';')
             .filter_map(|one| one.trim().split_once('='));
         each.find_map(|(name, value)| (name == COOKIE_NAME).then_some(value))
-    })
+    });
+    SessionCookie::parse(value?)
 }

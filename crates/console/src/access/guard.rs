@@ -13,16 +13,19 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use url::form_urlencoded;
 
-use super::auth::ConsoleUser;
-use super::csrf;
+use super::auth::{ConsoleUser, cookie};
+use super::{csrf, login};
 use crate::Console;
-use crate::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use crate::render::links::href;
+use crate::render::page::{ConsoleError, ConsolePage, PageFrame, accepts, redirect, wants_json};
 use nuncio_engine::http::auth::is_forwarded;
 
 /// The only public page.
 pub const LOGIN: &str = "/login";
+
+/// The HTML forms that work without a session. They only redirect, to a page that asks for the login.
+const PUBLIC_FORMS: [&str; 3] = ["/find", "/suppression", "/logout"];
 
 /// Static assets, which need no authentication.
 pub const STYLE: &str = "/console.css";
@@ -62,6 +65,8 @@ pub async fn guard(
     let path = parts.uri.path().to_owned();
     let as_json = wants_json(&parts.headers);
     let mut user = None;
+    let notice = console.take_notice(&mut parts).await;
+    let (url, is_post) = (login::current_page(&parts), parts.method == Method::POST);
     let mut audit = console.audit_log.begin(&parts, from.ip());
     let result = match console.permits.try_acquire() {
         Err(_) => {
@@ -89,7 +94,7 @@ pub async fn guard(
                 }
                 Ok(response)
             }
-            Ok(Admission::LoginRedirect(response)) => Ok(response),
+            Ok(Admission::Login(response)) => Ok(response),
             Err(refusal) => Err(refusal),
         },
     };
@@ -99,7 +104,14 @@ pub async fn guard(
     }
     audit.finish(&response);
     if let Some(page) = response.extensions_mut().remove::<ConsolePage>() {
-        let mut shown = page.render(as_json, user.as_ref(), &path, console.inbox.is_some());
+        let frame = PageFrame {
+            user: user.as_ref(),
+            url,
+            is_post,
+            notice,
+            has_inbox: console.inbox.is_some(),
+        };
+        let mut shown = page.render(as_json, frame);
         let own = response.headers().iter();
         let own = own.filter(|(name, _)| **name != CONTENT_TYPE);
         let own: Vec<_> = own
@@ -144,7 +156,8 @@ fn explain_bare_status(response: &Response) -> Option<ConsoleError> {
 enum Admission {
     User(ConsoleUser),
     Public,
-    LoginRedirect(Response),
+    /// The login form, or a redirect to it.
+    Login(Response),
 }
 
 impl Console {
@@ -176,25 +189,33 @@ impl Console {
             ));
         }
         let key = self.signing_key.key().await?;
-        if let Some(user) = self.auth.authenticate(&key, headers, from.ip())? {
+        let session = match cookie(headers) {
+            Some(session) if !self.ledger.is_session_ended(session.id).await? => Some(session),
+            Some(_) | None => None,
+        };
+        if let Some(user) = self.auth.authenticate(&key, headers, session, from.ip())? {
             return Ok(Admission::User(user));
         }
-        if path == LOGIN {
+        let is_script = as_json || headers.contains_key(AUTHORIZATION);
+        let is_public_form = request.method == Method::POST && PUBLIC_FORMS.contains(&path);
+        if path == LOGIN || is_public_form && !is_script {
             return Ok(Admission::Public);
         }
-        if as_json || !is_read_only || headers.contains_key(AUTHORIZATION) {
+        if is_script || !is_read_only && !accepts(headers, "text/html") {
             return Err(ConsoleError::new(
                 StatusCode::UNAUTHORIZED,
                 "Log in first, or send a token: Authorization: Bearer TOKEN.",
             ));
         }
-        let target = request
-            .uri
-            .path_and_query()
-            .map_or("/", |target| target.as_str());
-        let then: String = form_urlencoded::byte_serialize(target.as_bytes()).collect();
-        Ok(Admission::LoginRedirect(redirect(&format!(
-            "{LOGIN}?then={then}"
-        ))))
+        let then = login::current_page(request);
+        Ok(Admission::Login(if is_read_only {
+            redirect(&href(LOGIN, &[("then", &then)]))
+        } else {
+            login::refusal(
+                self,
+                Some(&then),
+                "Your session has ended, and nothing was changed. Log in, and submit the form again.",
+            )
+        }))
     }
 }

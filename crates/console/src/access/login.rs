@@ -2,18 +2,21 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Query, State};
-use axum::http::header::{ORIGIN, SET_COOKIE};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::extract::{FromRequest as _, Query, Request, State};
+use axum::http::header::{ORIGIN, REFERER, SET_COOKIE};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
 use super::audit_log::LoggedIn;
+use super::auth::{AuthMethod, ConsoleUser, cookie};
 use super::session::{COOKIE_NAME, SESSION_LIFETIME};
 use crate::Console;
 use crate::forms::form::SubmittedForm;
+use crate::render::notice;
 use crate::render::page::{ConsoleError, ConsolePage, redirect};
 
 #[derive(Deserialize)]
@@ -45,8 +48,31 @@ fn page(console: &Console, then: Option<&str>, error: Option<&str>) -> ConsolePa
     ConsolePage::new("login", "Log in", page)
 }
 
+/// The login form with an error.
+pub fn refusal(console: &Console, then: Option<&str>, error: &str) -> Response {
+    page(console, then, Some(error))
+        .with_status(StatusCode::UNAUTHORIZED)
+        .into_response()
+}
+
+/// The URL of the page that the user is on: the requested one, or the one that has the submitted form.
+pub fn current_page(request: &Parts) -> String {
+    let uri = if request.method.is_safe() {
+        Some(request.uri.clone())
+    } else {
+        request
+            .headers
+            .get(REFERER)
+            .and_then(|it| Uri::try_from(it.as_bytes()).ok())
+    };
+    let url = uri.as_ref().and_then(Uri::path_and_query);
+    notice::split(local_path(url.map(|it| it.as_str())))
+        .0
+        .to_owned()
+}
+
 /// Prevents open redirects: anything but a local path becomes `/`.
-fn local_path(then: Option<&str>) -> &str {
+pub fn local_path(then: Option<&str>) -> &str {
     let is_local = |path: &&str| {
         let rest = path.strip_prefix('/');
         rest.is_some_and(|rest| !rest.starts_with(['/', '\\']))
@@ -74,10 +100,7 @@ pub async fn log_in(
         .log_in(&key, field("who").or(field("token")).unwrap_or_default())
     {
         Ok(session) => session,
-        Err(error) => {
-            let page = page(&console, then, Some(&error)).with_status(StatusCode::UNAUTHORIZED);
-            return Ok(page.into_response());
-        }
+        Err(error) => return Ok(refusal(&console, then, &error)),
     };
     // Behind a TLS proxy, the cookie must never travel over plain HTTP.
     let origin = headers.get(ORIGIN).map(HeaderValue::as_bytes);
@@ -94,9 +117,21 @@ pub async fn log_in(
     ))
 }
 
-/// Clears the session cookie. A copy stays valid until it expires or its token is removed.
-pub async fn log_out(_: SubmittedForm) -> Response {
-    with_cookie(redirect("/"), "", 0, false)
+/// Ends the session in every process, and clears its cookie. Without a session there is nothing to protect or end.
+pub async fn log_out(
+    State(console): State<Arc<Console>>,
+    request: Request,
+) -> Result<Response, ConsoleError> {
+    let user = request.extensions().get::<ConsoleUser>();
+    let has_session = user.is_some_and(|user| user.by == AuthMethod::Cookie);
+    if let Some(session) = cookie(request.headers()).filter(|_| has_session) {
+        SubmittedForm::from_request(request, &console).await?;
+        console
+            .ledger
+            .end_session(session.id, session.expires_at())
+            .await?;
+    }
+    Ok(with_cookie(redirect("/"), "", 0, false))
 }
 
 /// `SameSite=Lax` lets links from other sites, such as a ticket, open a page. Changes also need the CSRF token.

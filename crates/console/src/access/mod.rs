@@ -5,4 +5,5 @@ pub mod auth;
 pub mod csrf;
 pub mod guard;
 pub mod login;
+pub mod seal;
 pub mod session;

@@ -1,11 +1,12 @@
-//! Session cookies. They are signed with a key that all processes read from the ledger, so there is no server-side
-//! session state.
+//! Session cookies. They are signed with a key that all processes read from the ledger, which otherwise records
+//! only the sessions whose users have logged out.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign, verify};
-use chrono::Utc;
+use chrono::{DateTime, Utc};
+use uuid::Uuid;
 
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_runtime::lock::Mutex;
@@ -18,7 +19,7 @@ const KEY_CACHE_TTL: Duration = Duration::from_mins(1);
 
 pub const COOKIE_NAME: &str = "nuncio-console";
 
-/// The cached HMAC key for session cookies and CSRF tokens.
+/// The cached HMAC key for session cookies, CSRF tokens and [sealed values](super::seal).
 pub struct SigningKey {
     ledger: Ledger,
     key: Mutex<Option<(Instant, Arc<Key>)>>,
@@ -52,6 +53,7 @@ impl SigningKey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionCookie {
     pub name: String,
+    pub id: Uuid,
     /// Unix time.
     expires: i64,
     signature: Vec<u8>,
@@ -62,44 +64,47 @@ impl SessionCookie {
     pub fn new(key: &Key, name: &str, token: &[u8]) -> Self {
         let expires =
             Utc::now().timestamp() + i64::try_from(SESSION_LIFETIME.as_secs()).unwrap_or_default();
-        let signature = sign(key, &payload(name, expires, token)).as_ref().to_vec();
-        Self {
+        let mut session = Self {
             name: name.to_owned(),
+            id: Uuid::new_v4(),
             expires,
-            signature,
-        }
+            signature: Vec::new(),
+        };
+        session.signature = sign(key, &session.payload(token)).as_ref().to_vec();
+        session
     }
 
     pub fn encode(&self) -> String {
         let (name, signature) = (hex::encode(&self.name), hex::encode(&self.signature));
-        format!("{name}.{}.{signature}", self.expires)
+        format!("{name}.{}.{}.{signature}", self.id, self.expires)
     }
 
     /// Parses a cookie without [verifying](SessionCookie::is_valid) it.
     pub fn parse(cookie: &str) -> Option<Self> {
-        let (name, rest) = cookie.split_once('.')?;
-        let (expires, signature) = rest.split_once('.')?;
+        let [name, id, expires, signature] = Vec::from_iter(cookie.split('.'))[..] else {
+            return None;
+        };
         Some(Self {
             name: String::from_utf8(hex::decode(name).ok()?).ok()?,
+            id: id.parse().ok()?,
             expires: expires.parse().ok()?,
             signature: hex::decode(signature).ok()?,
         })
     }
 
     pub fn is_valid(&self, key: &Key, token: &[u8]) -> bool {
-        let payload = payload(&self.name, self.expires, token);
-        self.expires > Utc::now().timestamp() && verify(key, &payload, &self.signature).is_ok()
+        self.expires_at() > Utc::now() && verify(key, &self.payload(token), &self.signature).is_ok()
     }
-}
 
-fn payload(name: &str, expires: i64, token: &[u8]) -> Vec<u8> {
-    // Hex encoding keeps a name from imitating the other fields.
-    format!(
-        "session {} {expires} {}",
-        hex::encode(name),
-        hex::encode(token)
-    )
-    .into_bytes()
+    pub fn expires_at(&self) -> DateTime<Utc> {
+        DateTime::from_timestamp(self.expires, 0).unwrap_or_default()
+    }
+
+    fn payload(&self, token: &[u8]) -> Vec<u8> {
+        // Hex encoding keeps a name from imitating the other fields.
+        let (name, token) = (hex::encode(&self.name), hex::encode(token));
+        format!("session {name} {} {} {token}", self.id, self.expires).into_bytes()
+    }
 }
 
 #[cfg(test)]
@@ -108,8 +113,7 @@ mod tests {
 
     #[test]
     fn a_cookie_is_signed_with_hmac_sha256() {
-        let cookie =
-            "616e6e.32503680000.b0dc7cea6058b982f74147bacaa15569a62cb403898fc7646f6618d78ad03a97";
+        let cookie = "616e6e.00000000-0000-0000-0000-000000000007.32503680000.97a104e698d6c92918fe09db763a048adb5c4186d71384b53eb1c91761a739c6";
         let session = SessionCookie::parse(cookie).expect("it is one");
         assert!(session.is_valid(&Key::new(HMAC_SHA256, b"one"), b"token"));
     }
@@ -128,6 +132,11 @@ mod tests {
             ..session.clone()
         };
         assert!(!longer.is_valid(&key, b"token"));
+        let renewed = SessionCookie {
+            id: Uuid::new_v4(),
+            ..session.clone()
+        };
+        assert!(!renewed.is_valid(&key, b"token"));
         let as_bob = SessionCookie {
             name: "bob".into(),
             ..session

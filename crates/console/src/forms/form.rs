@@ -17,7 +17,7 @@ use crate::render::page::ConsoleError;
 use nuncio_toml::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 51] = [
+const FIELDS: [&str; 52] = [
     "after",
     "again",
     "as_new",
@@ -58,6 +58,7 @@ const FIELDS: [&str; 51] = [
     "reason",
     "region",
     "rest",
+    "search",
     "send_at",
     "sends",
     "since",

@@ -3,4 +3,5 @@
 pub mod form;
 pub mod list_query;
 pub mod retry;
+pub mod search;
 pub mod upload;

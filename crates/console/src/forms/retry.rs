@@ -9,8 +9,9 @@ use serde_json::Value;
 use super::form::SubmittedForm;
 use super::list_query::is_filter_field;
 
-/// The flags that messages about a bulk decision name, each with the start of its label in `parts/bulk.html`.
-const FIELD_LABELS: [(&str, &str); 17] = [
+/// The flags that messages about a bulk decision name, each with the start of its label in `parts/bulk.html`, and
+/// those that errors of a list's filter name.
+const FIELD_LABELS: [(&str, &str); 20] = [
     ("--rest", "The rest"),
     ("--proof-complete", "It lists every message"),
     ("--without-log", "Send without the log of"),
@@ -28,6 +29,9 @@ const FIELD_LABELS: [(&str, &str); 17] = [
     ("--cause", "Cause"),
     ("--since", "Since"),
     ("--until", "Until"),
+    ("--delivery", "Delivery"),
+    ("--ended-since", "Sent or ended since"),
+    ("--stuck", "stuck"),
 ];
 
 /// Replaces the flags in rendered text by the labels of their fields. Commands, which are code, keep theirs.
@@ -69,6 +73,12 @@ pub fn bulk_form(form: &SubmittedForm) -> minijinja::Value {
         given => Serde(fields(false)),
         expanded => true,
     }
+}
+
+/// The context of `parts/reason.html`, for a form whose other fields were hidden.
+pub fn reason_form(form: &SubmittedForm, action: &str, button: &str) -> minijinja::Value {
+    let hidden = Vec::from_iter(form.fields().filter(|(name, _)| *name != "reason"));
+    context! { action, button, hidden => Serde(hidden), reason => form.get("reason").unwrap_or_default() }
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ function localize(root) {
 
 const main = document.querySelector("main");
 localize(main);
+// Back and reload then request a page, instead of submitting the form again.
+if (main.dataset.url) history.replaceState(null, "", main.dataset.url);
 
 /** Milliseconds between updates, by the page's `data-refresh`. */
 const INTERVALS = { live: 10_000, progress: 2_000 };
@@ -82,10 +84,14 @@ function autoRefresh(control) {
 
   async function update() {
     const url = new URL(location);
-    url.searchParams.delete("done"); // The notice about the last action.
+    for (const name of ["done", "notice"]) url.searchParams.delete(name); // The result of the last action.
     // A redirect leads to the login page.
     const response = await fetch(url, { redirect: "manual", signal: AbortSignal.timeout(TIMEOUT) });
-    if (response.type === "opaqueredirect" || response.status === 401) return "Logged out";
+    if (response.type === "opaqueredirect" || response.status === 401) {
+      main.replaceChildren();
+      location.reload();
+      return "Logged out";
+    }
     if (!response.ok) return "Update failed";
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     if (!isPaused && !isInUse() && replaceContent(page.querySelector("main"))) {

@@ -4,6 +4,8 @@ use chrono::{DateTime, Utc};
 use minijinja::value::Value;
 use minijinja::{Environment, HtmlEscape, State};
 
+use super::links::href;
+use crate::access::guard::LOGIN;
 use crate::forms::retry::with_field_labels;
 use nuncio_domain::evidence::log_record::Cost;
 use nuncio_output::format;
@@ -19,6 +21,7 @@ pub fn add_to(environment: &mut Environment<'static>) {
     environment.add_filter("number", number);
     environment.add_filter("money", money);
     environment.add_filter("task", |link: &str| link.replace("runbook.md#", ""));
+    environment.add_filter("login_link", |then: &str| href(LOGIN, &[("then", then)]));
     environment.add_filter("key", |key: &str| format::key(key));
     environment.add_filter("name", |name: &str| format::name(name));
 }
@@ -94,7 +97,7 @@ fn is_command(text: &str) -> bool {
     text.starts_with("nuncio ")
 }
 
-/// Like the filter `commands`, for a message beside the form of a bulk decision.
+/// Like the filter `commands`, for a message beside a form.
 fn field_labels(text: Value) -> Result<Value, minijinja::Error> {
     let html = rich_text(&text, is_command)?;
     Ok(Value::from_safe_string(with_field_labels(

@@ -4,6 +4,7 @@ pub mod chart;
 pub mod figures;
 pub mod filters;
 pub mod links;
+pub mod notice;
 pub mod overdue;
 pub mod page;
 pub mod paging;

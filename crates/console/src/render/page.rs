@@ -39,6 +39,18 @@ pub struct ConsolePage {
     refresh: Refresh,
     /// For the audit log, if they are not in the path.
     pub audited_ids: Option<AuditedIds>,
+    /// Replaces [`PageFrame::url`].
+    url: Option<String>,
+}
+
+/// What a request adds to its page.
+pub struct PageFrame<'a> {
+    pub user: Option<&'a ConsoleUser>,
+    /// Where a login or a form returns to.
+    pub url: String,
+    pub is_post: bool,
+    pub notice: Option<String>,
+    pub has_inbox: bool,
 }
 
 impl ConsolePage {
@@ -52,6 +64,7 @@ impl ConsolePage {
             context: Serde(&value).into(),
             refresh: Refresh::Never,
             audited_ids: None,
+            url: None,
         }
     }
 
@@ -77,27 +90,28 @@ impl ConsolePage {
         self
     }
 
+    /// Names the URL at which `GET` shows this page.
+    pub fn at(mut self, url: String) -> Self {
+        self.url = Some(url);
+        self
+    }
+
     pub fn with_status(mut self, status: StatusCode) -> Self {
         self.status = status;
         self
     }
 
     /// Renders the page as JSON, or as HTML for this operator.
-    pub fn render(
-        self,
-        as_json: bool,
-        user: Option<&ConsoleUser>,
-        path: &str,
-        has_inbox: bool,
-    ) -> Response {
+    pub fn render(self, as_json: bool, frame: PageFrame<'_>) -> Response {
         if as_json {
             let kind = HeaderValue::from_static("application/json");
             let body = self.json.to_string() + "\n";
             return (self.status, [(CONTENT_TYPE, kind)], body).into_response();
         }
+        let user = frame.user;
         let session = context! {
             form => Serde(user.map(|user| &user.csrf_token)),
-            path,
+            path => self.url.unwrap_or(frame.url),
             may_act => user.is_some_and(ConsoleUser::may_act),
             has_to_say => user.is_some_and(|user| user.by == AuthMethod::Machine),
         };
@@ -106,9 +120,11 @@ impl ConsolePage {
             context! { ..session.clone(), ..self.context },
         );
         let framed = body.and_then(|body| {
-            let frame = context! {
+            let outer = context! {
                 body,
-                has_inbox,
+                has_inbox => frame.has_inbox,
+                is_post => frame.is_post,
+                notice => Serde(&frame.notice),
                 section => self.section,
                 title => self.title,
                 refresh => Serde(self.refresh),
@@ -116,7 +132,7 @@ impl ConsolePage {
                 can_log_out => user.is_some_and(|user| user.by == AuthMethod::Cookie),
                 ..session
             };
-            render("frame", frame)
+            render("frame", outer)
         });
         let kind = HeaderValue::from_static("text/html; charset=utf-8");
         match framed {
@@ -189,9 +205,11 @@ impl ConsoleError {
         }
     }
 
-    /// Shows a form below the message, if the request was at fault.
+    /// Shows a form below the message, if correcting or repeating the request can help.
     pub fn with_form(mut self, part: &'static str, context: minijinja::Value) -> Self {
-        self.form = (self.status == StatusCode::BAD_REQUEST).then_some((part, context));
+        let can_retry =
+            [StatusCode::BAD_REQUEST, StatusCode::SERVICE_UNAVAILABLE].contains(&self.status);
+        self.form = can_retry.then_some((part, context));
         self
     }
 

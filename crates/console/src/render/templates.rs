@@ -19,7 +19,7 @@ pub const SOURCES: &[(&str, &str)] = templates! {
         "notification", "person", "plan", "quarantine", "quarantined", "reconciliation", "reconciliations", "refusal",
         "runbook", "start", "stats", "suppression", "workers",
     ],
-    "parts": ["address", "balance", "bulk", "chart", "controls", "delivery", "example", "figures", "filter", "history", "logs", "next", "pager", "problem", "providers", "step", "tabs", "troubles", "verdict"],
+    "parts": ["address", "balance", "bulk", "chart", "controls", "delivery", "example", "figures", "filter", "history", "logs", "next", "number", "pager", "problem", "providers", "reason", "step", "tabs", "troubles", "verdict"],
 };
 
 static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {

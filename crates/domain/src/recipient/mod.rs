@@ -16,8 +16,8 @@ use crate::message::notification::Kind;
 
 use bare::{bare, bare_for};
 pub use phone::{
-    is_mobile_number, is_premium_rate, is_valid_number, load_plans, parts, phone, region,
-    without_rcs_prefix,
+    NO_COUNTRY, is_mobile_number, is_premium_rate, is_valid_number, load_plans, parts, phone,
+    region, without_rcs_prefix,
 };
 
 const NO_DEFAULT_REGION: &str = "lacks a plus: write it as +442079460018, or set the channel's default_region: \"international\" if all numbers begin with a country code, or a region such as \"GB\" if all are national";
@@ -88,7 +88,7 @@ pub fn read_on_channel(
         region.and_then(DefaultRegion::national),
         smtputf8,
     ) {
-        Err(phone::NO_COUNTRY) => Err(NO_DEFAULT_REGION),
+        Err(NO_COUNTRY) => Err(NO_DEFAULT_REGION),
         result => result,
     }
 }

@@ -14,7 +14,8 @@ use super::bare;
 const MAX_LENGTH: usize = 80;
 
 const NO_NUMBER: &str = "is not a single phone number in international form, such as +442079460018, without extension or letters";
-pub(super) const NO_COUNTRY: &str = "is a phone number without a plus and country code, and there is no default region: write it as +442079460018, or name its country (default_region of the channel; some commands have --region)";
+/// The error for a national number without a region. Callers that have a way to name one replace it.
+pub const NO_COUNTRY: &str = "is a phone number without a plus and country code, and there is no default region: write it as +442079460018, or name its country (default_region of the channel; some commands have --region)";
 const NOT_INTERNATIONAL: &str = "does not begin with a country code, as default_region = \"international\" requires: write it as 442079460018 or +442079460018";
 const AMBIGUOUS: &str = "is ambiguous without a plus, a number of the default region or one of another country: write it with plus and country code, such as +442079460018";
 const SHORTENED: &str = "was shortened by a spreadsheet, such as 4.42E+11, which lost digits: export the column as text";

@@ -8,3 +8,4 @@ mod cancel_results;
 pub mod decisions;
 pub mod pauses;
 mod previews;
+mod sessions;

@@ -168,19 +168,4 @@ impl Ledger {
         );
         self.fetch_all(query).await
     }
-
-    /// The key with which all consoles of this ledger sign sessions and CSRF tokens.
-    pub async fn console_key(&self) -> Result<Vec<u8>, LedgerError> {
-        let query = sqlx::query_scalar!(
-            // Creates a new key if it was deleted to end all sessions.
-            r#"with made as (
-                insert into console_key select where not exists (select from console_key)
-                -- The update returns the key that another console has just created.
-                on conflict (one_row) do update set one_row = true
-                returning key
-               )
-               select key as "key!" from console_key union all select key from made"#
-        );
-        self.fetch_one(query).await
-    }
 }

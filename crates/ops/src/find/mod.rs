@@ -10,7 +10,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 pub use self::duplicates::describe_duplicates;
-pub use self::number::identify_recipient;
+pub use self::number::{Ambiguity, identify_recipient, is_erased_since};
 use super::explain::requests::{RequestJson, RequestList};
 use super::forget::quarantined_mentions;
 use super::json::{HistoryJson, RowJson};
@@ -23,12 +23,14 @@ use nuncio_config::visibility::ContentSource;
 use nuncio_domain::evidence::gap::Gap;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::sanitize::sanitize;
+use nuncio_ledger::quarantine::review::QuarantinedRow;
 use nuncio_ledger::query::filter::{Filter, Moment};
 use nuncio_ledger::query::recipient::Erasure;
 use nuncio_ledger::query::row::{HistoryEntry, Row};
 use nuncio_ledger::suppression::SuppressionEntry;
 use nuncio_ledger::suppression::replies::Reply;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_output::format;
 use nuncio_output::rich_text::RichText;
 
 /// The length of one SMS.
@@ -95,6 +97,7 @@ pub struct FoundNotification {
     pub same_text: Option<String>,
     /// An email's subject or an SMS's text, after [`RecipientReport::reveal`].
     pub summary: Option<String>,
+    is_masked: bool,
 }
 
 impl FoundNotification {
@@ -159,7 +162,9 @@ impl Serialize for FoundNotification {
                 .map(|line| HistoryJson::new(line, &self.row))
                 .collect(),
         };
-        json.row.to.clone_from(&self.row.recipient);
+        if !self.is_masked {
+            json.row.to.clone_from(&self.row.recipient);
+        }
         json.serialize(serializer)
     }
 }
@@ -212,6 +217,7 @@ pub async fn find(
             history,
             same_text,
             summary: None,
+            is_masked: false,
         });
     }
     notifications.reverse();
@@ -256,20 +262,13 @@ async fn find_quarantined(
     ledger: &Ledger,
     request: &FindRequest,
 ) -> Result<Vec<FoundInQuarantine>, LedgerError> {
-    let mut found = quarantined_mentions(ledger, &request.to).await?;
-    found.retain(|(_, all)| {
-        all.is_empty() || all.iter().any(|one| one.eq_ignore_ascii_case(&request.to))
-    });
-    let ids: Vec<i64> = found.into_iter().map(|(id, _)| id).collect();
-    let rows = ledger
-        .quarantined_by_id(&ids)
+    let rows = held_for(ledger, &request.to)
         .await?
         .into_iter()
         .filter(|row| {
-            row.state == "held"
-                && request
-                    .since
-                    .is_none_or(|since| since.at(row.now) <= row.last_at)
+            request
+                .since
+                .is_none_or(|since| since.at(row.now) <= row.last_at)
                 && request
                     .until
                     .is_none_or(|until| row.last_at < until.at(row.now))
@@ -285,7 +284,28 @@ async fn find_quarantined(
     Ok(found.collect())
 }
 
+/// The messages in quarantine that are or may be for this recipient, newest first.
+async fn held_for(ledger: &Ledger, to: &str) -> Result<Vec<QuarantinedRow>, LedgerError> {
+    let mut found = quarantined_mentions(ledger, to).await?;
+    found.retain(|(_, all)| all.is_empty() || all.iter().any(|one| one.eq_ignore_ascii_case(to)));
+    let ids: Vec<i64> = found.into_iter().map(|(id, _)| id).collect();
+    let mut rows = ledger.quarantined_by_id(&ids).await?;
+    rows.retain(|row| row.state == "held");
+    Ok(rows)
+}
+
 impl RecipientReport {
+    /// Masks the recipient, for someone who has not named it. Call it after [`Self::reveal`].
+    pub fn mask(&mut self) {
+        for entry in self.opt_outs.iter_mut().flatten() {
+            entry.detail = format::text(&entry.detail, &self.to);
+        }
+        for one in &mut self.notifications {
+            one.is_masked = true;
+        }
+        self.to = format::mask(&self.to);
+    }
+
     /// The ledger knows nothing about this recipient.
     pub fn is_empty(&self) -> bool {
         self.notifications.is_empty()

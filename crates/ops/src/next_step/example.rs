@@ -23,6 +23,8 @@ pub struct Example {
     pub text: String,
     /// Shows that message.
     pub command: String,
+    /// Its page in the console.
+    pub href: String,
 }
 
 impl Example {
@@ -70,6 +72,7 @@ impl Example {
                 Ok(latest.map(|row| Self {
                     text: format::text(&row.detail, ""),
                     command: format!("nuncio quarantine show {}", row.id),
+                    href: format!("/quarantine/{}", row.id),
                 }))
             }
             _ => Ok(None),
@@ -93,6 +96,7 @@ impl Example {
             Some(Self {
                 text: describe(text, row.error_code.as_deref(), &row.recipient, cause)?,
                 command: explain_command(row.id),
+                href: format!("/notifications/{}", row.id),
             })
         }))
     }

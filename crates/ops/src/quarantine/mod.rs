@@ -119,6 +119,14 @@ impl QuarantinePlan {
         })
     }
 
+    /// Takes those out of `unchanged` that have this `state` in their `current` rows, and returns their number.
+    pub fn count_as_done(&mut self, current: &[QuarantinedRow], state: &str) -> u64 {
+        let is_done = |id: i64| current.iter().any(|row| row.id == id && row.state == state);
+        self.unchanged
+            .extract_if(.., |(id, _)| is_done(*id))
+            .count() as u64
+    }
+
     /// The result of an action such as "Dropped" that changed `count` messages.
     pub fn render_result(
         &self,
