@@ -8,8 +8,9 @@ use crate::harness::World;
 use crate::harness::console::address;
 
 /// Every route that changes state or reveals content.
-const PRIVILEGED_ROUTES: [&str; 13] = [
+const PRIVILEGED_ROUTES: [&str; 14] = [
     "/ack",
+    "/quarantine/drop",
     "/quarantine/release",
     "/decisions",
     "/decisions/1",

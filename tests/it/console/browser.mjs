@@ -2,6 +2,7 @@
 // CONSOLE_TEST, and checks the ledger afterwards.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { chromium } from "playwright-core";
 
@@ -47,7 +48,7 @@ async function decide(page, action, button, reason) {
   await form.getByRole("button", { name: button }).click();
 }
 
-const scenarios = {
+const tasks = {
   async "a notification is found, inspected and closed"() {
     const page = await logIn(fixture.ann);
     await find(page, "order-1");
@@ -247,9 +248,9 @@ const scenarios = {
   async "the next page of a recipient is requested without the recipient in the URL"() {
     const page = await logIn(fixture.ann);
     await find(page, "+442079460018");
-    await page.getByRole("button", { name: "Next page" }).click();
-    await page.getByRole("button", { name: "First page" }).waitFor();
-    assert.equal(page.url(), `${consoleUrl}/find`);
+    await page.getByRole("link", { name: "Next page" }).click();
+    await page.getByRole("link", { name: "First page" }).waitFor();
+    assert.doesNotMatch(page.url(), /2079460018/);
   },
 
   async "auto-refresh keeps details and focus, and stops while paused, idle or in use"() {
@@ -292,7 +293,7 @@ const scenarios = {
     await page.reload();
     await page.context().clearCookies();
     await page.clock.fastForward("01:00");
-    await control.getByText("Logged out").waitFor();
+    await page.getByLabel("Your token").waitFor();
   },
 
   async "a form on another site is refused"() {
@@ -313,8 +314,147 @@ const scenarios = {
   },
 };
 
+/** Submits a form twice, so that both requests reach the console, and the page shows the second response. */
+async function doubleClick(page, button) {
+  await page.route("**/*", async (route) => {
+    if (route.request().method() === "POST") await route.fetch({ maxRedirects: 0 });
+    await route.continue();
+  }, { times: 1 });
+  await button.click();
+}
+
+/** Opens a download in LibreOffice Calc, and returns the values that it shows, by row. */
+async function openInCalc(page, control) {
+  const [download] = await Promise.all([page.waitForEvent("download"), control.click()]);
+  const name = download.suggestedFilename();
+  await download.saveAs(`${fixture.folder}/${name}`);
+  // The filter options are: tabs between fields, no quotes, and UTF-8.
+  execFileSync("soffice", [
+    `-env:UserInstallation=file://${fixture.folder}/calc`, "--headless",
+    "--convert-to", "tsv:Text - txt - csv (StarCalc):9,,76", "--outdir", fixture.folder, `${fixture.folder}/${name}`,
+  ], { env: { ...process.env, LC_ALL: "C.UTF-8" } });
+  const text = readFileSync(`${fixture.folder}/notifications.tsv`, "utf8");
+  return text.trimEnd().split("\n").map((line) => line.split("\t"));
+}
+
+const navigation = {
+  async "a double click resends once and says so, also after a reload"() {
+    const page = await logIn(fixture.ann);
+    await find(page, "twice");
+    await page.getByText("To send it again, even if that makes a duplicate").click();
+    await page.locator("details[open]").getByLabel("Reason").fill("it never arrived");
+    await doubleClick(page, page.getByRole("button", { name: "Send it again" }));
+    await page.getByRole("status").waitFor();
+    assert.doesNotMatch(await page.textContent("main"), /Nothing was changed/);
+    assert.equal((await page.reload()).request().method(), "GET");
+    assert.equal(await page.locator(".events li").filter({ hasText: "it never arrived" }).count(), 1);
+  },
+
+  async "an outdated page cannot undo a colleague's decision"() {
+    const [first, second] = [await logIn(fixture.ann), await logIn(fixture.colleague)];
+    for (const page of [first, second]) await find(page, "contested");
+    await decide(first, "To close it without sending it again", "Close it", "they have called");
+    await first.getByText("It is closed, and will not").waitFor();
+    await decide(second, "To send it again, even if that makes a duplicate", "Send it again", "second");
+    assert.match(await second.locator(".notice").first().textContent(), /\bann\b/);
+  },
+
+  async "the second of two bulk decisions changes nothing, and Back leads to a page"() {
+    const [first, second] = [await logIn(fixture.ann), await logIn(fixture.colleague)];
+    for (const [page, action] of [[first, "Close them, and never"], [second, "Send them again, even if"]]) {
+      await page.goto("/list?cause=in_progress");
+      await decide(page, action, "Preview the changes", "ticket 7");
+    }
+    await doubleClick(first, first.getByRole("button", { name: /^Close 2 notifications/ }));
+    await first.getByRole("heading", { name: /^2 .*changed/ }).waitFor();
+    await second.getByRole("button", { name: "Send 2 notifications again" }).click();
+    await second.getByRole("heading", { name: /^0 .*changed/ }).waitFor();
+    assert.match(await second.getByRole("listitem").filter({ hasText: "bulk-1" }).textContent(), /\bann\b/);
+    assert.ok((await first.goBack()).ok());
+  },
+
+  async "Back and reload work between a recipient and a message, and no URL has the address"() {
+    const page = await logIn(fixture.ann, { javaScriptEnabled: true });
+    const urls = [];
+    page.on("request", (request) => urls.push(request.url()));
+    const recipient = page.getByRole("heading", { name: "+442079460018" });
+    await find(page, "+44 20 7946 0018");
+    await page.getByLabel("Reason").fill("asked by phone");
+    await page.getByRole("button", { name: "Opt out" }).click();
+    await page.getByRole("status").getByText("Added.").waitFor();
+    assert.equal((await page.reload()).request().method(), "GET");
+    await page.getByRole("button", { name: "Show texts" }).click();
+    await page.getByText("records that you viewed it").waitFor();
+    await page.getByRole("link", { name: "Zoë" }).click();
+    await page.getByRole("link", { name: "All messages to this recipient" }).click();
+    await page.getByText("The recipient is masked").waitFor();
+    await page.goBack();
+    await page.getByRole("heading", { name: "Zoë" }).waitFor();
+    await page.goBack();
+    await recipient.waitFor();
+    assert.deepEqual(urls.filter((url) => /7946.{0,3}0018/.test(url)), []);
+  },
+
+  async "messages from RabbitMQ are released and dropped in bulk"() {
+    const page = await logIn(fixture.ann);
+    await page.goto("/quarantine");
+    await page.getByRole("link", { name: "2 with reason too_old_to_know" }).click();
+    await page.getByLabel("As new").check();
+    await doubleClick(page, page.getByRole("button", { name: "Release these 2" }));
+    assert.equal(await page.getByRole("status").textContent(), "Released 2 messages.");
+    assert.match(page.url(), /reason=too_old_to_know/);
+    await page.getByRole("link", { name: "Show all" }).click();
+    await decide(page, "Drop these 2 with reason not_json", "Drop these 2", "the producer is fixed");
+    assert.equal(await page.getByRole("status").textContent(), "Dropped 2 messages.");
+    await page.reload();
+    await page.getByText("Nothing is in quarantine.").waitFor();
+    await find(page, "broken/old-1");
+    await page.getByRole("heading", { name: "Dropped from quarantine" }).waitFor();
+  },
+
+  async "LibreOffice shows an export's keys and numbers as text"() {
+    const page = await logIn(fixture.ann);
+    await page.goto("/list?cause=server_error");
+    await page.getByText("Export with full recipients").click();
+    for (const format of ["Excel", "CSV"]) {
+      const [header, ...rows] = await openInCalc(page, page.getByRole("button", { name: `${format} with recipients` }));
+      // In CSV, an apostrophe marks a value as text.
+      const column = (name) => rows.map((row) => row[header.indexOf(name)].replace(format === "CSV" ? /^'/ : /^/, ""));
+      assert.deepEqual(column("key").sort(), ["007", "1e5", "=1+1", "Zoë"], format);
+      assert.deepEqual(new Set(column("to")), new Set(["+442079460018"]), format);
+    }
+  },
+
+  async "a long name leaves a phone's header on one line"() {
+    const page = await logIn(fixture.colleague, { viewport: { width: 360, height: 700 } });
+    assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 360);
+    assert.ok((await page.locator("main").boundingBox()).y <= 100);
+    assert.ok((await page.getByRole("searchbox").boundingBox()).width >= 100);
+  },
+
+  async "logging out clears another tab, and the next login continues a search"() {
+    const page = await logIn(fixture.ann, { javaScriptEnabled: true });
+    const context = page.context();
+    const [live, idle] = [await context.newPage(), await context.newPage()];
+    await context.clock.install();
+    await live.goto("/list");
+    await idle.goto("/suppression");
+    await page.getByRole("button", { name: "Log out" }).click();
+    await page.getByLabel("Your token").waitFor();
+    await context.addCookies(sessions[fixture.ann]);
+    delete sessions[fixture.ann];
+    await context.clock.fastForward("01:00");
+    await live.getByLabel("Your token").waitFor();
+
+    await find(idle, "+442079460018");
+    await idle.getByLabel("Your token").fill(fixture.ann);
+    await idle.keyboard.press("Enter");
+    await idle.getByRole("heading", { name: "+442079460018" }).waitFor();
+  },
+};
+
 let failed = 0;
-for (const [name, scenario] of Object.entries(scenarios)) {
+for (const [name, scenario] of Object.entries({ tasks, navigation }[fixture.scenarios])) {
   const start = Date.now();
   try {
     await scenario();

@@ -1,22 +1,38 @@
 //! An on-call operator's tasks, in a real browser. The scenarios are in browser.mjs.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::{self, Queued, Sent, Unconfirmed};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::rows::{Parked, park};
 use super::{config, token_config};
-use crate::harness::World;
 use crate::harness::console::address;
-use crate::harness::tools;
+use crate::harness::{World, body, tools, wait_until};
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/console/browser.mjs");
 
-#[tokio::test]
-async fn an_operator_finds_inspects_and_settles_notifications_in_a_browser() {
+const LONG_NAME: &str = "maximiliane-von-hohenzollern-sigmaringen-of-the-night-shift";
+
+/// Returns their output.
+async fn run_scenarios(fixture: Value) -> String {
     tools::require("chromium").await;
     let mut node = tools::node(Path::new(SCENARIOS)).await;
+    let output = node.env("CONSOLE_TEST", fixture.to_string()).output().await;
+    let output = output.expect("Node.js");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(
+        output.status.success(),
+        "{stdout}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    stdout
+}
+
+#[tokio::test]
+async fn an_operator_finds_inspects_and_settles_notifications_in_a_browser() {
     let world = World::new().await;
     let config = config(
         &world,
@@ -53,6 +69,7 @@ async fn an_operator_finds_inspects_and_settles_notifications_in_a_browser() {
     }
 
     let fixture = json!({
+        "scenarios": "tasks",
         "address": format!("http://{address}"),
         "ann": "annann",
         "bob": "bobbob",
@@ -60,13 +77,7 @@ async fn an_operator_finds_inspects_and_settles_notifications_in_a_browser() {
         "csrfTarget": ids[3],
         "proved": proved[..2],
     });
-    node.env("CONSOLE_TEST", fixture.to_string());
-    let output = node.output().await.expect("Node.js");
-    let (stdout, stderr) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
-    assert!(output.status.success(), "{stdout}{stderr}");
+    let stdout = run_scenarios(fixture).await;
 
     for (key, phase) in [
         ("file-2", Sent),
@@ -80,5 +91,59 @@ async fn an_operator_finds_inspects_and_settles_notifications_in_a_browser() {
     ] {
         assert_eq!(world.row("sms", key).await.phase, phase, "{key}\n{stdout}");
     }
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn double_clicks_reloads_and_colleagues_cause_no_second_copy_in_a_browser() {
+    tools::require("libreoffice").await;
+    let world = World::new().await;
+    let config = config(
+        &world,
+        &(token_config("ann", "act") + &token_config(LONG_NAME, "act")),
+    );
+    let mut worker = world.start_with_roles(&config, "worker,console").await;
+    let address = address(&mut worker).await;
+    park(&world, "timeout", &["twice", "contested"].map(Parked::new)).await;
+    park(
+        &world,
+        "in_progress",
+        &["bulk-1", "bulk-2"].map(Parked::new),
+    )
+    .await;
+    park(
+        &world,
+        "server_error",
+        &["=1+1", "007", "1e5", "Zoë"].map(Parked::new),
+    )
+    .await;
+    let publisher = world.publisher(&config).await;
+    for key in ["old-1", "old-2"] {
+        let mut message = body("sms", key);
+        message["occurred_at"] = json!(Utc::now() - TimeDelta::days(4000));
+        publisher.json("sms", &message).await;
+        publisher
+            .raw("sms", key.as_bytes(), Some(&format!("broken/{key}")))
+            .await;
+    }
+    wait_until("all are in quarantine", async || {
+        (world.quarantine().await.len() == 4).then_some(())
+    })
+    .await;
+
+    run_scenarios(json!({
+        "scenarios": "navigation",
+        "address": format!("http://{address}"),
+        "ann": "annann",
+        "colleague": LONG_NAME.repeat(2),
+        "folder": world.folder(),
+    }))
+    .await;
+
+    world.wait_until_terminal(10).await;
+    let copies = world.sandbox.counts().await;
+    let expected =
+        ["twice", "old-1", "old-2"].map(|key| (World::reference("sms", key).to_string(), 1));
+    assert_eq!(copies, BTreeMap::from(expected));
     worker.stop().await;
 }

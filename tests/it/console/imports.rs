@@ -80,7 +80,7 @@ async fn the_forms_accept_proof_file_options_and_national_numbers() {
             ("to", to),
             ("reason", "called"),
         ];
-        let added = console.post("/suppression/add", &ann, &form).await;
+        let added = console.submit("/suppression/add", &ann, &form).await;
         assert!(added.text.contains(response), "{}", added.text);
     }
     worker.stop().await;

@@ -22,6 +22,7 @@ mod replies;
 mod resend;
 mod rows;
 mod search;
+mod sessions;
 mod stop;
 
 use std::net::SocketAddr;
@@ -69,6 +70,16 @@ impl Response {
 
     fn json(&self) -> Value {
         serde_json::from_str(&self.text).unwrap_or_else(|_| panic!("not JSON: {}", self.text))
+    }
+
+    /// The target of the first link with this text.
+    fn link(&self, text: &str) -> String {
+        let (before, _) = self
+            .text
+            .split_once(&format!("\">{text}<"))
+            .unwrap_or_else(|| panic!("no link {text}: {}", self.text));
+        let (_, href) = before.rsplit_once("href=\"").expect("a link");
+        href.replace("&amp;", "&").replace("&#x2f;", "/")
     }
 
     /// The CSRF token in the page's forms.
@@ -124,6 +135,20 @@ impl ConsoleClient {
 
     async fn post(&self, path: &str, headers: &[(&str, &str)], form: &[(&str, &str)]) -> Response {
         self.request(Method::POST, path, headers, form).await
+    }
+
+    /// Posts a form, and follows its redirect.
+    async fn submit(
+        &self,
+        path: &str,
+        headers: &[(&str, &str)],
+        form: &[(&str, &str)],
+    ) -> Response {
+        let response = self.post(path, headers, form).await;
+        if response.status != 303 {
+            return response;
+        }
+        self.get(response.header("location"), headers).await
     }
 
     /// Logs in with a token or name, and returns the session cookie.

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::{ConsoleClient, Response, config, token_config};
-use crate::harness::World;
 use crate::harness::console::address;
+use crate::harness::{World, execute};
 
 const ANN: [(&str, &str); 2] = [
     ("authorization", "Bearer annann"),
@@ -137,5 +137,78 @@ async fn a_finding_is_acknowledged_on_its_card_and_stays_visible() {
             "{path}"
         );
     }
+    process.stop().await;
+}
+
+#[tokio::test]
+async fn pages_agree_with_the_pages_that_they_link_to_and_use_their_own_terms() {
+    let world = World::new().await;
+    let config = config(&world, &token_config("ann", "act"));
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let html = async |path: &str| console.get(path, &ANN[..1]).await;
+    let overview = html("/").await;
+    assert!(
+        overview.text.contains(">No worker is running</h1>"),
+        "{}",
+        overview.text
+    );
+    let workers = html(&overview.link("View workers")).await.text;
+    assert!(workers.contains("Workers: 0 running"), "{workers}");
+
+    execute(
+        &world,
+        "insert into entry (id, channel, key, recipient, content, phase, attempt, sends, provider, due_at)
+         select gen_random_uuid(), 'sms', 'k-' || n, '+442079460018', '{}', 'queued', 0, 0, 'sms',
+            now() + case when n <= 6 then interval '1 hour' else '0' end
+         from generate_series(1, 8) n",
+    )
+    .await;
+    let channel = html("/channels/sms").await;
+    for count in [2, 6] {
+        let list = console
+            .get(&channel.link(&count.to_string()), &ANN)
+            .await
+            .json();
+        assert_eq!(list["count"], count, "{list}");
+    }
+
+    let error = html("/list?since=1h&until=2h").await.text;
+    assert!(error.contains("“Until” is not after “Since”"), "{error}");
+    let resend = [
+        ("decision", "resend"),
+        ("channel", "sms"),
+        ("phase", "any"),
+        ("reason", "ticket 7"),
+    ];
+    let plan = console.post("/decisions", &ANN, &resend).await.text;
+    assert!(!plan.contains("queued,sending"), "{plan}");
+
+    execute(
+        &world,
+        "insert into last_acceptance (provider, requested_at, failing_since, failed_at, failed_ids)
+         select 'sms', '-infinity', now() - interval '2 minutes', now(), array_agg(id) from entry",
+    )
+    .await;
+    let tested = console
+        .submit("/test", &ANN[..1], &[("provider", "sms")])
+        .await
+        .text;
+    for expected in [
+        "Provider sms was not tested",
+        "Provider sms is unavailable",
+        "data-refresh=\"live\"",
+    ] {
+        assert!(tested.contains(expected), "{expected}: {tested}");
+    }
+
+    execute(
+        &world,
+        "delete from last_acceptance;
+         insert into quarantine (queue, reason, detail, body, body_size, body_sha256, digest)
+         values ('q', 'not_json', 'hint', 'x', 1, sha256('x'), sha256('x'))",
+    )
+    .await;
+    assert_eq!(html("/").await.link("View the message"), "/quarantine/1");
     process.stop().await;
 }

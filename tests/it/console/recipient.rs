@@ -36,7 +36,7 @@ async fn support_changes_opt_outs_and_sees_content_only_with_the_role_and_an_aud
             ("then", "recipient"),
         ];
         console
-            .post(path, &headers, &[&hidden[..], fields].concat())
+            .submit(path, &headers, &[&hidden[..], fields].concat())
             .await
     };
     let views = async |by: &str| -> i64 {

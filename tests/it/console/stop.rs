@@ -94,7 +94,7 @@ async fn stop_on_the_queued_list_also_stops_what_is_in_doubt_or_in_quarantine() 
     assert_eq!(world.row("sms", "news/later").await.phase, Cancelled);
     for (key, is_held) in [("news/bad", false), ("order/bad", true)] {
         let page = console
-            .post(
+            .submit(
                 "/find",
                 &ann,
                 &[("form", list.csrf_token()), ("q", &recipient(key))],
