@@ -100,8 +100,8 @@ comment on column entry.is_pinned is
     'cancelled or closed. Otherwise null.';
 comment on column entry.is_routed is 'True if a worker chose its provider when it requeued the row. Otherwise null.';
 comment on column entry.wait_reason is
-    'outside_send_window if last_text describes a wait instead of a response. Null once sent. Ignored while '
-    'last_text is null.';
+    'outside_send_window or over_stream_limit if last_text describes a wait instead of a response. Null once sent. '
+    'Ignored while last_text is null.';
 comment on column entry.intake_token is
     'The token of the insert, by which its retry recognizes the row. '
     'Null for a first claim, whose `token` has it, '

@@ -1,4 +1,4 @@
--- A notification's content, its attachments, and the copies of an email with several recipients.
+-- A notification's content, its attachments, and the copies of a message with several recipients.
 --
 -- `entry.content` is JSON, but these functions match its bytes. So the order of its fields is part of the format.
 
@@ -136,7 +136,7 @@ begin
     return deleted;
 end $$;
 
--- Each recipient of an email has a notification of its own, called a copy. The transaction that inserts the copies also
+-- Each recipient of a message has a notification of its own, called a copy. The transaction that inserts the copies also
 -- links them to their message here.
 create table message_copy (
     notification_id uuid not null,
@@ -158,7 +158,7 @@ create index message_copy_shown on message_copy using gin (shown) where shown is
 create index message_copy_shown_key on message_copy (list_key) where shown is not null;
 create index message_copy_key on message_copy (message_key);
 create index message_copy_stored on message_copy (stored_at);
-comment on table message_copy is 'Which notifications are copies of one email, and the key of that message.';
+comment on table message_copy is 'Which notifications are copies of one message, and its key.';
 
 -- Orders a cancellation ahead of its message (exclusive) and the insertion of that message's copies (shared), which may
 -- have no id in common. Messages share 64 locks, which are taken in order and held until the transaction ends.

@@ -28,7 +28,7 @@ comment on column history.times is 'How often the line was written, word for wor
 comment on column history.last_at is 'When the line was last repeated. Null if it was written once.';
 comment on column history.code is
     'Set if nuncio acts on the line: resent_by_operator, marked_sent, closed_by_operator, cancelled_by_operator, '
-    'resent_on_absence, pinned, in_doubt or window_closed. Erased by `nuncio forget`.';
+    'resent_on_absence, pinned, in_doubt, window_closed or over_stream_limit. Erased by `nuncio forget`.';
 
 -- The part of `possible_duplicates` that is not a resend: 1 if the notification has replaced another with the same
 -- text.

@@ -21,9 +21,20 @@ with (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.05);
 create index stream_look on stream (channel, look_at) where look_at is not null;
 comment on table stream is 'The position of each stream on ordered channels.';
 
--- Whether another notification has taken this position in the stream, or a later one.
+-- Whether two notifications are copies of one message.
+create function are_copies(one uuid, other uuid) returns boolean
+    language plpgsql stable strict parallel safe as $$
+begin
+    return exists (
+        select from message_copy a join message_copy b using (message_id)
+        where a.notification_id = one and b.notification_id = other);
+end $$;
+
+-- Whether another message has taken this position in the stream, or a later one. Copies share their position.
 create function is_behind_stream(seq bigint, id uuid, stream_seq bigint, taken_by uuid) returns boolean
-    language sql immutable parallel safe as $$ select stream_seq > seq or (stream_seq = seq and taken_by <> id) $$;
+    language sql stable parallel safe as $$
+    select stream_seq > seq or (stream_seq = seq and taken_by <> id and not are_copies(id, taken_by))
+$$;
 
 -- `nuncio forget` erases a stream name that contains the recipient. The stream's position stays under this hash, so
 -- that an older message is still superseded.

@@ -1,5 +1,5 @@
--- The channel settings `per_recipient`, `budget` and `same_text_within`. These tables are empty unless a channel uses
--- them.
+-- The channel settings `per_recipient`, `per_stream`, `budget` and `same_text_within`. These tables are empty unless a
+-- channel uses them.
 --
 -- reserve_quotas() and charge_requests() handle a batch. Both take parallel arrays, skip the positions with a null, and
 -- return an array of the same length, or null if they skipped all. Call them in this order, which is the lock order.
@@ -8,7 +8,7 @@
 -- makes the limit exact.
 create table recipient_quota (
     channel   text not null,
-    -- The keyed hash of the suppression list.
+    -- The keyed hash of the suppression list. For `per_stream`, one of the stream and the recipient.
     recipient bytea not null,
     -- The notifications that count, and when each last passed the send gate.
     ids       uuid[] not null,
@@ -18,7 +18,8 @@ create table recipient_quota (
     primary key (channel, recipient)
 );
 create index recipient_quota_until on recipient_quota (until);
-comment on table recipient_quota is 'Recent notifications to each recipient, on channels with per_recipient.';
+comment on table recipient_quota is
+    'Recent notifications to each recipient for per_recipient, and to each recipient of a stream for per_stream.';
 
 -- The reservations that other notifications hold in a recipient's quota, if there are enough to exhaust it. One whose
 -- notification was pruned counts as used.
@@ -139,6 +140,23 @@ begin
         else 'pending' end order by n)
     into states from request r;
     return states;
+end $$;
+
+-- Counts a notification against `per_stream`, and returns null. If others hold the quota, it returns the seconds to wait:
+-- until the oldest stops counting, or less if a request is in flight, which may still fail. That shorter wait doubles.
+create function reserve_stream_quota(of_channel text, own uuid, counter bytea, quota bigint, seconds float8)
+returns float8
+    language plpgsql set plan_cache_mode = force_generic_plan as $$
+begin
+    if reserve_quotas(of_channel, array[own], array[counter], quota, seconds, false) = array['reserved'] then
+        return null;
+    end if;
+    return (
+        select coalesce(least(seconds - max(age), min(greatest(age, 1)) filter (where state = 'in flight')), 1)
+        from (
+            select extract(epoch from now() - at)::float8 as age, state
+            from quota_reservations(of_channel, counter, own, seconds, quota)
+            where state <> 'free' order by at desc limit quota) held);
 end $$;
 
 -- How much of each `budget` is used.

@@ -65,7 +65,12 @@ impl RunningProcess {
         }
         let has_counters = self.config.channels.iter().any(|channel| {
             let limits = &channel.limits;
-            limits.per_recipient.or(limits.budget).is_some() || channel.same_text_within.is_some()
+            limits
+                .per_recipient
+                .or(limits.per_stream)
+                .or(limits.budget)
+                .is_some()
+                || channel.same_text_within.is_some()
         });
         if has_counters {
             self.spawn_housekeeping(&EXPIRED_COUNTERS, "", (), |(ledger, ())| {

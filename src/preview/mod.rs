@@ -16,7 +16,9 @@ use serde_json::{Map, Value};
 
 use nuncio_config::{Channel, Config};
 use nuncio_domain::gate::NOT_IN_ONLY_TO;
-use nuncio_domain::message::notification::Notification;
+use nuncio_domain::gate::hours::{AllowedTimes, Opening};
+use nuncio_domain::message::copies::Addressee;
+use nuncio_domain::message::notification::{Kind, Notification};
 use nuncio_domain::message::unsubscribe;
 use nuncio_engine::intake::decode::DecodedMessage;
 use nuncio_engine::intake::manual;
@@ -97,15 +99,21 @@ pub fn run(
             notes.extend(rendered.missed_language.map(|language| {
                 format!("{language} reads a missing field or null, so the default language is used")
             }));
+            let dropped = &decoded.recipients.dropped;
             notes.extend(
-                rendered
-                    .dropped
+                dropped
                     .iter()
                     .map(|it| format!("a recipient would be dropped: {}", it.detail)),
             );
             rule = Some(rendered.rule.to_owned());
-            fields = serde_json::from_slice(&rendered.json)?;
+            let first_copy = rendered
+                .entries
+                .iter()
+                .filter(|entry| dropped.iter().all(|it| it.field != entry.field))
+                .find_map(|entry| entry.copy.as_ref().ok());
+            fields = serde_json::from_slice(first_copy.map_or(&rendered.json, |it| &it.json))?;
         }
+        notes.extend(other_copies(channel, &decoded));
         let notification = as_claimed(channel, decoded);
         html = notification
             .content
@@ -207,6 +215,33 @@ fn as_claimed(channel: &Channel, arrived: DecodedMessage) -> Notification {
     notification
 }
 
+/// The text or subject of each copy that the preview does not show, and what would happen to it.
+fn other_copies(channel: &Channel, decoded: &DecodedMessage) -> Vec<String> {
+    let recipients = &decoded.recipients;
+    let is_shared_email = |one: &Addressee| channel.kind == Kind::Email && one.personal.is_none();
+    let others = recipients
+        .all
+        .iter()
+        .filter(|one| one.address != decoded.notification.to && !is_shared_email(one));
+    let describe = |recipient: &Addressee| {
+        let mut copy = decoded.notification.clone();
+        recipients.address(recipient, &mut copy);
+        let text = copy
+            .content
+            .subject
+            .as_deref()
+            .or(copy.content.text.as_deref());
+        let mut parts = vec![format!(
+            "{} gets a copy: {:?}",
+            copy.to,
+            text.unwrap_or_default()
+        )];
+        parts.extend(notes(channel, &copy));
+        parts.join("; ")
+    };
+    others.map(describe).collect()
+}
+
 /// Why a message would be skipped or delayed.
 fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let now = Utc::now();
@@ -220,9 +255,16 @@ fn notes(channel: &Channel, notification: &Notification) -> Vec<String> {
     let excluded = excluded.map(|fault| format!("it would not be sent: {fault}"));
     let due = notification.send_at.map_or(now, |at| at.max(now));
     let window = channel.limits.send_window.as_ref();
-    let opens = window.and_then(|window| window.next_opening(due, notification.content.time_zone));
-    let opens = opens.map(|at| format!("it would wait for `send_window` to open at {at}"));
     let content = &notification.content;
+    let setting = if content.hours.is_some() {
+        "its `hours`"
+    } else {
+        "`send_window`"
+    };
+    let opens = match AllowedTimes::of(window, content).next_opening(due) {
+        Opening::At(at) => Some(format!("it would wait for {setting} to open at {at}")),
+        Opening::Now | Opening::Never => None,
+    };
     let has_marker = content
         .extended
         .as_ref()

@@ -1,8 +1,8 @@
-//! A channel's limits: `regions`, `per_recipient`, `budget` and `send_window`.
+//! A channel's limits: `regions`, `per_recipient`, `per_stream`, `budget` and `send_window`.
 
 use std::time::Duration;
 
-use chrono::{NaiveDate, Weekday};
+use chrono::NaiveDate;
 use toml_span::value::ValueInner;
 
 use super::ChannelSettings;
@@ -11,6 +11,7 @@ use nuncio_domain::duration;
 use nuncio_domain::gate::quota::Quota;
 use nuncio_domain::gate::send_window::{SendWindow, parse_hours};
 use nuncio_domain::message::notification::Kind;
+use nuncio_domain::ordering::stream::Ordering;
 use nuncio_domain::recipient::regions::{RegionFault, Regions};
 use nuncio_domain::time_zone::{self, TimeZone};
 use nuncio_provider::Provider;
@@ -30,6 +31,8 @@ pub struct SendLimits {
     pub regions: Option<Regions>,
     /// Notifications to one recipient, in a sliding window.
     pub per_recipient: Option<Quota>,
+    /// Notifications of one stream to one recipient, in a sliding window. The excess waits.
+    pub per_stream: Option<Quota>,
     /// Segments or emails, in fixed periods that begin at midnight UTC.
     pub budget: Option<Quota>,
     /// When requests may be made.
@@ -75,8 +78,35 @@ pub(super) fn read(
                 r#""5/h", "3/10m" or "2/7d" (31 days at most)"#,
             )
         }),
+        per_stream: section.optional("per_stream", |value| {
+            quota(
+                value,
+                MAX_PER_RECIPIENT,
+                r#""1/5m" or "3/h" (31 days at most)"#,
+            )
+        }),
         budget,
         send_window: send_window(section),
+    }
+}
+
+/// Requires the settings without which `per_stream` would only delay a flood, or lose its newest message.
+pub(super) fn check_per_stream(section: &Section<'_, '_>, settings: &ChannelSettings) {
+    let Some(Quota { period, .. }) = settings.limits.per_stream else {
+        return;
+    };
+    if settings.ordering != Some(Ordering::Latest) {
+        section.error(
+            "per_stream",
+            "needs ordering = \"latest\", so that the messages that wait supersede each other",
+        );
+    }
+    // The message that waits may be as old as the one that was sent.
+    if let Some(lifetime) = settings.expires_after.filter(|it| *it <= period) {
+        let lifetime = duration::format_duration(lifetime);
+        section.error("per_stream", format!(
+            "its period must be shorter than `expires_after`, {lifetime}, or the newest message would expire while it waits"
+        ));
     }
 }
 
@@ -152,13 +182,11 @@ fn send_window(channel: &mut Section<'_, '_>) -> Option<SendWindow> {
     let time_zone = section.required("time_zone", time_zone);
     section.finish();
     let (opens, closes) = hours?;
-    let every_day = || (0..7).filter_map(|day| Weekday::try_from(day).ok());
+    let daily = SendWindow::daily(opens, closes, time_zone?);
     Some(SendWindow {
-        opens,
-        closes,
-        days: days.unwrap_or_else(|| every_day().collect()),
+        days: days.unwrap_or(daily.days),
         except: except.into_iter().flatten().collect(),
-        time_zone: time_zone?,
+        ..daily
     })
 }
 

@@ -7,17 +7,18 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use toml_span::value::ValueInner;
 
-use super::types::Binding;
+use super::types::{Binding, ChannelSettings};
 use nuncio_domain::message::attachment::max_body_bytes;
 use nuncio_domain::message::notification::Kind;
 use nuncio_rules::templates::{Expression, Templates};
 use nuncio_rules::{
-    FieldTemplate, Fields, RECIPIENT_FIELDS, Rule, RuleAction, Rules, normalize_language,
+    FieldTemplate, Fields, ObjectList, PERSONAL_FIELDS, RECIPIENT_FIELDS, Rule, RuleAction, Rules,
+    normalize_language,
 };
 use nuncio_toml::values::{boolean, line, one_or_more, string};
 use nuncio_toml::{ParseContext, RequiredSecrets, Section, inner};
 
-const FIELDS: [&str; 13] = [
+const FIELDS: [&str; 14] = [
     "key",
     "occurred_at",
     "to",
@@ -26,6 +27,7 @@ const FIELDS: [&str; 13] = [
     "send_at",
     "expires_at",
     "time_zone",
+    "hours",
     "reschedule",
     "stream",
     "seq",
@@ -102,13 +104,8 @@ pub(super) fn has_timed_rule(channel: &Section<'_, '_>) -> bool {
     })
 }
 
-/// `max_attachments` is the channel's, or 0.
-pub(super) fn read(
-    channel: &mut Section<'_, '_>,
-    kind: Kind,
-    max_attachments: usize,
-    key_optional: bool,
-) -> Option<Rules> {
+pub(super) fn read(channel: &mut Section<'_, '_>, settings: &ChannelSettings) -> Option<Rules> {
+    let max_attachments = settings.max_attachments.unwrap_or(0);
     let (sections, context) = (channel.sections("rules"), channel.context);
     channel.always_on(
         "strict_rules",
@@ -130,12 +127,12 @@ pub(super) fn read(
     let mut reader = RuleReader {
         templates: Templates::new(max_body_bytes(max_attachments)),
         max_attachments,
-        key_optional,
+        key_optional: settings.key_optional,
         has_event_headers: channel.is_specified("event_headers"),
         has_vars: channel.is_specified("vars"),
         context,
         variables: Vec::new(),
-        kind,
+        kind: settings.kind,
     };
     let (last, mut rules) = (sections.len() - 1, Vec::new());
     for (index, mut section) in sections.into_iter().enumerate() {
@@ -153,6 +150,8 @@ pub(super) fn read(
         templates: reader.templates,
         event_headers: event_headers.unwrap_or_default(),
         vars,
+        kind: settings.kind,
+        region: settings.default_region,
     })
 }
 
@@ -213,10 +212,21 @@ impl RuleReader<'_> {
             when: self.expression(section, "when"),
             data,
             action,
+            objects: None,
             fields: Vec::new(),
             language: None,
             files: BTreeMap::new(),
         };
+        let shared_variables = self.variables.clone();
+        let has_objects = section
+            .peek("to")
+            .is_some_and(|to| to.pointer("/address").is_some());
+        if has_objects {
+            let name = section.context.describe(&section.location("to"));
+            self.variables.push("recipient");
+            rule.objects =
+                section.optional("to", |to| self.object_list(&name, to, &shared_variables));
+        }
         let name = section.context.describe(&section.location("language"));
         rule.language = section.optional("language", |value| match string(value)? {
             text if text.contains('.') && !text.contains('{') => {
@@ -227,7 +237,17 @@ impl RuleReader<'_> {
         self.variables.push("language");
         let files = section.optional("template", |value| self.files(&line(value)?));
         rule.files = files.unwrap_or_default();
+        let all_variables = self.variables.clone();
         for field in FIELDS.into_iter().chain(EMAIL_FIELDS) {
+            if has_objects && field == "to" {
+                continue;
+            }
+            let is_shared = has_objects && !PERSONAL_FIELDS.contains(&field);
+            self.variables.clone_from(if is_shared {
+                &shared_variables
+            } else {
+                &all_variables
+            });
             let name = section.context.describe(&section.location(field));
             let template = section.optional(field, |value| {
                 let template = self.field(field, name.clone(), value)?;
@@ -242,6 +262,37 @@ impl RuleReader<'_> {
         }
         self.check_fields(section, &rule);
         rule
+    }
+
+    /// Compiles `to = { each = …, address = … }`. `name` is its location, and `known` what `each` may read.
+    fn object_list(
+        &mut self,
+        name: &str,
+        to: ValueInner<'_>,
+        known: &[&str],
+    ) -> Result<ObjectList, String> {
+        let expected = r#"expected { each = "event.NAME", address = "{{ recipient.NAME }}" }"#;
+        let ValueInner::Table(mut table) = to else {
+            return Err(expected.into());
+        };
+        let (Some(each), Some(address), true) = (
+            table.remove("each"),
+            table.remove("address"),
+            table.is_empty(),
+        ) else {
+            return Err(expected.into());
+        };
+        let address_name = format!("{}.address)", name.trim_end_matches(')'));
+        let address = self.inline(address_name, string(inner(address))?)?;
+        if self.templates.check_variables(&address, known) == Ok(false) {
+            return Err(format!(
+                "`address` would be the same for every entry: {expected}"
+            ));
+        }
+        Ok(ObjectList {
+            each: Expression::compile(name, &string(inner(each))?, known)?,
+            address,
+        })
     }
 
     fn check_fields(&self, section: &Section<'_, '_>, rule: &Rule) {
@@ -271,6 +322,9 @@ impl RuleReader<'_> {
                 }
                 true if self.kind == Kind::Sms && EMAIL_FIELDS.contains(&field) => {
                     "only applies to email, as a key or as a file of `template`"
+                }
+                true if rule.objects.is_some() && ["cc", "bcc"].contains(&field) => {
+                    "cannot be combined with `to.address`, whose copies are private: add the address to the list"
                 }
                 true if field == "language" && !has("template") => {
                     "chooses a file, so it needs `template`"
@@ -314,11 +368,11 @@ impl RuleReader<'_> {
                 if RECIPIENT_FIELDS.contains(&field) && table.contains_key("each") =>
             {
                 let Some(list) = table.remove("each").filter(|_| table.is_empty()) else {
-                    return Err("`each` takes no other keys".into());
+                    return Err(
+                        "`each` takes no other keys, except `address` if it is the whole of `to`"
+                            .into(),
+                    );
                 };
-                if self.kind == Kind::Sms {
-                    return Err("an SMS has one recipient, so `each` only applies to email".into());
-                }
                 let list = Expression::compile(&name, &string(inner(list))?, &self.variables)?;
                 FieldTemplate::Each(list.into())
             }

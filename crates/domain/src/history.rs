@@ -23,6 +23,8 @@ codes! {
         InDoubt = "in_doubt",
         /// The send window has postponed the notification, which is no failure.
         WindowClosed = "window_closed",
+        /// Likewise for `per_stream`.
+        OverStreamLimit = "over_stream_limit",
     }
 }
 
@@ -32,6 +34,10 @@ impl HistoryCode {
     pub fn of_outcome(outcome: &Outcome) -> Option<Self> {
         match outcome {
             Outcome::Unknown { .. } => Some(Self::InDoubt),
+            Outcome::NotSent {
+                cause: NotSent::OverStreamLimit,
+                ..
+            } => Some(Self::OverStreamLimit),
             Outcome::NotSent { cause, .. } => {
                 (*cause == NotSent::OutsideWindow).then_some(Self::WindowClosed)
             }

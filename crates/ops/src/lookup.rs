@@ -14,8 +14,7 @@ pub(crate) async fn find(
     key: &str,
     channels: &[&str],
 ) -> Result<Vec<Row>, LedgerError> {
-    let typed = Uuid::try_parse(key).ok().map(notification_of);
-    let mut rows = match typed {
+    let mut rows = match typed_id(key) {
         Some(id) => ledger.rows_by_id(vec![id]).await?,
         None => Vec::new(),
     };
@@ -23,6 +22,16 @@ pub(crate) async fn find(
     let ids: Vec<Uuid> = ids.collect();
     rows.extend(ledger.rows_with_copies(ids, usize::MAX).await?);
     Ok(rows)
+}
+
+/// The row that a send key names. `copy:ID:1` names the first copy of a list, whose own key and id are the message's.
+pub fn typed_id(key: &str) -> Option<Uuid> {
+    let first_copy = key
+        .strip_prefix("copy:")
+        .and_then(|it| it.strip_suffix(":1"));
+    Uuid::try_parse(first_copy.unwrap_or(key))
+        .ok()
+        .map(notification_of)
 }
 
 /// [`format::handle`] for this row alone. The key of a list's first copy names the whole message, so its id is used.

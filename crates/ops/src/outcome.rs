@@ -75,9 +75,9 @@ impl OutcomeSummary {
             (_, Phase::Cancelled) => ("Not sent", "plain", "it was cancelled"),
         };
         let mut parts = vec![reason.to_owned()];
-        // A claim keeps the text of the attempt before it, and `describe_wait` covers the send window.
+        // A claim keeps the text of the attempt before it, and `describe_wait` covers planned waits.
         let is_outdated =
-            row.phase == Phase::Sending || row.phase == Phase::Queued && row.met_closed_window;
+            row.phase == Phase::Sending || row.phase == Phase::Queued && row.wait_reason.is_some();
         let mut is_verbatim = row.error_code.as_ref().is_some_and(|it| it.contains('`'));
         if row.in_doubt_since().is_none() && !is_outdated {
             let cause = describe_cause(row);
@@ -122,11 +122,10 @@ impl OutcomeSummary {
     }
 }
 
-/// Whether the send gate has postponed the row because the window was closed.
-pub(crate) fn waits_for_window(row: &Row) -> bool {
-    row.met_closed_window
-        && row.phase == Phase::Queued
-        && row.due_at.is_some_and(|due| due > row.now)
+/// The cause, if the send gate has postponed the row for its hours or for `per_stream`.
+pub(crate) fn planned_wait(row: &Row) -> Option<NotSent> {
+    let is_postponed = row.phase == Phase::Queued && row.due_at.is_some_and(|due| due > row.now);
+    row.wait_reason.filter(|_| is_postponed)
 }
 
 /// A stored reason, which is all that remains once `keep_content` has erased the provider's or the gate's message.
@@ -157,8 +156,10 @@ fn describe_wait(row: &Row, requests: &RequestList) -> Option<&'static str> {
     } else if row.phase == Phase::Unconfirmed && row.delivery.is_none() && !row.is_refused_in_log()
     {
         Some("then cancelled or closed")
-    } else if waits_for_window(row) {
-        Some("it is waiting for the channel's `send_window` to open")
+    } else if planned_wait(row) == Some(NotSent::OverStreamLimit) {
+        Some("it is waiting for `per_stream`, unless a newer message supersedes it")
+    } else if planned_wait(row).is_some() {
+        Some("it is waiting for its `hours` or the channel's `send_window` to open")
     } else {
         row.waits_since
             .map(|_| "an earlier message of its stream must go first")

@@ -27,6 +27,7 @@ use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason, RETRY_PERIO
 use nuncio_domain::evidence::absent_resend::{AbsenceCase, MAX_DOUBT_AGE};
 use nuncio_domain::evidence::matching::Likeness;
 use nuncio_domain::evidence::resolve::Verdict;
+use nuncio_domain::gate::hours::Opening;
 use nuncio_domain::gate::send_window::SendWindow;
 use nuncio_domain::gate::{Path, final_phase};
 use nuncio_domain::message::notification::{Kind, Notification};
@@ -439,17 +440,17 @@ fn likeness(notification: &Notification, channel: &Channel) -> Likeness {
     Likeness::new(Some(&notification.to), text.as_deref())
 }
 
-/// When the channel's send window opens, if it is closed after `wait`.
+/// When the channel's send window and the message's hours open, if they are closed after `wait`.
 fn window_opening(
     row: &AbsenceCandidate,
     channel: &Channel,
     wait: Duration,
 ) -> Option<DateTime<Utc>> {
-    channel
-        .limits
-        .send_window
-        .as_ref()?
-        .next_opening(row.now + wait, row.time_zone)
+    let times = row.allowed_times(channel.limits.send_window.as_ref());
+    match times.next_opening(row.now + wait) {
+        Opening::At(opens) => Some(opens),
+        Opening::Now | Opening::Never => None,
+    }
 }
 
 /// Whether the provider has accepted no later message, although the window has been open for a while since the log settled.

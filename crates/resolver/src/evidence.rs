@@ -147,8 +147,8 @@ impl Resolver {
     fn refresh(&self, case: &mut Case, gate: &Gate<'_>, lease: &Lease) {
         case.since_read = lease.since.elapsed();
         case.overtaken = gate.snapshot.has_newer;
-        case.paused = self.breakers.channel_paused(&gate.channel.name).is_some()
-            || gate.window_wait().is_some();
+        case.paused =
+            self.breakers.channel_paused(&gate.channel.name).is_some() || gate.is_outside_hours();
         if let Some(phase) = gate.check().err().and_then(|b| final_phase(b.cause)) {
             case.block(phase);
         }

@@ -55,6 +55,8 @@ pub(crate) struct Variables {
     event_headers: Value,
     pub(super) vars: Option<Value>,
     pub(super) data: Option<Value>,
+    /// The entry of a [list of objects](super::objects) whose copy is being rendered.
+    pub(super) recipient: Option<Value>,
     /// `data` outside the identity fields, if it may differ there: see [`super::scope`].
     pub(super) corrected_data: Option<Value>,
     pub(super) language: Option<Value>,
@@ -98,6 +100,7 @@ impl Variables {
             cloudevent,
             vars: None,
             data: None,
+            recipient: None,
             corrected_data: None,
             language: None,
             identity_language: None,
@@ -137,6 +140,7 @@ impl Object for Variables {
             "cloudevent" => self.cloudevent.clone(),
             "event_headers" => Some(self.event_headers.clone()),
             "data" => self.data.clone(),
+            "recipient" => self.recipient.clone(),
             "language" => self.language.clone(),
             _ => None,
         }

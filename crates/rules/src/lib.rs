@@ -9,6 +9,7 @@ mod event;
 mod filters;
 mod language;
 mod lists;
+mod objects;
 mod operands;
 mod recipients;
 mod scope;
@@ -25,8 +26,11 @@ pub use self::event::CLOUD_EVENT_PREFIXES;
 pub use self::event::EventOrigin;
 use self::event::Variables;
 pub use self::language::normalize_language;
+pub use self::objects::{ObjectList, PERSONAL_FIELDS, RenderedCopy, RenderedEntry};
 use self::templates::{Expression, TemplateError, Templates};
 use nuncio_domain::message::copies::DroppedRecipient;
+use nuncio_domain::message::notification::Kind;
+use nuncio_domain::recipient::DefaultRegion;
 
 /// The fields by which operators and applications find a message.
 const IDENTIFYING_FIELDS: [&str; 8] = [
@@ -51,6 +55,9 @@ pub struct Rules {
     pub event_headers: Vec<String>,
     /// The channel's `vars`.
     pub vars: Option<Value>,
+    /// The channel's kind and `default_region`, by which the entries of a list are validated.
+    pub kind: Kind,
+    pub region: Option<DefaultRegion>,
 }
 
 pub struct Rule {
@@ -60,6 +67,8 @@ pub struct Rule {
     /// Defines the variable `data`.
     pub data: Option<Expression>,
     pub action: RuleAction,
+    /// Takes the place of the field `to`.
+    pub objects: Option<ObjectList>,
     pub fields: Fields,
     /// The name of the template that gives the language.
     pub language: Option<String>,
@@ -117,7 +126,10 @@ pub enum RuleError {
 
 /// A message as JSON.
 pub struct RenderedMessage<'r> {
+    /// For a list of objects, only the fields that its copies share.
     pub json: Vec<u8>,
+    /// At least one for a list of objects, and otherwise none.
+    pub entries: Vec<RenderedEntry>,
     /// The location of its rule.
     pub rule: &'r str,
     /// The language of the chosen files. Empty for the default.
@@ -158,29 +170,40 @@ impl Rules {
                 ),
             });
         }
-        let files = self.files_for(rule, &mut variables)?;
-        let language = variables.chosen_language();
-        let missed_language = rule
-            .language
-            .as_deref()
-            .filter(|_| variables.is_language_missing);
-        let variables = Value::from_object(variables);
-        if self.has_no_recipients(rule, &variables) {
+        // Each entry of a list of objects chooses its own language.
+        let files = match rule.objects {
+            Some(_) => &[][..],
+            None => self.files_for(rule, &mut variables)?,
+        };
+        let context = Value::from_object(variables.clone());
+        if self.has_no_recipients(rule, &context) {
             return Err(RuleError::Skipped(rule.location.clone()));
         }
         let (mut message, mut dropped) = (Map::new(), Vec::new());
         for (name, template) in rule.fields.iter().chain(files) {
+            if rule.objects.is_some() && PERSONAL_FIELDS.contains(&name.as_str()) {
+                continue;
+            }
             let value = self
-                .field(rule, name, template, &variables, smtputf8, &mut dropped)
+                .field(rule, name, template, &context, smtputf8, &mut dropped)
                 .map_err(|error| error.in_field(name))?;
             message.insert(name.clone(), with_type(name, value));
         }
+        let entries = match &rule.objects {
+            Some(list) => self.render_entries(rule, list, &variables, &message)?,
+            None => Vec::new(),
+        };
+        let is_language_missing = variables.is_language_missing
+            || entries
+                .iter()
+                .any(|entry| entry.copy.as_ref().is_ok_and(|it| it.is_language_missing));
         Ok(RenderedMessage {
             json: to_bytes(&message),
+            entries,
             rule: &rule.location,
-            language,
+            language: variables.chosen_language(),
             missed: missed.iter().map(|it| it.description).collect(),
-            missed_language,
+            missed_language: rule.language.as_deref().filter(|_| is_language_missing),
             dropped,
             cancels: rule.action == RuleAction::Cancel,
             has_time: message.contains_key("occurred_at"),
@@ -217,6 +240,9 @@ impl Rules {
             let Ok((rule, mut variables)) = self.select(body, origin, &mut Vec::new()) else {
                 return;
             };
+            if let Some(list) = &rule.objects {
+                message.insert("to".into(), self.addresses(list, &variables).into());
+            }
             // Without a language, only the fields that use it are missing.
             let _ = self.files_for(rule, &mut variables);
             let variables = Value::from_object(variables);

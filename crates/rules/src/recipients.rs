@@ -1,12 +1,12 @@
-//! Recipients that `each` takes from an event's list. One invalid entry must not stop the email for the others.
+//! Recipients that `each` takes from an event's list. One invalid entry must not stop the message for the others.
 
 use minijinja::Value;
+use minijinja::value::ValueKind;
 use serde_json::Value as Json;
 
 use super::templates::TemplateError;
 use super::{FieldTemplate, RECIPIENT_FIELDS, Rule, Rules};
 use nuncio_domain::message::copies::DroppedRecipient;
-use nuncio_domain::message::notification::Kind;
 use nuncio_domain::recipient;
 
 /// Bounds what one event adds to the history and the response. A list with more invalid entries is refused.
@@ -39,6 +39,9 @@ impl Rule {
 impl Rules {
     /// Whether the rule's lists are empty, and it has no other recipient.
     pub(super) fn has_no_recipients(&self, rule: &Rule, variables: &Value) -> bool {
+        if let Some(list) = &rule.objects {
+            return list.each.is_empty_list(variables);
+        }
         let is_empty = |item: &FieldTemplate| {
             if let FieldTemplate::Each(list) = item {
                 return list.is_empty_list(variables);
@@ -54,7 +57,7 @@ impl Rules {
 
     /// A fixed `bcc`, such as an archive, is no reason to send an email that reaches nobody else.
     fn has_valid_to(&self, rule: &Rule, variables: &Value, smtputf8: bool) -> bool {
-        let is_valid = |entry: Value| matches!(read_entry(&entry, smtputf8), Ok(Some(_)));
+        let is_valid = |entry: Value| matches!(self.read_entry(&entry, smtputf8), Ok(Some(_)));
         rule.fields
             .iter()
             .filter(|(name, _)| name.as_str() == "to")
@@ -70,7 +73,7 @@ impl Rules {
     }
 
     /// Renders a field, and moves the invalid entries of `each` to `dropped`. A list without a valid entry is rendered
-    /// whole, and refused, if the email has no valid `to` or the entries' types suggest a wrong expression.
+    /// whole, and refused, if the message has no valid `to` or the entries' types suggest a wrong expression.
     pub(super) fn field(
         &self,
         rule: &Rule,
@@ -94,7 +97,7 @@ impl Rules {
             let mut has_address_type = false;
             for entry in list.evaluate_list(variables)? {
                 has_address_type |= entry.is_none() || entry.as_str().is_some();
-                match read_entry(&entry, smtputf8) {
+                match self.read_entry(&entry, smtputf8) {
                     Ok(text) => valid.extend(text.map(Json::from)),
                     Err(why) => invalid.push((index, why)),
                 }
@@ -125,15 +128,24 @@ impl Rules {
         }
         Ok(recipients.into())
     }
-}
 
-/// `None` for an empty string, by which a rule omits an entry on purpose.
-fn read_entry(entry: &Value, smtputf8: bool) -> Result<Option<&str>, &'static str> {
-    match entry.as_str().map(str::trim) {
-        None if entry.is_none() || entry.is_undefined() => Err("is null or missing"),
-        None => Err("is not a string"),
-        Some("") => Ok(None),
-        Some(text) if text.contains('\0') => Err("contains U+0000"),
-        Some(text) => recipient::read_new(Kind::Email, text, None, smtputf8).map(|_| Some(text)),
+    /// `None` for an empty string, by which a rule omits an entry on purpose.
+    fn read_entry<'v>(
+        &self,
+        entry: &'v Value,
+        smtputf8: bool,
+    ) -> Result<Option<&'v str>, &'static str> {
+        match entry.as_str().map(str::trim) {
+            None if entry.is_none() || entry.is_undefined() => Err("is null or missing"),
+            None if entry.kind() == ValueKind::Map => {
+                Err("is not a string: for a list of objects, give `to` an `address`")
+            }
+            None => Err("is not a string"),
+            Some("") => Ok(None),
+            Some(text) if text.contains('\0') => Err("contains U+0000"),
+            Some(text) => {
+                recipient::read_new(self.kind, text, self.region, smtputf8).map(|_| Some(text))
+            }
+        }
     }
 }

@@ -28,12 +28,13 @@ const FUEL: u64 = 100_000;
 const MAX_RECURSION: usize = 100;
 
 /// The variables that differ between events.
-const EVENT_VARIABLES: [&str; 5] = [
+const EVENT_VARIABLES: [&str; 6] = [
     "event",
     "routing_key",
     "cloudevent",
     "event_headers",
     "data",
+    "recipient",
 ];
 
 static BASE: LazyLock<Environment<'static>> = LazyLock::new(|| {
@@ -292,7 +293,7 @@ impl Expression {
                     return Err(ErrorKind::UndefinedError.into());
                 }
                 if ![ValueKind::Seq, ValueKind::Iterable].contains(&list.kind()) {
-                    return Err(invalid(NOT_STRINGS));
+                    return Err(invalid("is not a list of strings or objects"));
                 }
                 Ok(list.try_iter()?.collect())
             });
@@ -317,9 +318,8 @@ impl TemplateError {
 
     pub fn in_field(mut self, field: &str) -> RuleError {
         if super::RECIPIENT_FIELDS.contains(&field) && self.detail.ends_with(filters::NOT_SCALAR) {
-            self.detail += &format!(
-                ". For a list of email addresses, write {field} = {{ each = \"event.NAME\" }}"
-            );
+            self.detail +=
+                &format!(". For a list of recipients, write {field} = {{ each = \"event.NAME\" }}");
         }
         RuleError::Failed {
             field: field.to_owned(),

@@ -1,4 +1,4 @@
-//! Decisions by the key of a message with copies. A cancellation covers them all, and the others need one copy's key.
+//! Decisions by the key or id of a message with copies. A cancellation covers them all, and the others need one copy's key.
 
 use serde::Serialize;
 use uuid::Uuid;
@@ -25,6 +25,21 @@ struct CopiesReport<'a> {
     copies: Vec<ResolveReport<'a>>,
 }
 
+/// The id and the copies of the message, if `key` is the id of a message that has copies.
+pub(super) async fn find_by_id(
+    ledger: &Ledger,
+    key: &str,
+    channel: Option<&str>,
+) -> Result<Option<(Uuid, Vec<Row>)>, OpsError> {
+    let Ok(id) = Uuid::try_parse(key) else {
+        return Ok(None);
+    };
+    let id = ledger.message_named_by(id).await?;
+    let mut rows = ledger.rows_with_copies(vec![id], usize::MAX).await?;
+    rows.retain(|row| channel.is_none_or(|name| name == row.channel));
+    Ok(rows.iter().any(|row| row.id != id).then_some((id, rows)))
+}
+
 /// Exits with [`DONE`] only if it stopped some copies, and the others were already cancelled.
 pub(super) async fn cancel(
     ledger: &Ledger,
@@ -39,7 +54,7 @@ pub(super) async fn cancel(
         yes: args.yes || args.dry_run,
         json: args.json,
         question: &format!("Cancel all copies of the message ({})?", rows.len()),
-        remedy: "give --yes, or name one copy by its id",
+        remedy: "give --yes, or name one copy as copy:ID:POSITION, or by its own key",
     })? {
         terminal.print("Nothing was changed.\n")?;
         return Ok(NOT_CHANGED);

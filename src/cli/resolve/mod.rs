@@ -22,7 +22,7 @@ use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use nuncio_config::ConfiguredNames;
-use nuncio_domain::message::identity::{notification_id, notification_of};
+use nuncio_domain::message::identity::notification_id;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::Filter;
@@ -34,7 +34,7 @@ use nuncio_ops::explain::timeline::details;
 use nuncio_ops::resolve::{self, ResolveOutcome, ResolveRequest};
 use nuncio_ops::status::queues::{self, BrokerConfigLoader};
 use nuncio_ops::unsearched::Unsearched;
-use nuncio_ops::{OpsError, explain, names, operator, resend};
+use nuncio_ops::{OpsError, explain, lookup, names, operator, resend};
 use nuncio_output::format;
 
 /// The arguments that `-h` shows, by id.
@@ -131,8 +131,8 @@ pub struct ResolveArgs {
 /// in RabbitMQ or in an outbox, or if nothing matches. The output says what to do.
 #[derive(Clone, Debug, Args)]
 pub struct CancelArgs {
-    /// The notification's key, or one of its send keys. Without it, all that match the filters are cancelled, after you
-    /// confirm their number.
+    /// The notification's key, or one of its send keys. A message's key or id cancels all its copies. Without it, all that
+    /// match the filters are cancelled, after you confirm their number.
     #[arg(conflicts_with_all = flags_instead_of_key())]
     key: Option<String>,
     /// The reason, which is stored with each notification.
@@ -283,6 +283,18 @@ pub async fn run(
         return bulk::run(ledger, names, broker, args, terminal).await;
     };
     let channel = args.shared.filter.channel.as_deref();
+    let request = ResolveRequest {
+        decision: args.decision(),
+        by: args.operator.by.clone(),
+        reason: args.reason.clone(),
+        attempt: args.attempt,
+        sends: args.sends,
+        phase: None,
+    };
+    let cancels_message = args.action.cancel && !request.is_fenced();
+    if cancels_message && let Some((id, rows)) = copies::find_by_id(ledger, key, channel).await? {
+        return copies::cancel(ledger, names, &request, id, rows, &args.shared, terminal).await;
+    }
     let rows = explain::rows(ledger, names, key, channel).await?;
     let found = BTreeSet::from_iter(rows.iter().map(|row| format::name(&row.channel)));
     if found.len() > 1 {
@@ -318,18 +330,10 @@ pub async fn run(
         }
         return terminal.not_found(args.shared.json, &message);
     };
-    let request = ResolveRequest {
-        decision: args.decision(),
-        by: args.operator.by.clone(),
-        reason: args.reason.clone(),
-        attempt: args.attempt,
-        sends: args.sends,
-        phase: None,
-    };
     let id = notification_id(&row.channel, key);
-    let is_send_key = Uuid::try_parse(key).ok().map(notification_of) == Some(row.id);
+    let is_send_key = lookup::typed_id(key) == Some(row.id);
     if !is_send_key && (rows.len() > 1 || row.id != id) {
-        if args.action.cancel && !request.is_fenced() {
+        if cancels_message {
             return copies::cancel(ledger, names, &request, id, rows, &args.shared, terminal).await;
         }
         if rows.len() > 1 {

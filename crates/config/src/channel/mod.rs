@@ -183,13 +183,8 @@ fn read(
         keep_content: section.optional("keep_content", duration_or_zero),
         hide_content: is_on(section, "hide_content"),
     };
-    let max_attachments = settings.max_attachments.unwrap_or(0);
-    let rules = rules::read(
-        section,
-        settings.kind,
-        max_attachments,
-        settings.key_optional,
-    );
+    limits::check_per_stream(section, &settings);
+    let rules = rules::read(section, &settings);
     let samples = samples::read(section, rules.as_ref());
     if let Some((regions, providers)) = settings.limits.regions.as_ref().zip(providers.as_ref()) {
         limits::check_served(section, regions, providers);

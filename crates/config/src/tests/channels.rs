@@ -363,3 +363,27 @@ fn a_limit_of_the_wrong_type_is_rejected_with_an_example() {
         assert!(errors.contains(example), "{errors}");
     }
 }
+
+#[test]
+fn per_stream_needs_latest_ordering_and_messages_that_outlive_its_period() {
+    let with = |lines: &str| {
+        let channel = format!("kind = \"sms\"\nper_stream = '1/5m'\n{lines}");
+        MINIMAL.replacen("kind = \"sms\"", &channel, 1)
+    };
+    parse_valid(&with("ordering = 'latest'\nexpires_after = '6m'"));
+    for (lines, expected) in [
+        ("", "needs ordering"),
+        ("ordering = 'strict'", "needs ordering"),
+        (
+            "ordering = 'latest'\nexpires_after = '4m'",
+            "`expires_after`, 4m",
+        ),
+        (
+            "ordering = 'latest'\nexpires_after = '5m'",
+            "`expires_after`, 5m",
+        ),
+    ] {
+        let errors = errors_of(&with(lines));
+        assert!(errors.contains(expected), "{errors}");
+    }
+}

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | `latest_only` | the SQL function `is_overtaken` | `recipient_message` |
 //! | `resend_absent` under at-most-once | `Ledger::hold_replaced` | how far it has searched, in `request_scope` |
+//! | `per_stream` | the SQL function `reserve_stream_quota` | `recipient_quota` |
 //! | `same_text_within` | `same_text/` | `recent_text`; due times in `recipient_message` |
 //!
 //! Two messages must never stop each other. So a repeat is suppressed only once its original's result is known, and a
@@ -63,6 +64,7 @@
 //! window.
 
 pub mod consent;
+pub mod hours;
 mod keyword;
 pub mod only_to;
 pub mod quota;
@@ -112,6 +114,10 @@ pub const OVERTAKEN: &str = "the recipient has a newer message on this channel (
 
 /// Why `send_window` delays a notification.
 pub const WINDOW_CLOSED: &str = "`send_window` is closed";
+
+/// Why `per_stream` delays a notification.
+pub const OVER_STREAM_LIMIT: &str =
+    "the recipient has had as many messages of its stream as `per_stream` allows";
 
 /// Why a cancellation blocks a request.
 pub const CANCELLED: &str = "its key was cancelled";
@@ -203,7 +209,30 @@ pub const GUARDS: &[Guard] = &[
         cause: NotSent::OutsideWindow,
         paths: ALL,
         ends_as: None,
-        blocks: |facts| when(facts.window_wait.is_some(), WINDOW_CLOSED),
+        blocks: |facts| {
+            let is_closed = facts.window_wait.is_some();
+            let outside_hours = "it is outside its `hours` or the channel's `send_window`";
+            when(is_closed && facts.has_hours, outside_hours)
+                .or_else(|| when(is_closed, WINDOW_CLOSED))
+        },
+    },
+    Guard {
+        // Like a missing template, this needs another configuration, and `status` reports it.
+        cause: NotSent::Unrenderable,
+        paths: ALL,
+        ends_as: None,
+        blocks: |facts| {
+            when(
+                facts.never_opens,
+                "its `hours` never overlap the channel's `send_window`: change the window, or cancel it",
+            )
+        },
+    },
+    Guard {
+        cause: NotSent::OverStreamLimit,
+        paths: &[Path::FirstClaim, Path::DueClaim],
+        ends_as: None,
+        blocks: |facts| when(facts.stream_wait.is_some(), OVER_STREAM_LIMIT),
     },
     Guard {
         cause: NotSent::ShuttingDown,
@@ -293,8 +322,14 @@ pub struct Facts<'a> {
     pub recipient_limit_pending: bool,
     /// It is not charged yet, and does not fit into the rest of the budget.
     pub over_budget: bool,
-    /// The send window is closed: the time until it opens or the notification expires, whichever is first.
+    /// The send window or its own hours are closed: the time until both are open or it expires, whichever is first.
     pub window_wait: Option<Duration>,
+    /// It has its own hours.
+    pub has_hours: bool,
+    /// They never overlap the send window.
+    pub never_opens: bool,
+    /// Other notifications have used up `per_stream`: the time until it may be free or this one expires.
+    pub stream_wait: Option<Duration>,
     /// The key of another notification that has, or may have, sent the same text.
     pub same_text_sent: Option<&'a str>,
     /// That notification is in doubt.
@@ -341,16 +376,16 @@ impl From<Blocked> for Outcome {
 pub fn evaluate(path: Path, facts: &Facts<'_>) -> Result<(), Blocked> {
     for guard in GUARDS.iter().filter(|guard| guard.paths.contains(&path)) {
         if let Some(detail) = (guard.blocks)(facts) {
-            let window_wait = facts
-                .window_wait
-                .filter(|_| guard.cause == NotSent::OutsideWindow);
-            let gap_wait = facts
-                .gap_wait
-                .filter(|_| guard.cause == NotSent::SameTextInFlight);
+            let waits = [
+                (NotSent::OutsideWindow, facts.window_wait),
+                (NotSent::OverStreamLimit, facts.stream_wait),
+                (NotSent::SameTextInFlight, facts.gap_wait),
+            ];
+            let wait = waits.into_iter().find(|(cause, _)| *cause == guard.cause);
             return Err(Blocked {
                 cause: guard.cause,
                 detail,
-                retry_after: window_wait.or(gap_wait),
+                retry_after: wait.and_then(|(_, wait)| wait),
             });
         }
     }
@@ -390,6 +425,32 @@ mod tests {
                 guard.cause
             );
         }
+    }
+
+    #[test]
+    fn per_stream_postpones_for_the_exact_time_and_never_delays_a_resend() {
+        let wait = Some(Duration::from_hours(20));
+        let facts = Facts {
+            stream_wait: wait,
+            ..Facts::default()
+        };
+        assert_eq!(evaluate(Path::Resend, &facts), Ok(()));
+        assert_eq!(evaluate(Path::Replay, &facts), Ok(()));
+        let outcome: Outcome = evaluate(Path::DueClaim, &facts)
+            .expect_err("it waits")
+            .into();
+        let attempt = Attempt {
+            number: 1,
+            sends: 1,
+            max_sends: 1,
+            in_doubt: false,
+            provider: 0,
+            another: None,
+        };
+        assert_eq!(
+            settle(attempt, &outcome, &Schedule::DEFAULT, 0.5).wait,
+            wait
+        );
     }
 
     #[test]

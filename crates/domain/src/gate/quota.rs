@@ -1,4 +1,4 @@
-//! A limit per period, such as `5/h`: a channel's `per_recipient` and `budget`.
+//! A limit per period, such as `5/h`: a channel's `per_recipient`, `per_stream` and `budget`.
 
 use std::time::Duration;
 

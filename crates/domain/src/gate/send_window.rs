@@ -9,6 +9,9 @@ use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Utc, Weekday};
 use super::wall_clock;
 use crate::time_zone::TimeZone;
 
+/// The start of an open period, and its exclusive end.
+pub(super) type Period = (DateTime<Utc>, DateTime<Utc>);
+
 /// A channel's `send_window`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SendWindow {
@@ -25,6 +28,18 @@ pub struct SendWindow {
 }
 
 impl SendWindow {
+    /// A window that opens on every day.
+    #[must_use]
+    pub fn daily(opens: NaiveTime, closes: NaiveTime, time_zone: TimeZone) -> Self {
+        Self {
+            opens,
+            closes,
+            days: Vec::from_iter((0..7_u8).filter_map(|day| Weekday::try_from(day).ok())),
+            except: BTreeSet::new(),
+            time_zone,
+        }
+    }
+
     /// When it opens next for a recipient in `zone`, or `None` if it is open at `now`.
     #[must_use]
     pub fn next_opening(
@@ -39,22 +54,15 @@ impl SendWindow {
     /// How long it is open during `period`.
     #[must_use]
     pub fn open_time(&self, period: Range<DateTime<Utc>>, zone: Option<TimeZone>) -> Duration {
-        self.periods_after(period.start, zone)
-            .take_while(|(opens, _)| *opens < period.end)
-            .filter_map(|(opens, closes)| {
-                (closes.min(period.end) - opens.max(period.start))
-                    .to_std()
-                    .ok()
-            })
-            .sum()
+        overlap(self.periods_after(period.start, zone), period)
     }
 
     /// The open periods that end after `time`. `except` is finite, so there is always a next one.
-    fn periods_after(
+    pub(super) fn periods_after(
         &self,
         time: DateTime<Utc>,
         zone: Option<TimeZone>,
-    ) -> impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)> {
+    ) -> impl Iterator<Item = Period> {
         let zone = zone.unwrap_or(self.time_zone);
         let today = wall_clock::local(time, zone).date();
         // Yesterday's window may still be open.
@@ -66,7 +74,7 @@ impl SendWindow {
             .filter(move |(opens, closes)| opens < closes && time < *closes)
     }
 
-    fn on(&self, date: NaiveDate, zone: TimeZone) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
+    fn on(&self, date: NaiveDate, zone: TimeZone) -> Option<Period> {
         let last_date = match self.closes > self.opens {
             true => date,
             false => date.succ_opt()?,
@@ -85,6 +93,21 @@ impl SendWindow {
             .map(|(_, closes)| closes)
             .find(|closes| self.next_opening(*closes, None).is_some())
     }
+}
+
+/// How much of `range` these ascending periods cover.
+pub(super) fn overlap(
+    periods: impl Iterator<Item = Period>,
+    range: Range<DateTime<Utc>>,
+) -> Duration {
+    periods
+        .take_while(|(opens, _)| *opens < range.end)
+        .filter_map(|(opens, closes)| {
+            (closes.min(range.end) - opens.max(range.start))
+                .to_std()
+                .ok()
+        })
+        .sum()
 }
 
 /// Parses `08:00-21:00`. The end may be `24:00`.

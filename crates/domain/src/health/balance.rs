@@ -132,6 +132,7 @@ const fn classify_guard(guard: NotSent, has_lossy_limits: bool) -> FinalClass {
         | N::ProviderLeft
         | N::RecipientLimitPending
         | N::OverBudget
+        | N::OverStreamLimit
         | N::OutsideWindow
         | N::NoRoute
         | N::SameTextInFlight

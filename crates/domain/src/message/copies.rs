@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::email::ShownRecipients;
-use super::notification::Notification;
+use super::notification::{Kind, Notification};
 use super::simplify::Simplification;
 use crate::phase::Phase;
 use crate::recipient::mailbox;
@@ -16,6 +16,8 @@ pub struct Addressee {
     pub name: Option<String>,
     /// The first field that lists it: `to`, `cc` or `bcc`.
     pub field: &'static str,
+    /// The message that a rule has rendered for this recipient alone. It has the key and the id of the whole message.
+    pub personal: Option<Box<Notification>>,
 }
 
 /// Everyone who gets a copy, and the headers that they see.
@@ -68,16 +70,24 @@ impl Recipients {
         }
     }
 
-    /// Makes a notification the copy that asks most of a provider: one that can carry it can carry all.
+    /// Makes a notification the copy that asks most of a provider: one that can carry it can carry all. That does
+    /// not hold for personal copies, which it leaves to the caller.
     pub fn address_for_trial(&self, notification: &mut Notification) {
-        if let Some(recipient) = self.all.iter().find(|one| self.shows_others_to(one)) {
+        let shows_others = |one: &&Addressee| one.personal.is_none() && self.shows_others_to(one);
+        if let Some(recipient) = self.all.iter().find(shows_others) {
             self.address(recipient, notification);
         }
     }
 
     /// Addresses a notification to one of the recipients. Its content becomes extended only if that is needed.
     pub fn address(&self, recipient: &Addressee, notification: &mut Notification) {
+        if let Some(personal) = &recipient.personal {
+            return notification.clone_from(personal);
+        }
         notification.to.clone_from(&recipient.address);
+        if Kind::of(&recipient.address) == Kind::Sms {
+            return;
+        }
         let shown = self.shows_others_to(recipient).then(|| self.shown.clone());
         let extended = &mut notification.content.extended;
         if extended.is_some() || shown.is_some() || recipient.name.is_some() {

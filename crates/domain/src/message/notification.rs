@@ -15,6 +15,7 @@ use super::attachment::{Attachment, max_body_bytes};
 use super::email::ExtendedEmail;
 use super::simplify::Simplification;
 use super::{email_headers, html, identity, trace, unsubscribe};
+use crate::gate::hours::Hours;
 use crate::send::outcome::codes;
 
 /// The bytes that a large body keeps in its row, for operators to recognize it.
@@ -79,6 +80,9 @@ pub struct Content {
     /// The rarer parts of an email. It can be present and empty: see [`Content::extend_if_needed`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extended: Option<Box<ExtendedEmail>>,
+    /// The message's own `hours`. Not compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hours: Option<Box<Hours>>,
     /// The producer's metadata. Available to request templates; ignored when comparing notifications.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metadata: BTreeMap<String, String>,
@@ -125,6 +129,7 @@ impl Content {
             reply_to,
             attachments: _,
             extended: _,
+            hours: _,
             metadata: _,
             headers: _,
             time_zone: _,
@@ -149,6 +154,7 @@ impl Content {
         Self {
             attachments: self.attachments.iter().map(Attachment::as_given).collect(),
             extended: extended.map(Box::new),
+            hours: None,
             metadata: BTreeMap::new(),
             headers: BTreeMap::new(),
             time_zone: None,

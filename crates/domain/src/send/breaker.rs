@@ -132,6 +132,7 @@ pub fn health_signal(outcome: &Outcome) -> HealthSignal {
             | NotSent::OverRecipientLimit
             | NotSent::RecipientLimitPending
             | NotSent::OverBudget
+            | NotSent::OverStreamLimit
             | NotSent::OutsideWindow
             | NotSent::NoRoute
             | NotSent::SameText

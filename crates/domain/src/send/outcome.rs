@@ -140,7 +140,9 @@ codes! {
         RecipientLimitPending = "recipient_limit_pending",
         /// The channel's `budget` is exhausted: no request was made.
         OverBudget = "over_budget",
-        /// The channel's `send_window` is closed: no request was made.
+        /// The recipient has had the messages of this stream that `per_stream` allows: no request was made.
+        OverStreamLimit = "over_stream_limit",
+        /// The channel's `send_window` or the message's `hours` are closed: no request was made.
         OutsideWindow = "outside_send_window",
         /// Every provider that could send this notification is unavailable, although others of the channel may not be:
         /// no request was made.
@@ -236,6 +238,12 @@ impl NotSent {
     #[must_use]
     pub const fn blocks_all_claims(self) -> bool {
         matches!(self, Self::Unavailable | Self::Paused | Self::OverBudget)
+    }
+
+    /// Whether it is a wait that a setting asks for, and therefore no sign of trouble.
+    #[must_use]
+    pub const fn is_planned_wait(self) -> bool {
+        matches!(self, Self::OutsideWindow | Self::OverStreamLimit)
     }
 
     /// Whether the cause is specific to this provider, so that another might succeed.
@@ -412,6 +420,7 @@ fn describe_not_sent(cause: NotSent) -> &'static str {
         | NotSent::RangeBlocked
         | NotSent::OverRecipientLimit
         | NotSent::RecipientLimitPending
+        | NotSent::OverStreamLimit
         | NotSent::OutsideWindow
         | NotSent::SameText
         | NotSent::SameTextInFlight

@@ -76,6 +76,7 @@ pub fn settle(attempt: Attempt, outcome: &Outcome, schedule: &Schedule, chance: 
         } else if matches!(
             cause,
             NotSent::OutsideWindow
+                | NotSent::OverStreamLimit
                 | NotSent::LeaseTooShort
                 | NotSent::LedgerError
                 | NotSent::NoCapacity

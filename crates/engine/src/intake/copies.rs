@@ -49,7 +49,8 @@ pub(super) struct PreparedCopies {
     pub(super) recipients: Recipients,
     /// The stored content of all copies.
     pub(super) bytes: usize,
-    pub(super) times: Option<RequestedTimes>,
+    /// One for each recipient, because a local time depends on the zone of a personal copy.
+    pub(super) times: Vec<Option<RequestedTimes>>,
     pub(super) redelivered: bool,
     pub(super) reschedule: bool,
 }
@@ -66,13 +67,13 @@ impl PreparedCopies {
         let (mut copies, mut listed) = (Vec::new(), format!("\0recipients\0{id}"));
         for (index, recipient) in recipients.all.iter().enumerate() {
             let mut copy = template.clone();
+            recipients.address(recipient, &mut copy);
             if recipients.is_envelope {
                 copy.key = envelope_key(hmac, id, &recipient.address);
             } else if index > 0 {
                 copy.key = listed_key(id, index + 1);
             }
             copy.id = notification_id(&copy.channel, &copy.key);
-            recipients.address(recipient, &mut copy);
             add_unsubscribe_link(channel, key, &mut copy)?;
             let address = recipient.address.to_ascii_lowercase();
             listed += &format!("\0{}\0{address}", recipient.field);
@@ -100,8 +101,8 @@ struct CopyGroup {
     bytes: usize,
     ids: HashSet<Uuid>,
     messages: Vec<NewMessage>,
-    /// Each message's index in the batch, and its times.
-    details: Vec<(usize, Option<RequestedTimes>)>,
+    /// Each message's index in the batch, and the times of its copies.
+    details: Vec<(usize, Vec<Option<RequestedTimes>>)>,
 }
 
 /// Stores messages, each given with its index in the batch. `None`: stopped before the database responded.
@@ -177,12 +178,12 @@ async fn store_group(
         {
             count_claim(lane, &Err(rejection.clone()));
         }
-        for copy in claimed.iter().flatten() {
+        for (copy, times) in claimed.iter().flatten().zip(times) {
             count_claim(lane, &Ok(copy.claim.clone()));
             let is_repeat = matches!(copy.claim, Claim::Duplicate(_));
             let may_wait = matches!(copy.claim, Claim::Queued | Claim::InDoubt);
             let applies = |it: &RequestedTimes| is_repeat || it.reschedule && may_wait;
-            let times = times.clone().filter(applies);
+            let times = times.filter(applies);
             new_times.extend(times.map(|times| RequestedTimes {
                 id: copy.id,
                 ..times

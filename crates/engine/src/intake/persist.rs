@@ -16,7 +16,7 @@ use super::progress::WaitingCaller;
 use super::raw::RawMessage;
 use crate::worker::lane::Lane;
 use nuncio_config::purpose::Purpose;
-use nuncio_domain::ordering::stream::Ordering;
+use nuncio_domain::ordering::stream::{Gaps, Ordering};
 use nuncio_ledger::claim::copies::{CopyClaim, NewMessage};
 use nuncio_ledger::claim::reschedule::RequestedTimes;
 use nuncio_ledger::claim::{Claim, ClaimTerms, NewClaim};
@@ -128,9 +128,12 @@ impl<'a> Writer<'a> {
         let claim = || async {
             let ledger = self.pin_for(&copies).await?;
             ledger.store_attachments(&copies).await?;
-            let claimed = ledger
+            let (claimed, gaps) = ledger
                 .claim_copies(terms, messages, key, token, &may_have_committed)
                 .await?;
+            if gaps != Gaps::default() {
+                self.lane.count_gaps(gaps);
+            }
             self.count_repeats(&ledger, &copies).await?;
             Ok(claimed)
         };

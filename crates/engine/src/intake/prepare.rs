@@ -54,7 +54,13 @@ impl Prepared {
             Self::One(message) => message.claim.notification.content.size(),
             Self::Copies(message) => {
                 let copies = message.recipients.all.len();
+                let personal = message
+                    .recipients
+                    .all
+                    .iter()
+                    .filter_map(|it| it.personal.as_ref());
                 message.template.content.size()
+                    + personal.map(|it| it.content.size()).sum::<usize>()
                     + (copies - 1) * MIN_COPY_BYTES.max(message.bytes / copies)
             }
         }
@@ -92,16 +98,22 @@ pub(super) fn prepare(
         decoded.unwrap_or_else(|_| Err(Rejection::new(FAULT, RenderError::Panicked.to_string())));
     let DecodedMessage {
         mut notification,
-        recipients,
+        mut recipients,
         reschedule,
     } = decoded?;
-    let times = RequestedTimes::of(&notification, reschedule, message.redelivered);
-    if let (Some(after), Some(now)) = (channel.expires_after, now) {
-        // The Date of an email from SMTP counts for restore detection and `latest_only`, but not for the expiry.
-        let date = notification.occurred_at.take_if(|_| recipients.is_envelope);
-        notification.set_default_expiry(after, now);
-        notification.occurred_at = notification.occurred_at.or(date);
-    }
+    let is_envelope = recipients.is_envelope;
+    // Returns the times as they were requested.
+    let complete_times = |notification: &mut Notification| {
+        let times = RequestedTimes::of(notification, reschedule, message.redelivered);
+        if let (Some(after), Some(now)) = (channel.expires_after, now) {
+            // The Date of an email from SMTP counts for restore detection and `latest_only`, but not for the expiry.
+            let date = notification.occurred_at.take_if(|_| is_envelope);
+            notification.set_default_expiry(after, now);
+            notification.occurred_at = notification.occurred_at.or(date);
+        }
+        times
+    };
+    let times = complete_times(&mut notification);
     let template = recipients.needs_copies().then(|| notification.clone());
     recipients.address_for_trial(&mut notification);
     if let Some(key) = key {
@@ -119,7 +131,23 @@ pub(super) fn prepare(
     let (provider, request) = render(channel, provider, &notification)?;
     if let Some(template) = template {
         let (size, copies) = (stored(&notification.content).len(), recipients.all.len());
-        if size * copies > MAX_COPIED_BYTES {
+        let (mut bytes, mut copy_times) = (0, Vec::with_capacity(copies));
+        for recipient in &mut recipients.all {
+            let Some(personal) = recipient.personal.as_deref_mut() else {
+                bytes += size;
+                copy_times.push(times.clone());
+                continue;
+            };
+            copy_times.push(complete_times(personal));
+            let mut trial = personal.clone();
+            if let Some(key) = key {
+                add_unsubscribe_link(channel, key, &mut trial)?;
+            }
+            render(channel, channel.first_provider_for(&trial), &trial)?;
+            bytes += stored(&trial.content).len();
+        }
+        if bytes > MAX_COPIED_BYTES {
+            let size = bytes / copies;
             let detail = format!(
                 "{copies} copies of {size} bytes, not counting files; the limit is {MAX_COPIED_BYTES} in all: use fewer recipients"
             );
@@ -129,8 +157,8 @@ pub(super) fn prepare(
             provider,
             template,
             recipients,
-            bytes: size * copies,
-            times,
+            bytes,
+            times: copy_times,
             redelivered: message.redelivered,
             reschedule,
         })));

@@ -14,6 +14,9 @@ use nuncio_rules::EventOrigin;
 #[path = "templates_tests.rs"]
 mod templates;
 
+#[path = "lists_tests.rs"]
+mod lists;
+
 const TIME: &str = "2027-01-31T08:30:00Z";
 const RULE: &str = "[[channels.c.rules]]\n";
 const IDENTITY: &str =

@@ -306,6 +306,7 @@ fn generated_expressions_equal_plain_minijinja_or_fail() {
                 when: None,
                 data: None,
                 action: RuleAction::Send,
+                objects: None,
                 fields: vec![("text".into(), FieldTemplate::Text("t.txt".into()))],
                 language: None,
                 files: Default::default(),
@@ -313,6 +314,8 @@ fn generated_expressions_equal_plain_minijinja_or_fail() {
             templates,
             event_headers: Vec::new(),
             vars: None,
+            kind: nuncio_domain::message::notification::Kind::Email,
+            region: None,
         };
         let ours = |event: &str| {
             let message: Value =

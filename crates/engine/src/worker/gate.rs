@@ -3,6 +3,7 @@
 //! The statement that claims a row also reads its suppression and stream position. The gate reads them again only when
 //! that snapshot is stale, so a message that does not wait costs no further statement. A channel with a category, a
 //! send window, limits or `latest_only` needs one more, which its messages share: see [`nuncio_ledger::claim::gate_batch`].
+//! So does a message with its own hours.
 
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::breakers::Breakers;
 use nuncio_config::Channel;
+use nuncio_domain::gate::hours::{AllowedTimes, Opening};
 use nuncio_domain::gate::quota::budget_units;
 use nuncio_domain::gate::{Blocked, Facts, Path, evaluate};
 use nuncio_domain::message::notification::Notification;
@@ -40,6 +42,8 @@ enum Step {
     ReadFacts,
     /// For the resend of `resend_absent` under at-most-once.
     FindReplacement,
+    /// Applies `per_stream`.
+    ReserveInStream,
     ReserveText,
     /// Applies `per_recipient` and `budget`, and reads all facts.
     ApplyLimits,
@@ -48,9 +52,10 @@ enum Step {
 
 /// A notification that one step blocks uses up nothing of the later ones. The snapshot is last, so that it is fresh
 /// however long the others took.
-const STEPS: [Step; 5] = [
+const STEPS: [Step; 6] = [
     Step::ReadFacts,
     Step::FindReplacement,
+    Step::ReserveInStream,
     Step::ReserveText,
     Step::ApplyLimits,
     Step::RefreshSnapshot,
@@ -108,6 +113,7 @@ impl Gate<'_> {
         let (now, snapshot) = (Instant::now(), &self.snapshot);
         let timeout = self.provider.map_or(Duration::ZERO, |p| p.request_timeout);
         let quota = snapshot.recipient_quota.map(|(quota, _)| quota);
+        let opening = self.opening();
         let facts = Facts {
             cancelled: snapshot.cancelled,
             expired: self.expires.is_some_and(|end| end <= now),
@@ -122,7 +128,18 @@ impl Gate<'_> {
             over_recipient_limit: quota == Some(RecipientQuota::Exhausted),
             recipient_limit_pending: quota == Some(RecipientQuota::Pending),
             over_budget: snapshot.budget == BudgetState::Exhausted,
-            window_wait: self.window_wait(),
+            window_wait: match opening {
+                Some((Opening::At(opens), now)) => {
+                    Some(self.until_expiry((opens - now).to_std().unwrap_or_default()))
+                }
+                Some((Opening::Now | Opening::Never, _)) | None => None,
+            },
+            has_hours: self.notification.content.hours.is_some(),
+            never_opens: matches!(opening, Some((Opening::Never, _))),
+            stream_wait: snapshot
+                .stream_wait
+                .and_then(|(wait, _)| wait)
+                .map(|wait| self.until_expiry(wait)),
             same_text_sent: match &snapshot.same_text {
                 SameText::Sent { key, .. } => Some(key.as_str()),
                 SameText::Unreserved
@@ -203,18 +220,31 @@ impl Gate<'_> {
         Ok(())
     }
 
-    /// While the send window is closed: the time until it opens, or until the notification expires.
-    pub fn window_wait(&self) -> Option<Duration> {
-        self.window_wait_by(self.snapshot.clock?)
+    /// Whether the send window or the message's own hours are closed.
+    pub fn is_outside_hours(&self) -> bool {
+        self.opening()
+            .is_some_and(|(opening, _)| opening != Opening::Now)
     }
 
-    fn window_wait_by(&self, (clock, read_at): (DateTime<Utc>, Instant)) -> Option<Duration> {
-        let window = self.channel.limits.send_window.as_ref()?;
+    /// The next allowed time and the database's clock, if that matters and was read.
+    fn opening(&self) -> Option<(Opening, DateTime<Utc>)> {
+        let times = self.allowed_times();
+        let (clock, read_at) = self.snapshot.clock.filter(|_| times.is_restricted())?;
         let now = clock + read_at.elapsed();
-        let opens = window.next_opening(now, self.notification.content.time_zone)?;
-        let wait = (opens - now).to_std().unwrap_or_default();
+        Some((times.next_opening(now), now))
+    }
+
+    fn allowed_times(&self) -> AllowedTimes<'_> {
+        AllowedTimes::of(
+            self.channel.limits.send_window.as_ref(),
+            &self.notification.content,
+        )
+    }
+
+    /// Shortens a wait, so that the notification ends when it expires.
+    fn until_expiry(&self, wait: Duration) -> Duration {
         let expires_in = |end: Instant| end.saturating_duration_since(Instant::now());
-        Some(self.expires.map_or(wait, |end| wait.min(expires_in(end))))
+        self.expires.map_or(wait, |end| wait.min(expires_in(end)))
     }
 
     pub(super) fn request_id(&self) -> RequestId {
@@ -234,6 +264,16 @@ impl Gate<'_> {
                     && self.channel.policy == Policy::AtMostOnce
                     && self.snapshot.replaced.is_none_or(is_old)
             }
+            // Renewed after a wait, like `per_recipient`.
+            Step::ReserveInStream => {
+                self.channel.limits.per_stream.is_some()
+                    && self.notification.stream.is_some()
+                    && matches!(self.path, Path::FirstClaim | Path::DueClaim)
+                    && self
+                        .snapshot
+                        .stream_wait
+                        .is_none_or(|(_, at)| at.elapsed() > MAX_SNAPSHOT_AGE)
+            }
             Step::ReserveText => {
                 self.channel.same_text_within.is_some()
                     && self.snapshot.same_text == SameText::Unreserved
@@ -248,17 +288,20 @@ impl Gate<'_> {
         self.snapshot.clock.is_none()
             && (channel.latest_only
                 || channel.suppression_category().is_some()
-                || channel.limits.send_window.is_some())
+                || self.allowed_times().is_restricted())
     }
 
     /// Whether the facts can wait for [`Step::ApplyLimits`], whose statement knows nothing of the send window. An old
     /// clock is good enough for this guess: if the window has closed, the charge is refunded.
     fn can_read_with_limits(&self) -> bool {
-        let seems_open = |clock| self.window_wait_by(clock).is_none();
+        let times = self.allowed_times();
+        let seems_open = |(clock, read_at): (DateTime<Utc>, Instant)| {
+            times.next_opening(clock + read_at.elapsed()) == Opening::Now
+        };
         self.needs(Step::ApplyLimits)
             && !self.needs(Step::ReserveText)
-            && (self.channel.limits.send_window.is_none()
-                || self.ledger.last_gate_clock().is_some_and(seems_open))
+            && !self.needs(Step::ReserveInStream)
+            && (!times.is_restricted() || self.ledger.last_gate_clock().is_some_and(seems_open))
     }
 
     /// Renewed after a wait, so that the notification counts from the time of its request.
@@ -278,6 +321,12 @@ impl Gate<'_> {
             let read_at = Instant::now();
             let found = ledger.is_absent_resend_replaced(notification.id).await?;
             self.snapshot.replaced = Some((found, read_at));
+            return Ok(());
+        }
+        if let (Step::ReserveInStream, Some(quota)) = (step, channel.limits.per_stream) {
+            let read_at = Instant::now();
+            let wait = ledger.reserve_stream_quota(notification, quota).await?;
+            self.snapshot.stream_wait = Some((wait, read_at));
             return Ok(());
         }
         if step == Step::ReserveText {

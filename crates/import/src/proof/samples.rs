@@ -52,7 +52,7 @@ pub fn row(n: u32) -> Row {
         settled_by: None,
         settled_at: None,
         last_text: None,
-        met_closed_window: false,
+        wait_reason: None,
         delivery: None,
         delivery_at: None,
         reason: None,

@@ -255,6 +255,22 @@ mod tests {
     }
 
     #[test]
+    fn hours_are_stored_with_their_zone_and_are_not_compared() {
+        let hours = nuncio_domain::gate::hours::Hours::parse("08:00-24:00", TimeZone::UTC);
+        let bytes = stored(&Content {
+            hours: hours.map(Box::new),
+            ..mail()
+        });
+        assert_eq!(
+            String::from_utf8_lossy(&bytes),
+            r#"{"text":"Hello","subject":"News","hours":{"range":"08:00-24:00","time_zone":"UTC"},"metadata":{"order":"42"}}"#
+        );
+        let read = read_content(&bytes).expect("valid content");
+        assert_eq!(stored(&read), bytes);
+        assert_eq!(hash("a", &read), hash("a", &mail()));
+    }
+
+    #[test]
     fn no_field_is_stored_where_the_first_release_would_reject_it() {
         for (index, name) in Content::FIELDS.into_iter().enumerate() {
             let is_top_level = read_content(format!(r#"{{"{name}":"x"}}"#).as_bytes()).is_ok();

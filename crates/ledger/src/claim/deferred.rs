@@ -21,7 +21,7 @@ pub(super) enum Deferral {
     Strict,
     /// Rows that are due go to the resolver, and with `latest` advance their streams.
     InDoubt { latest: bool },
-    /// Rows are queued, unless they may have been sent in a gap.
+    /// Rows are queued, unless they may have been sent in a gap. Those that are due advance their streams.
     Copies,
 }
 
@@ -128,6 +128,7 @@ impl Ledger {
                 "occurrence_times": "timestamptz[]" = &new.occurrence_times as _,
                 "is_strict": "bool" = is_strict,
                 "advances_streams": "bool" = deferral == Deferral::InDoubt { latest: true },
+                "are_copies": "bool" = deferral == Deferral::Copies,
                 "ids_in_gap": "uuid[]" = &in_gap,
                 "sends_start": "timestamptz" = since,
                 "sends_end": "timestamptz" = sends_end,
@@ -181,11 +182,13 @@ impl Ledger {
                 select distinct arg.channel, stream, now() from arg, inserted where waits_since is not null order by 2
                 on conflict (channel, name) do update set look_at = now()
             ),
-            -- Advance each stream to its newest row that may have been sent.
+            -- Advance each stream to its newest row that may have been sent, or is a copy that is due.
             advanced as (
                 insert into stream as s (channel, name, seq, taken_by)
                 select distinct on (stream) arg.channel, stream, seq, id
-                from arg, inserted where arg.advances_streams and stream is not null and attempt > 0
+                from arg, inserted
+                where stream is not null
+                    and (arg.advances_streams and attempt > 0 or arg.are_copies and coalesce(send_at <= now(), true))
                 order by stream, seq desc, id
                 on conflict (name, channel) do update set
                     seq = greatest(s.seq, excluded.seq),

@@ -1,6 +1,6 @@
 //! What the [send gate](nuncio_domain::gate) reads and reserves in the ledger.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 
@@ -34,9 +34,11 @@ pub struct Snapshot {
     pub same_text: SameText,
     /// For channels with `per_recipient`: whether the notification is within it, and a moment before that was decided.
     pub recipient_quota: Option<(RecipientQuota, Instant)>,
+    /// For channels with `per_stream`: how long it must wait, if at all, and a moment before that was decided.
+    pub stream_wait: Option<(Option<Duration>, Instant)>,
     /// For channels with `budget`.
     pub budget: BudgetState,
-    /// The database's clock, for `send_window`, and a moment before it was read. A claim does not read it.
+    /// The database's clock, for `send_window` and `hours`, and a moment before it was read. A claim does not read it.
     pub clock: Option<(DateTime<Utc>, Instant)>,
 }
 
@@ -70,6 +72,7 @@ impl Snapshot {
             range_blocked: false,
             same_text: SameText::Unreserved,
             recipient_quota: None,
+            stream_wait: None,
             budget: BudgetState::Uncharged,
             clock: None,
         }
@@ -80,6 +83,7 @@ impl Snapshot {
         *self = Self {
             same_text: std::mem::replace(&mut self.same_text, SameText::Unreserved),
             replaced: self.replaced,
+            stream_wait: self.stream_wait,
             recipient_quota: newer.recipient_quota.or(self.recipient_quota),
             budget: match newer.budget == BudgetState::Uncharged {
                 true => self.budget,

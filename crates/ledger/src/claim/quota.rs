@@ -1,4 +1,4 @@
-//! Counters for `per_recipient` and `budget`, which all workers share. [`super::gate_batch`] adds to them.
+//! Counters for `per_recipient`, `per_stream` and `budget`, which all workers share. [`super::gate_batch`] adds to them.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::content::read_segments;
 use crate::retention::prune::delete_in_order;
-use crate::{Ledger, LedgerError, seconds};
+use crate::{Ledger, LedgerError, age, seconds};
 use nuncio_domain::gate::quota::Quota;
 use nuncio_domain::message::notification::Notification;
 
@@ -75,6 +75,34 @@ impl Ledger {
             latest_only,
         );
         self.fetch_one(query).await
+    }
+
+    /// Counts a notification against `per_stream`, or returns how long it must wait. Safe to retry.
+    ///
+    /// Each recipient of a stream has its own counter. So the copies of a message count once, and nobody waits because
+    /// of a message that reached only the others.
+    pub async fn reserve_stream_quota(
+        &self,
+        notification: &Notification,
+        quota: Quota,
+    ) -> Result<Option<Duration>, LedgerError> {
+        let (stream, to) = (
+            notification.stream.as_deref().unwrap_or_default(),
+            notification.to.to_ascii_lowercase(),
+        );
+        let counter = self
+            .list_key()
+            .await?
+            .hash_bytes(format!("\0stream\0{stream}\0{to}").as_bytes());
+        let query = sqlx::query_scalar!(
+            "select reserve_stream_quota($1, $2, $3, $4, $5)",
+            &*notification.channel,
+            notification.id,
+            &counter[..],
+            i64::from(quota.limit),
+            seconds(quota.period),
+        );
+        Ok(self.fetch_one(query).await?.map(age))
     }
 
     /// Deletes expired counters, charges and texts. Sends do not: while a snapshot is open, each would pass over all

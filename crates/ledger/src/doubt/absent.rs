@@ -12,6 +12,7 @@ use crate::transition::Move;
 use crate::{Ledger, LedgerError, age, count, seconds};
 use nuncio_domain::evidence::absent_resend::DoubtHistory;
 use nuncio_domain::evidence::matching::Period;
+use nuncio_domain::gate::hours::{AllowedTimes, Hours};
 use nuncio_domain::gate::send_window::SendWindow;
 use nuncio_domain::message::notification::Notification;
 use nuncio_domain::send::outcome::Doubt;
@@ -33,19 +34,29 @@ pub struct AbsenceCandidate {
     pub has_later_acceptance: bool,
     /// The recipient's, if the message gives it.
     pub time_zone: Option<TimeZone>,
+    pub hours: Option<Box<Hours>>,
     pub now: DateTime<Utc>,
 }
 
 impl AbsenceCandidate {
-    /// Its history, in which the doubt has aged only while the channel's `window` was open.
+    /// Its history, in which the doubt has aged only while the channel's `window` and its own hours were open.
     #[must_use]
     pub fn history_within(&self, window: Option<&SendWindow>) -> DoubtHistory {
         let age = self.history.doubt_age;
         DoubtHistory {
-            doubt_age: window.map_or(age, |it| {
-                it.open_time(self.now - age..self.now, self.time_zone)
-            }),
+            doubt_age: self
+                .allowed_times(window)
+                .open_time(self.now - age..self.now),
             ..self.history
+        }
+    }
+
+    #[must_use]
+    pub fn allowed_times<'a>(&'a self, window: Option<&'a SendWindow>) -> AllowedTimes<'a> {
+        AllowedTimes {
+            window,
+            zone: self.time_zone,
+            hours: self.hours.as_deref(),
         }
     }
 }
@@ -121,30 +132,35 @@ impl Ledger {
                 and n.delivery is null and n.last_request_at <= now()
             order by n.last_request_at"#
         );
-        let candidates = query.map(|row| AbsenceCandidate {
-            id: row.id,
-            channel: row.channel,
-            attempt: count(row.attempt),
-            generation: count(row.generation),
-            requests: (row.first_request_at, row.last_request_at),
-            history: DoubtHistory {
-                is_parked: row.is_parked,
-                cause: Doubt::from_name(&row.cause),
-                doubt_age: age(row.doubt_age),
-                last_request_age: age(row.last_request_age),
-                sends: count(row.sends),
-                possible_duplicates: count(row.possible_duplicates),
-                was_restored: row.was_restored,
-                was_unclassified: row.was_unclassified,
-                was_resent: row.was_resent,
-                is_outdated: row.is_outdated,
-            },
-            scope: row.scope.filter(|_| row.has_one_provider),
-            has_later_acceptance: row.has_later_acceptance,
-            time_zone: row
+        let candidates = query.map(|row| {
+            let content = row
                 .content_with_zone
-                .and_then(|it| read_content(&it).ok()?.time_zone),
-            now: row.now,
+                .and_then(|it| read_content(&it).ok())
+                .unwrap_or_default();
+            AbsenceCandidate {
+                id: row.id,
+                channel: row.channel,
+                attempt: count(row.attempt),
+                generation: count(row.generation),
+                requests: (row.first_request_at, row.last_request_at),
+                history: DoubtHistory {
+                    is_parked: row.is_parked,
+                    cause: Doubt::from_name(&row.cause),
+                    doubt_age: age(row.doubt_age),
+                    last_request_age: age(row.last_request_age),
+                    sends: count(row.sends),
+                    possible_duplicates: count(row.possible_duplicates),
+                    was_restored: row.was_restored,
+                    was_unclassified: row.was_unclassified,
+                    was_resent: row.was_resent,
+                    is_outdated: row.is_outdated,
+                },
+                scope: row.scope.filter(|_| row.has_one_provider),
+                has_later_acceptance: row.has_later_acceptance,
+                time_zone: content.time_zone,
+                hours: content.hours,
+                now: row.now,
+            }
         });
         self.fetch_all(candidates).await
     }

@@ -216,10 +216,10 @@ impl Ledger {
                 and (arg.route_provider is null or provider = arg.route_provider
                     or exists (select from arg, provider_request where notification_id = n.id and provider = arg.route_provider))
                 and (arg.only_failures and expires_at <= now()) is not true
-                -- Neither a first request in flight nor a closed send window is an incident's effect.
+                -- Neither a first request in flight nor a planned wait is an incident's effect.
                 and (phase <> 'sending' or doubt_since is not null or attempt > 1)
                 and (phase = 'queued' and last_text is not null
-                    and (select wait_reason = 'outside_send_window' from entry e where e.id = n.id)) is not true"#
+                    and (select wait_reason is not null from entry e where e.id = n.id)) is not true"#
         );
         let messages = self
             .fetch_all(query)

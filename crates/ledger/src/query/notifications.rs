@@ -12,14 +12,14 @@ use crate::claim::content::{metadata_patterns, read_content, read_metadata};
 use crate::{Ledger, LedgerError, count};
 use nuncio_config::visibility::ContentSource;
 use nuncio_domain::evidence::receipt::Delivery;
-use nuncio_domain::gate::WINDOW_CLOSED;
+use nuncio_domain::gate::{OVER_STREAM_LIMIT, WINDOW_CLOSED};
 use nuncio_domain::health::balance;
 use nuncio_domain::history::HistoryCode;
 use nuncio_domain::message::notification::Content;
 use nuncio_domain::message::simplify::Simplification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::sanitize::redact;
-use nuncio_domain::send::outcome::Doubt;
+use nuncio_domain::send::outcome::{Doubt, NotSent};
 use nuncio_domain::stored_text;
 
 impl Ledger {
@@ -57,8 +57,7 @@ impl Ledger {
                 last_text, waits_since, delivery as "delivery: Delivery", delivery_at,
                 -- A receipt may have replaced the text.
                 case when last_text is not null and delivery is null
-                    then (select wait_reason = 'outside_send_window' from entry e where e.id = n.id) end
-                    is true as "met_closed_window!",
+                    then (select wait_reason from entry e where e.id = n.id) end as "wait_reason?",
                 case when phase in ('parked', 'unconfirmed') then coalesce(error.reason, doubt_cause)
                     else error.reason end as reason,
                 error.code, coalesce(error.is_recorded or error.reason in ('failed', 'suppressed'), false)
@@ -89,7 +88,14 @@ impl Ledger {
         let mut rows = self.fetch_all(query).await?;
         for row in &mut rows {
             if self.hides_content(ContentSource::Channel(&row.channel)) {
-                row.last_text = row.met_closed_window.then(|| WINDOW_CLOSED.to_owned());
+                row.last_text = row.wait_reason.as_deref().map(|reason| {
+                    let is_limit = reason == NotSent::OverStreamLimit.as_str();
+                    String::from(if is_limit {
+                        OVER_STREAM_LIMIT
+                    } else {
+                        WINDOW_CLOSED
+                    })
+                });
             }
         }
         Ok(rows
@@ -137,7 +143,7 @@ impl Ledger {
                 settled_by: row.settled_by,
                 settled_at: row.settled_at,
                 last_text: row.last_text,
-                met_closed_window: row.met_closed_window,
+                wait_reason: row.wait_reason.as_deref().and_then(NotSent::from_name),
                 delivery: row.delivery,
                 delivery_at: row.delivery_at,
                 now: row.now,

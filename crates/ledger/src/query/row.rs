@@ -87,8 +87,8 @@ pub struct Row {
     pub settled_at: Option<DateTime<Utc>>,
     /// The provider's last response text.
     pub last_text: Option<String>,
-    /// That text is no response, but says that the send window was closed.
-    pub met_closed_window: bool,
+    /// That text is no response, but describes this [planned wait](NotSent::is_planned_wait).
+    pub wait_reason: Option<NotSent>,
     /// The delivery status according to receipts.
     pub delivery: Option<Delivery>,
     /// When, by the provider's clock.

@@ -187,6 +187,7 @@ impl Ledger {
                     scope: None,
                     has_later_acceptance: row.accepting.contains(&row.provider),
                     time_zone: None,
+                    hours: None,
                     now: row.now,
                 },
                 provider: row.provider,

@@ -84,7 +84,11 @@ impl Ledger {
 }
 
 /// The sequence gaps between each stream's position `before` and the batch.
-fn gaps(before: Vec<(String, Option<i64>)>, batch: &[NewClaim], claim_results: &[Claim]) -> Gaps {
+pub(crate) fn gaps(
+    before: Vec<(String, Option<i64>)>,
+    batch: &[NewClaim],
+    claim_results: &[Claim],
+) -> Gaps {
     let mut gaps = Gaps::default();
     for (stream, before) in before {
         let new = batch

@@ -255,7 +255,7 @@ impl Ledger {
             r#",
             -- Lock the due rows, and read what may stop each from being sent.
             due as (
-                select id, stream, seq, recipient, doubt_since is not null as in_doubt,
+                select id, stream, seq, recipient, doubt_since is not null as in_doubt, has_waited,
                     coalesce(expires_at <= now(), false) as expired,
                     (select true from history where notification_id = locked.id and event = 'cancel' limit 1) is true
                         as cancelled,
@@ -264,7 +264,9 @@ impl Ledger {
                 from arg, lateral (
                     -- Without a list of ids, take the oldest rows.
                     select * from (
-                        select id, stream, seq, recipient, doubt_since, expires_at from entry
+                        select id, stream, seq, recipient, doubt_since, expires_at,
+                            wait_reason is not null and last_text is not null as has_waited
+                        from entry
                         where (select arg.only_ids is null)
                             -- `is true` hides a condition from the planner, which leaves it one index.
                             and due_at <= now() and (phase = 'queued') is true and channel = arg.channel
@@ -277,7 +279,9 @@ impl Ledger {
                     union all
                     -- With a list, take its rows under the same conditions.
                     (select listed.* from unnest((select arg.only_ids)) as candidate(id) cross join lateral (
-                        select id, stream, seq, recipient, doubt_since, expires_at from entry
+                        select id, stream, seq, recipient, doubt_since, expires_at,
+                            wait_reason is not null and last_text is not null as has_waited
+                        from entry
                         where id = candidate.id
                             and (due_at <= now() and phase = 'queued' and channel = arg.channel) is true
                             and (doubt_since is null or provider <> all(arg.unavailable))
@@ -299,13 +303,16 @@ impl Ledger {
                     taken_by = case when s.seq >= excluded.seq
                         then s.taken_by else excluded.taken_by end,
                     taken_at = now()
-                returning taken_by
+                returning name, seq, taken_by
             ),
             -- Find the rows that are suppressed, or behind their stream.
             checked as (
-                select id, in_doubt, cancelled, expired, overtaken, s.kind is not null as suppressed,
-                    arg.in_order and stream is not null and id not in (select taken_by from advanced) as behind
-                from arg, due left join lateral suppression_of(arg.list_kind, recipient, arg.inner_key, arg.outer_key) s on true
+                select id, in_doubt, cancelled, overtaken, s.kind is not null as suppressed, behind,
+                    -- A row that was superseded during a planned wait is not lost, although it has expired by now.
+                    expired and not (behind and has_waited) as expired
+                from arg, due left join lateral suppression_of(arg.list_kind, recipient, arg.inner_key, arg.outer_key) s on true,
+                    lateral (select stream is not null and (select is_behind_stream(due.seq, due.id, a.seq, a.taken_by)
+                        from advanced a where a.name = due.stream) is true as behind offset 0) position
             ),
             -- Decide each row's phase. A stopped row that may have been sent is `unconfirmed`, whatever stopped it.
             decided as (

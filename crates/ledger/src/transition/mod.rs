@@ -269,9 +269,7 @@ impl Move {
         self.has_retry_after =
             matches!(outcome, Some(Outcome::NotSent { retry_after, .. }) if retry_after.is_some());
         self.wait_reason = match outcome {
-            Some(Outcome::NotSent { cause, .. }) if *cause == NotSent::OutsideWindow => {
-                Some(*cause)
-            }
+            Some(Outcome::NotSent { cause, .. }) if cause.is_planned_wait() => Some(*cause),
             Some(_) | None => None,
         };
         match outcome {

@@ -40,8 +40,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Makes a channel's rows due that back off after a refusal of the sender or the account. `with_window` adds those
-    /// that wait for the send window. Rows in doubt keep their time.
+    /// Makes a channel's rows due that back off after a refusal of the sender or the account, or wait for `per_stream`.
+    /// `with_window` adds those that wait for the send window. Rows in doubt keep their time.
     pub async fn wake_postponed(
         &self,
         channel: &str,
@@ -52,13 +52,14 @@ impl Ledger {
             {
                 "channel": "text" = channel,
                 "refused_reason": "text" = NotSent::Unattributed.as_str(),
+                "stream_reason": "text" = NotSent::OverStreamLimit.as_str(),
                 "window_reason": "text" = with_window.then_some(NotSent::OutsideWindow.as_str()),
             },
             r#"select id, due_at as "due_at!" from arg, entry e
             -- `is true` leaves the planner only the index of rows that were tried.
             where e.channel = arg.channel and due_at > now() and attempt > 0 and (phase = 'queued') is true
                 and doubt_since is null and coalesce(send_at <= now(), true)
-                and (wait_reason = arg.window_reason and last_text is not null
+                and (wait_reason in (arg.stream_reason, arg.window_reason) and last_text is not null
                     or (select reason = arg.refused_reason and backoff_until = e.due_at from failed_request
                         where notification_id = e.id))"#
         );

@@ -201,7 +201,8 @@ impl Ledger {
                 left join lateral notification_error(
                     n.id, n.attempt, n.phase::text, n.settled_at, n.delivery::text, n.delivery_at) error on true,
                 lateral (
-                    select min(at) filter (where event = 'outcome' and code is distinct from 'window_closed') as failed_at,
+                    select min(at) filter (where event = 'outcome'
+                            and (code in ('window_closed', 'over_stream_limit')) is not true) as failed_at,
                         bool_or(event = 'cancel' or event = 'person' and at >= n.settled_at) as is_closed
                     from history where notification_id = n.id) h,
                 -- The history's time is a moment after `settled_at`, and an incident must not begin after its first failure.

@@ -120,21 +120,19 @@ impl OtherCopies {
         let mut rows = ledger.rows_with_copies(vec![message], usize::MAX).await?;
         rows.retain(|row| row.id != copy.id && !row.phase.is_final());
         let channel = shell_quote(&copy.channel);
-        let command = |handle| format!("nuncio cancel {handle} --channel {channel}");
         let describe = |row: &Row| {
             let to = format::mask(&row.recipient);
             format!("{}  {to}, {}", lookup::handle(row), row.phase)
         };
-        // A key that was redacted or cannot be typed does not name the message.
-        let handle = format::handle(key, message);
-        let names_all =
-            notification_id(&copy.channel, key) == message && handle != message.to_string();
+        // A key that was redacted does not name the message.
+        let handle = if notification_id(&copy.channel, key) == message {
+            format::handle(key, message)
+        } else {
+            message.to_string()
+        };
         Ok((!rows.is_empty()).then(|| Self {
             ids: rows.iter().map(|row| row.id).collect(),
-            commands: match names_all {
-                true => vec![command(handle)],
-                false => rows.iter().map(lookup::handle).map(command).collect(),
-            },
+            commands: vec![format!("nuncio cancel {handle} --channel {channel}")],
             lines: rows.iter().map(describe).collect(),
         }))
     }

@@ -17,7 +17,7 @@ use self::requests::{RequestJson, RequestList};
 use super::json::{HistoryJson, RowJson};
 use super::lookup;
 use super::next_step::{self, NextStep, StepKind};
-use super::outcome::waits_for_window;
+use super::outcome::planned_wait;
 use super::resend::precedes_gap;
 use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::suppress::{SUPPRESSED, blocks};
@@ -29,7 +29,7 @@ use nuncio_domain::message::simplify::Simplification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::mailbox;
 use nuncio_domain::sanitize::{redact_message, sanitize};
-use nuncio_domain::send::outcome::Doubt;
+use nuncio_domain::send::outcome::{Doubt, NotSent};
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::query::row::{ContentOrigin, HistoryEntry, Row};
@@ -118,7 +118,7 @@ struct Circumstances {
     opted_out_of: Option<String>,
     /// When the channel's exhausted budget, which holds it back, is renewed.
     over_budget_until: Option<DateTime<Utc>>,
-    /// It waits for the channel's send window.
+    /// It waits for the channel's send window, or for its own hours.
     outside_send_window: bool,
     /// `latest_only` stops any further request for it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -230,7 +230,7 @@ impl Explanation {
                 .find_map(|entry| entry.category.clone()),
             over_budget_until,
             overtaken: entries.is_some() && is_overtaken(ledger, names, &row).await?,
-            outside_send_window: waits_for_window(&row),
+            outside_send_window: planned_wait(&row) == Some(NotSent::OutsideWindow),
             reconcile: if requests.absence(&row).is_some() {
                 Vec::new()
             } else {

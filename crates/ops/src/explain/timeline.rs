@@ -49,7 +49,7 @@ pub fn details(
         );
         fields.push(("error code", code.into()));
     }
-    if let Some(response) = row.current_text().filter(|_| !row.met_closed_window) {
+    if let Some(response) = row.current_text().filter(|_| row.wait_reason.is_none()) {
         let response = format::text(response, &row.recipient);
         fields.push(("last response", format!("\"{response}\"").into()));
     }

@@ -92,7 +92,10 @@ impl Example {
         let rows = ledger.rows_by_id(ids).await?;
         Ok(rows.iter().find_map(|row| {
             let cause = cause.filter(|it| row.reason.as_deref() != Some(it));
-            let text = row.last_text.as_deref().filter(|_| !row.met_closed_window);
+            let text = row
+                .last_text
+                .as_deref()
+                .filter(|_| row.wait_reason.is_none());
             Some(Self {
                 text: describe(text, row.error_code.as_deref(), &row.recipient, cause)?,
                 command: explain_command(row.id),

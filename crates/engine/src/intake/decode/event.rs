@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 
 use super::{
     CANCELS, DecodedMessage, MAX_NAME_BYTES, Rejection, SKIPPED, decode_finished,
-    is_structured_event, json, reject_field, times,
+    is_structured_event, json, personal, reject_field, times,
 };
 use crate::intake::envelope::Envelope;
 use crate::intake::peek::PeekedFields;
@@ -22,7 +22,7 @@ pub(super) fn decode(
     text: &[u8],
     envelope: &Envelope,
 ) -> Result<DecodedMessage, Rejection> {
-    let rendered = rules
+    let mut rendered = rules
         .render(text, envelope.event.as_deref(), channel.smtputf8())
         .map_err(|error| rejection(error, text))?;
     if rendered.cancels {
@@ -38,7 +38,9 @@ pub(super) fn decode(
         traceparent: envelope.traceparent.clone(),
         ..Envelope::default()
     };
-    let decoded = decode_finished(channel, &rendered.json, &of_message).and_then(|mut decoded| {
+    let entries = std::mem::take(&mut rendered.entries);
+    let decode_one = |json: &[u8], language: &str| -> Result<DecodedMessage, Rejection> {
+        let mut decoded = decode_finished(channel, json, &of_message)?;
         let notification = &mut decoded.notification;
         if rendered.has_time && notification.occurred_at.is_none() {
             return reject_field(
@@ -50,7 +52,7 @@ pub(super) fn decode(
         notification.content.event_time = notification.occurred_at;
         notification.content.rendered_by = Some(RenderedBy {
             rule: rendered.rule.to_owned(),
-            language: rendered.language.clone(),
+            language: language.to_owned(),
         });
         let declared = notification
             .occurred_at
@@ -58,7 +60,19 @@ pub(super) fn decode(
         notification.occurred_at = envelope.new_since.or(declared);
         decoded.recipients.dropped.clone_from(&rendered.dropped);
         Ok(decoded)
-    });
+    };
+    let decoded = if entries.is_empty() {
+        decode_one(&rendered.json, &rendered.language)
+    } else {
+        let copies = entries.into_iter().map(|entry| {
+            let copy = entry.copy.map_err(|error| rejection(error, text));
+            (
+                entry.field,
+                copy.and_then(|it| decode_one(&it.json, &it.language)),
+            )
+        });
+        personal::join(channel, copies)
+    };
     decoded.map_err(|rejection| Rejection {
         detail: format!("{}: {}", rendered.rule, rejection.detail),
         ..rejection

@@ -7,6 +7,7 @@ pub mod body;
 mod email;
 mod event;
 pub(crate) mod json;
+mod personal;
 pub mod recipients;
 mod references;
 mod size;
@@ -120,7 +121,7 @@ struct StructuredEvent<'a> {
 
 #[derive(Debug)]
 pub struct DecodedMessage {
-    /// Addressed to the first recipient.
+    /// Addressed to the first recipient. For personal copies, that of the first valid entry.
     pub notification: Notification,
     pub recipients: Recipients,
     /// Apply its times to the existing notification, if no request has been made for it.

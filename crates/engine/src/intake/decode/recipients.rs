@@ -13,6 +13,7 @@ use nuncio_config::Channel;
 use nuncio_domain::message::copies::{Addressee, Recipients};
 use nuncio_domain::message::email_headers;
 use nuncio_domain::message::notification::Kind;
+use nuncio_domain::ordering::stream::Ordering;
 use nuncio_domain::recipient;
 use nuncio_domain::recipient::mailbox;
 
@@ -118,11 +119,22 @@ pub(super) fn read(
         true => recipients.all = read_envelope(channel, envelope, &recipients.all)?,
         false => check_count(recipients.all.len())?,
     }
-    if recipients.needs_copies() && wire.stream.is_some() {
-        let detail = "a stream orders the messages of one recipient: publish one message for each";
+    check_stream(channel, &recipients, wire.stream.is_some())?;
+    Ok(recipients)
+}
+
+/// Copies share one position in their stream, whereas `strict` gives each notification its own turn.
+pub(super) fn check_stream(
+    channel: &Channel,
+    recipients: &Recipients,
+    has_stream: bool,
+) -> Result<(), Rejection> {
+    if has_stream && recipients.needs_copies() && channel.ordering != Some(Ordering::Latest) {
+        let detail = "several recipients can share a stream only with ordering = \"latest\": set that, or publish one \
+                      message for each";
         return reject_field("bad_stream", "stream", detail);
     }
-    Ok(recipients)
+    Ok(())
 }
 
 fn read_field(
@@ -139,9 +151,8 @@ fn read_field(
             .map(|(index, text)| (format!("{field}[{index}]"), text.as_deref()))
             .collect(),
     };
-    let is_list = matches!(value, Some(Mailboxes::List(_)));
-    if channel.kind == Kind::Sms && !entries.is_empty() && (is_list || field != "to") {
-        let detail = "an SMS has one recipient: to must be a string, and there is no cc or bcc";
+    if channel.kind == Kind::Sms && !entries.is_empty() && field != "to" {
+        let detail = "an SMS has no cc or bcc: list all its recipients in to";
         return reject_field("wrong_shape", field, detail);
     }
     if entries.len() > MAX_ENTRIES {
@@ -168,6 +179,7 @@ fn read_field(
                 name: name.filter(|name| channel.kind == Kind::Email && is_usable(name, &address)),
                 address,
                 field,
+                personal: None,
             }),
             Err(error) => reject_field("bad_recipient", &path, format!("\"{path}\" {error}")),
         }
@@ -202,13 +214,14 @@ fn read_envelope(
                 address,
                 name: named.and_then(|one| one.name.clone()),
                 field: named.map_or("bcc", |one| one.field),
+                personal: None,
             });
         }
     }
     Ok(all)
 }
 
-fn check_count(count: usize) -> Result<(), Rejection> {
+pub(super) fn check_count(count: usize) -> Result<(), Rejection> {
     match count {
         0 => reject_field("bad_recipient", "to", "to, cc and bcc are all empty"),
         1..=MAX_RECIPIENTS => Ok(()),
@@ -227,9 +240,13 @@ pub(super) fn check_unsubscribe(
 ) -> Result<(), Rejection> {
     let has_link = email_headers::find(headers, email_headers::UNSUBSCRIBE).is_some();
     if has_link && recipients.all.len() > 1 && !recipients.is_envelope {
-        let detail = "several recipients cannot share an unsubscribe link: publish one message for each, or set the \
-                      channel's `one_click_unsubscribe`";
-        return reject_field("bad_content", "unsubscribe", detail);
+        return reject_shared_link();
     }
     Ok(())
+}
+
+pub(super) fn reject_shared_link<T>() -> Result<T, Rejection> {
+    let detail = "several recipients cannot share an unsubscribe link: publish one message for each, or set the \
+                  channel's `one_click_unsubscribe`";
+    reject_field("bad_content", "unsubscribe", detail)
 }

@@ -84,9 +84,11 @@ pub(super) fn accept(
         expires_at: wire.expires_at.as_deref(),
         occurred_at: wire.occurred_at.as_deref(),
         time_zone: wire.time_zone.as_deref(),
+        hours: wire.hours.as_deref(),
     }
-    .read(channel.limits.send_window.is_some())?;
+    .read(channel.limits.send_window.as_ref())?;
     content.time_zone = times.window_zone;
+    content.hours = times.hours.map(Box::new);
     if let (Some(send_at), Some(end)) = (times.send_at, times.expires_at)
         && end <= send_at
         // A reschedule with an expiry in the past cancels a waiting notification.

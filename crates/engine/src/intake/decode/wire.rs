@@ -33,6 +33,7 @@ pub(super) struct Wire {
     pub(super) send_at: Option<String>,
     pub(super) expires_at: Option<String>,
     pub(super) time_zone: Option<String>,
+    pub(super) hours: Option<String>,
     pub(super) occurred_at: Option<String>,
     pub(super) stream: Option<String>,
     pub(super) seq: Option<i64>,
@@ -88,6 +89,7 @@ impl Wire {
             from: take(&mut self.from),
             reply_to: first_reply_to,
             extended: (extended != ExtendedEmail::default()).then(|| Box::new(extended)),
+            hours: None,
             metadata: self
                 .metadata
                 .take()

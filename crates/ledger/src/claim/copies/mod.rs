@@ -16,8 +16,10 @@ use super::latest_only::RecipientColumns;
 use super::{Claim, ClaimTerms, NewClaim, recovered_result};
 use crate::copies::shown_hash;
 use crate::statement::Rows as _;
+use crate::stream::latest::gaps;
 use crate::suppression::key::ListKey;
 use crate::{Ledger, LedgerError, seconds};
+use nuncio_domain::ordering::stream::Gaps;
 use nuncio_domain::phase::{Phase, transition};
 
 /// A message and its copies.
@@ -85,7 +87,8 @@ impl NewCopies {
 
 impl Ledger {
     /// Queues the new copies of messages that share no copy, in one transaction. Those that may have been sent in a gap
-    /// are in doubt. Call it on a [pinned](Ledger::pin) ledger. Returns the claims of each message: see `plan::decide`.
+    /// are in doubt. Call it on a [pinned](Ledger::pin) ledger. Returns the claims of each message, as `plan::decide`
+    /// makes them, and the sequence gaps of their streams.
     ///
     /// After an error, retry with the same `token`, by which the rows of an unconfirmed commit are recognized. Sets
     /// `may_have_committed` before it sends a COMMIT.
@@ -96,7 +99,7 @@ impl Ledger {
         key: &ListKey,
         token: Uuid,
         may_have_committed: &AtomicBool,
-    ) -> Result<Vec<Vec<CopyClaim>>, LedgerError> {
+    ) -> Result<(Vec<Vec<CopyClaim>>, Gaps), LedgerError> {
         // A pass fails only if another process has committed a row, which the next pass reads.
         loop {
             let (stored, horizon) = self.stored_copies(terms, messages, key, token).await?;
@@ -131,11 +134,13 @@ impl Ledger {
                 }
                 results.push(claims);
             }
-            if !new.claims.is_empty()
-                && !self
-                    .insert_copies(terms, &new, key, token, may_have_committed)
+            let inserted = if new.claims.is_empty() {
+                Some(Gaps::default())
+            } else {
+                self.insert_copies(terms, &new, key, token, may_have_committed)
                     .await?
-            {
+            };
+            if inserted.is_none() {
                 if terms.deadline.is_none() || terms.deadline > Some(self.now().await?) {
                     continue;
                 }
@@ -159,7 +164,7 @@ impl Ledger {
                     copy.claim = claim;
                 }
             }
-            return Ok(results);
+            return Ok((results, inserted.unwrap_or_default()));
         }
     }
 
@@ -240,7 +245,7 @@ impl Ledger {
         Ok((stored, horizon))
     }
 
-    /// Returns `false`, and writes nothing, if one of the ids was taken or a message was cancelled in the meantime.
+    /// Returns `None`, and writes nothing, if one of the ids was taken or a message was cancelled in the meantime.
     async fn insert_copies(
         &self,
         terms: &ClaimTerms,
@@ -248,7 +253,7 @@ impl Ledger {
         key: &ListKey,
         token: Uuid,
         may_have_committed: &AtomicBool,
-    ) -> Result<bool, LedgerError> {
+    ) -> Result<Option<Gaps>, LedgerError> {
         let known = self.identified().await?;
         let mut columns = ClaimColumns::of(&new.claims);
         let recipients = RecipientColumns::of(terms, &columns, key);
@@ -263,6 +268,13 @@ impl Ledger {
             &recipients,
             Deferral::Copies,
             token,
+        );
+        let streams = Vec::from_iter(
+            columns
+                .streams
+                .iter()
+                .flatten()
+                .map(|name| (*name).to_owned()),
         );
         drop(columns);
         let lock = sqlx::query!("select lock_messages($1, false)::text", &new.message_ids);
@@ -290,6 +302,11 @@ impl Ledger {
             key.fingerprint(),
             &new.cancellable,
         );
+        let positions = sqlx::query!(
+            "select name, before from stream where name = any($1) and channel = $2",
+            &streams,
+            &*terms.channel,
+        );
         let expected = new.claims.len();
         self.run(async |connection| {
             let mut transaction = connection.begin().await?;
@@ -301,6 +318,11 @@ impl Ledger {
             if is_whole && !new.cancelled.is_empty() {
                 cancel_inserted(&mut transaction, &new.cancelled).await?;
             }
+            let mut before = Vec::new();
+            if !streams.is_empty() {
+                let rows = positions.fetch_all(&mut *transaction).await?;
+                before.extend(rows.into_iter().map(|row| (row.name, row.before)));
+            }
             may_have_committed.fetch_or(is_whole, Ordering::Relaxed);
             match is_whole {
                 true => transaction.commit().await?,
@@ -308,7 +330,7 @@ impl Ledger {
             }
             // Otherwise every connection of the pool keeps a buffer for the largest message.
             connection.shrink_buffers();
-            Ok(is_whole)
+            Ok(is_whole.then(|| gaps(before, &new.claims, &vec![Claim::Queued; expected])))
         })
         .await
     }

@@ -155,7 +155,7 @@ fn a_field_error_names_the_field() {
         (
             json!({"body": TEXT}),
             "unknown field body: expected one of version, key, channel, to, cc, bcc, text, subject, html, from, reply_to, \
-             calendar, unsubscribe, headers, attachments, send_at, expires_at, time_zone, occurred_at, stream, seq, \
+             calendar, unsubscribe, headers, attachments, send_at, expires_at, time_zone, hours, occurred_at, stream, seq, \
              reschedule, traceparent, metadata",
         ),
         (
