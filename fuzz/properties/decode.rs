@@ -265,6 +265,7 @@ const FIELDS: &[&str] = &[
     "send_at",
     "expires_at",
     "time_zone",
+    "hours",
     "occurred_at",
     "time",
     "stream",
@@ -331,7 +332,7 @@ const SENTENCES: &[(&str, &str)] = &[
     ("wrong_shape", "missing field `FIELD`"),
     (
         "wrong_shape",
-        "an SMS has one recipient: to must be a string, and there is no cc or bcc",
+        "an SMS has no cc or bcc: list all its recipients in to",
     ),
     ("bad_recipient", "to, cc and bcc are all empty"),
     ("wrong_shape", "missing field `FIELD` at line # column #"),
@@ -398,6 +399,14 @@ const SENTENCES: &[(&str, &str)] = &[
     (
         "bad_time",
         "\"time_zone\" is not an IANA time zone name, such as Europe/Berlin",
+    ),
+    (
+        "bad_time",
+        "\"hours\" needs a time_zone, because the channel has no send_window",
+    ),
+    (
+        "bad_time",
+        "\"hours\" is not a range of local times, such as #:#-#:#",
     ),
     ("bad_time", "\"send_at\" is out of range"),
     ("bad_time", "\"expires_at\" is out of range"),

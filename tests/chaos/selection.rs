@@ -124,6 +124,11 @@ async fn features(fault: Fault, part: usize, expected: &[&str]) -> Tally {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_hours_and_stream_limits_hold_when_workers_are_killed() {
+    features(Fault::Kill, 10, &["Request", "Paused", "OptedOut"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resends_at_a_spare_are_counted_when_workers_are_killed() {
     let tally = features(Fault::Kill, 5, &["LeftInDoubt", "AccountLimit"]).await;
     assert!(tally.of("moves in doubt") > 0, "{tally}");

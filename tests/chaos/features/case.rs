@@ -52,7 +52,7 @@ const FACTORS: &[&[&str]] = &[
 ];
 
 /// Levels that only fixed cases have, because each needs certain others.
-const FIXED_LEVELS: [&str; 9] = [
+const FIXED_LEVELS: [&str; 13] = [
     // These need all of `DELIVERY_RESEND`, and minutes of skipped time.
     "dead-spare",
     "blamed-account",
@@ -69,6 +69,14 @@ const FIXED_LEVELS: [&str; 9] = [
     "api-outage",
     // Needs `fuzzy-log`, an honest log, and no spare.
     "twilio",
+    // Needs `several-recipients`, and no level that needs email.
+    "sms-copies",
+    // Needs `several-recipients` and `rules`.
+    "personal-copies",
+    // Needs an intake other than SMTP. It replaces the night of `send-window`.
+    "own-hours",
+    // Needs `latest`.
+    "per-stream",
 ];
 
 /// Combinations of more than two levels that have had bugs, and one of each way to reach several recipients or a spare.
@@ -410,6 +418,23 @@ pub const STUCK: [&[&str]; 11] = [
     ],
 ];
 
+/// Copies of texts and in streams, lists of objects, a message's own hours, and `per_stream`.
+#[rustfmt::skip]
+pub const ALERTS: [&[&str]; 9] = [
+    &["at-least-once", "latest", "per-stream", "two-providers", "deadline", "provider-outage"],
+    &["at-most-once", "log", "outbox", "latest", "per-stream", "pause-channel", "expiry", "own-hours"],
+    &["at-least-once", "replay", "http", "latest", "per-stream", "several-recipients", "sms-copies", "delete"],
+    &["at-least-once", "latest", "per-stream", "several-recipients", "sms-copies", "rules", "personal-copies", "own-hours"],
+    &["at-least-once", "receipts", "two-providers", "undelivered", "latest", "per-stream", "several-recipients", "budget"],
+    &["at-most-once", "log", "several-recipients", "sms-copies", "regions", "two-providers", "cancel", "forget"],
+    &["at-most-once", "replay", "outbox", "several-recipients", "rules", "personal-copies", "reschedule", "keep-content"],
+    &["at-least-once", "http", "several-recipients", "sms-copies", "rules", "invalid-entries", "opt-out", "bulk-cancel"],
+    &["at-least-once", "log", "several-recipients", "latest", "send-window", "own-hours", "per-recipient", "forget"],
+];
+
+/// The period in which a stream may send one message, at the level `per-stream`.
+pub const STREAM_PERIOD: Millis = 3000;
+
 /// `resend.first`.
 pub const RESEND_FIRST: Millis = 200;
 
@@ -495,16 +520,16 @@ impl Case {
         self.has("latest") || self.has("strict")
     }
 
-    /// Regions, routes, STOP and Twilio need an SMS channel. SMTP, copies, attachments and the provider with
-    /// receipts need email.
+    /// Regions, routes, STOP and Twilio need an SMS channel. SMTP, attachments, the provider with
+    /// receipts, and copies other than `sms-copies` need email.
     pub fn is_sms(&self) -> bool {
         let email_only = ["smtp", "several-recipients", "attachments", "receipts"];
-        (self.has("regions")
+        let is_wanted = self.has("regions")
             || self.has("stop-start")
             || self.has("avoided-route")
             || self.has("twilio")
-            || self.has("limited-spare") && self.has("two-providers"))
-            && !email_only.iter().any(|level| self.has(level))
+            || self.has("limited-spare") && self.has("two-providers");
+        self.has("sms-copies") || is_wanted && !email_only.iter().any(|level| self.has(level))
     }
 
     /// With regions, the spare is the first provider of some messages.
@@ -633,6 +658,9 @@ impl Case {
             if self.has("category-opt-out") {
                 channel = channel.setting("complaint_scope = \"category\"");
             }
+            if self.has("several-recipients") {
+                channel = channel.setting("private_copies = true");
+            }
         }
         let window = format!(
             "send_window = {{ hours = \"06:00-18:00\", time_zone = \"{}\" }}",
@@ -651,7 +679,10 @@ impl Case {
             ("attachments", "max_attachments = \"1MB\""),
             ("keep-content", "keep_content = \"0s\""),
             ("send-window", &window),
-            ("several-recipients", "private_copies = true"),
+            (
+                "per-stream",
+                &format!("per_stream = \"1/{}s\"", STREAM_PERIOD / 1000),
+            ),
         ] {
             if self.has(level) {
                 channel = channel.setting(line);
@@ -785,14 +816,28 @@ impl Case {
             "send_at",
             "expires_at",
             "time_zone",
+            "hours",
             "reschedule",
             "metadata.campaign",
         ];
         if !self.is_sms() {
-            names.extend(["subject", "cc", "bcc"]);
+            names.push("subject");
+        }
+        let is_personal = self.has("personal-copies");
+        if !self.is_sms() && !is_personal {
+            names.extend(["cc", "bcc"]);
         }
         let has_invalid = self.has("invalid-entries");
         let fields = names.iter().map(|name| match *name {
+            "to" if is_personal => {
+                "to = { each = 'event.to', address = '{{ recipient.address }}' }\n".to_owned()
+            }
+            "text" | "hours" if is_personal => {
+                format!("{name} = \"{{{{ recipient.{name} | default('') }}}}\"\n")
+            }
+            "to" if self.has("sms-copies") => {
+                "to = [{ each = 'event.to' }, { each = '[none]' }]\n".to_owned()
+            }
             "to" if has_invalid => "to = { each = \"[none, event.to, 'nobody']\" }\n".to_owned(),
             _ => format!("{name} = \"{{{{ event.{name} | default('') }}}}\"\n"),
         });

@@ -84,6 +84,7 @@ impl<'a> Judge<'a> {
             (self.ignores_rest(), "resend while the timer rests"),
             (self.repeats_text(), "same text sent twice"),
             (self.exceeds_quota(), "over per_recipient"),
+            (self.exceeds_stream_limit(), "over per_stream"),
             (self.exceeds_budget(), "over budget"),
             (self.exceeds_rate(), "over the channel's rate"),
             (!row.traces.is_empty(), "erased, but still in the ledger"),

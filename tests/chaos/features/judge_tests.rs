@@ -146,6 +146,14 @@ fn one_message_more_than_per_recipient_allows_must_be_suppressed() {
 }
 
 #[test]
+fn a_second_message_within_the_period_exceeds_per_stream() {
+    for (second, expected) in [(2999, "over per_stream"), (3000, "")] {
+        let stream = [(Sent, &[(0, COPY)][..]), (Sent, &[(second, COPY)][..])];
+        assert_eq!(judge(&["latest", "per-stream"], &stream), expected);
+    }
+}
+
+#[test]
 fn a_stop_holds_unless_a_restore_lost_it() {
     for (stop, rule) in [
         (Fact::OptedOut, "request after opt-out"),

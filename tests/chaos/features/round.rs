@@ -16,9 +16,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::application::{Application, Listeners, event_receiver};
 use super::case::{
-    CODES_WITH_SPARE, Case, DELIVERY_RESEND, Deployment, EVIDENCE_REGRESSIONS, FAILED_DELIVERIES,
-    INBOUND, LOGIN_CODES, OUTAGES, RECEIPTS_LOGIN, REGRESSIONS, RESEND_WAITS, RESEND_WITHOUT_SPARE,
-    STUCK, covering_array,
+    ALERTS, CODES_WITH_SPARE, Case, DELIVERY_RESEND, Deployment, EVIDENCE_REGRESSIONS,
+    FAILED_DELIVERIES, INBOUND, LOGIN_CODES, OUTAGES, RECEIPTS_LOGIN, REGRESSIONS, RESEND_WAITS,
+    RESEND_WITHOUT_SPARE, STUCK, covering_array,
 };
 use super::fault::Fault;
 use super::housekeeping;
@@ -65,7 +65,7 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// The rounds of a fault: parts 0 and 4 to 9 have fixed cases, and the others together cover all pairs.
+    /// The rounds of a fault: parts 0 and 4 to 10 have fixed cases, and the others together cover all pairs.
     pub fn covering(fault: Fault, seed: u64) -> Vec<Self> {
         let mut rng = Rng::with_seed(seed << 8 | fault as u64);
         let cases = covering_array(&mut rng);
@@ -78,6 +78,7 @@ impl Round {
         let waits =
             RESEND_WAITS.map(|levels| Case::with(&[levels, &RESEND_WITHOUT_SPARE].concat()));
         let stuck = STUCK.map(Case::with);
+        let alerts = ALERTS.map(Case::with);
         let parts = std::iter::once(&regressions[..])
             .chain(cases.chunks(cases.len().div_ceil(PARTS)))
             .chain([
@@ -87,6 +88,7 @@ impl Round {
                 &codes,
                 &waits,
                 &stuck,
+                &alerts,
             ])
             .enumerate();
         parts

@@ -72,7 +72,7 @@ pub struct Message {
     pub expires_at: Option<Millis>,
     /// In base64.
     pub attachment: Option<String>,
-    /// Its time zone is outside the send window until it expires.
+    /// Its time zone is outside the send window, or its own hours are closed, until it expires.
     pub is_at_night: bool,
     /// The channel does not allow its recipient's region.
     pub is_outside_regions: bool,
@@ -108,12 +108,21 @@ impl Workload {
         let mut messages = Vec::new();
         for (number, group) in groups.into_iter().enumerate() {
             let stream = draw_stream(&channel, &case, number, group.start, rng);
+            // The copies of an SMS are in the order of their numbers.
+            let mut members = Vec::from_iter(group.clone());
+            if case.is_sms() {
+                members.sort_by_key(|recipient| NUMBERS[*recipient]);
+            }
             for message in &stream {
-                for (position, recipient) in group.clone().enumerate() {
+                for (position, recipient) in members.iter().copied().enumerate() {
                     messages.push(Message {
                         recipient,
                         position,
-                        is_unordered: case.has("smtp") || group.len() > 1,
+                        is_unordered: case.has("smtp") || group.len() > 1 && !case.has("latest"),
+                        is_outside_regions: case.has_regions() && NUMBERS[recipient] == FRENCH,
+                        needs_fallback: case.has_regions()
+                            && case.has("two-providers")
+                            && NUMBERS[recipient] == BRITISH,
                         script: draw_script(&case, message.seq, rng),
                         ..message.clone()
                     });
@@ -232,7 +241,35 @@ impl Workload {
         let (message, copies) = (&self.messages[index], self.copies(index));
         let address =
             |position: usize| Some(self.address(self.messages[*copies.get(position)?].recipient));
-        let to = address(0).expect("a first copy");
+        let first = address(0).expect("a first copy");
+        // `forget` does not erase a recipient from the stream of another one's copy.
+        let stream = if copies.len() > 1 {
+            format!("news/group-{}", self.messages[copies[0]].recipient)
+        } else {
+            format!("news/{first}")
+        };
+        // At the level `own-hours`, every message has some, and is in the zone where it is noon.
+        let has_hours = self.case.has("own-hours");
+        let hours = has_hours.then_some(if message.is_at_night {
+            "06:00-07:00"
+        } else {
+            "08:00-17:00"
+        });
+        let zone = if has_hours {
+            Some(&ZONES[0])
+        } else {
+            message.is_at_night.then(|| &ZONES[1])
+        };
+        let all = (0..copies.len()).filter_map(address);
+        let (to, cc, bcc) = if self.case.has("personal-copies") {
+            let entries =
+                all.map(|to| json!({ "address": to, "text": message.text, "hours": hours }));
+            (Value::from_iter(entries), None, None)
+        } else if self.case.has("sms-copies") {
+            (Value::from_iter(all), None, None)
+        } else {
+            (json!(first), address(1), address(2))
+        };
         let time = |at| self.journal.time(at);
         let is_in_stream = !message.is_unordered;
         let mut metadata = json!({ "campaign": message.campaign.to_string() });
@@ -244,13 +281,14 @@ impl Workload {
             "key": message.submitted_key,
             "to": to,
             "from": message.has_refused_sender.then_some("unverified@example.com"),
-            "cc": address(1),
-            "bcc": address(2),
+            "cc": cc,
+            "bcc": bcc,
             "subject": (!self.case.is_sms()).then_some(&message.text),
             "attachments": message.attachment.as_ref().map(|content| json!([{ "filename": "a.txt", "content": content }])),
-            "time_zone": message.is_at_night.then(|| &ZONES[1]),
+            "time_zone": zone,
+            "hours": hours,
             "text": message.text,
-            "stream": is_in_stream.then(|| format!("news/{to}")),
+            "stream": is_in_stream.then_some(stream),
             "seq": is_in_stream.then_some(message.seq),
             "occurred_at": time(if message.is_held { self.journal.now() } else { message.occurred_at }),
             "send_at": message.send_at.map(time),
@@ -268,7 +306,7 @@ fn draw_stream(
     recipient: usize,
     rng: &mut Rng,
 ) -> Vec<Message> {
-    let (number, has_times) = (NUMBERS[recipient], !case.has("smtp"));
+    let has_times = !case.has("smtp");
     // The second and the fourth code each overtake those before.
     let asks_again = case.has("login-codes");
     let mut at = rng.i64(0..if asks_again { 1000 } else { 3500 });
@@ -291,7 +329,8 @@ fn draw_stream(
             at
         };
         let is_scheduled = has_times && seq == STREAM_LENGTH && recipient >= LATE_STREAMS;
-        let is_at_night = has_times && case.has("send-window") && seq == 2 && group % 2 == 1;
+        let has_night = case.has("send-window") || case.has("own-hours");
+        let is_at_night = has_times && has_night && seq == 2 && group % 2 == 1;
         let expires =
             is_at_night || has_times && case.has("expiry") && !is_scheduled && rng.u8(..4) == 0;
         // Recipients share files, so that erasing one person's must not remove another's.
@@ -312,8 +351,6 @@ fn draw_stream(
             expires_at: expires.then(|| submit_at + rng.i64(1000..5000)),
             attachment,
             is_at_night,
-            is_outside_regions: case.has_regions() && number == FRENCH,
-            needs_fallback: case.has_regions() && case.has("two-providers") && number == BRITISH,
             has_refused_sender: case.has_refused_senders() && group.is_multiple_of(2),
             ..Message::default()
         }

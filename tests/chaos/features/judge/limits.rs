@@ -1,10 +1,11 @@
-//! The guarantees of `per_recipient`, `budget` and a channel's `rate`.
+//! The guarantees of `per_recipient`, `per_stream`, `budget` and a channel's `rate`.
 
 use nuncio::domain::phase::Phase;
 
 use super::Judge;
-use crate::features::case::{CHANNEL_RATE, PER_RECIPIENT};
+use crate::features::case::{CHANNEL_RATE, PER_RECIPIENT, STREAM_PERIOD};
 use crate::features::journal::{Fact, Millis};
+use crate::features::outcome::Outcome;
 
 impl Judge<'_> {
     /// A restore resets the counter. With `latest_only`, doubt and failed deliveries count towards twice the limit, which
@@ -21,6 +22,30 @@ impl Judge<'_> {
         self.case.has("per-recipient")
             && self.own.timeline.restores().is_empty()
             && arrived.count() > PER_RECIPIENT
+    }
+
+    /// Whether its recipient had got more of the stream, with this message, than all periods since the first submission
+    /// allow. A resend in doubt is exempt, and a restore or a skip of time resets the counter.
+    pub(super) fn exceeds_stream_limit(self) -> bool {
+        let first_copy = |one: &Outcome| {
+            let copies = one.timeline.copies();
+            copies.first().copied().filter(|_| !one.row.was_in_doubt)
+        };
+        let timeline = &self.own.timeline;
+        let Some(at) = first_copy(self.own).filter(|_| self.case.has("per-stream")) else {
+            return false;
+        };
+        let start = self
+            .stream()
+            .filter_map(|one| one.timeline.first(&Fact::Submitting))
+            .min();
+        let sent = self
+            .stream()
+            .filter_map(first_copy)
+            .filter(|other| *other <= at);
+        timeline.restores().is_empty()
+            && at < timeline.first_or_never(&Fact::TimeSkipped)
+            && sent.count() as i64 > 1 + (at - start.unwrap_or(0)) / STREAM_PERIOD
     }
 
     /// Whether enough others to its recipient had been sent, or may have been, when it was reported as suppressed.

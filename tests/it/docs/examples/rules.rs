@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chrono::Utc;
+use chrono::{TimeDelta, Utc};
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::simulation::sandbox::Fault;
 use serde_json::{Value, json};
 
 use super::EXAMPLES;
 use crate::harness::rules::{Producer, wait_for_count, world};
-use crate::harness::{Config, HttpClient, Mailpit, World, tools};
+use crate::harness::{Config, HttpClient, Mailpit, World, execute, tools, wait_until};
 
 /// The example with this test's servers, its event, and the directory of its templates.
 fn example(world: &World, producer: &Producer, name: &str) -> (Config, Value, PathBuf) {
@@ -49,7 +49,7 @@ fn example(world: &World, producer: &Producer, name: &str) -> (Config, Value, Pa
 
 #[test]
 fn the_samples_of_each_example_pass_and_reach_every_rule() {
-    for (name, samples) in [("orders", 4), ("vehicles", 2)] {
+    for (name, samples) in [("orders", 4), ("vehicles", 3)] {
         let checked = std::process::Command::new(env!("CARGO_BIN_EXE_nuncio"))
             .args(["check", "--offline", "--json"])
             .current_dir(Path::new(EXAMPLES).join(name))
@@ -232,6 +232,7 @@ async fn a_vehicle_event_makes_one_text_despite_seven_publishes_crashes_and_new_
     let producer = Producer::new(&world).await;
     let (config, mut event, templates) = example(&world, &producer, "vehicles");
     event["recorded_at"] = Utc::now().timestamp().into();
+    event["contacts"] = json!([event["contacts"][0]]);
     let reference = World::reference("vehicle-alerts", "tracker-17/5081/zone_left");
     world.sandbox.script([(reference, vec![Fault::Hang])]).await;
     for round in 1..=3 {
@@ -267,5 +268,94 @@ async fn a_vehicle_event_makes_one_text_despite_seven_publishes_crashes_and_new_
             .unwrap()
             .starts_with("Van 3 left Depot at ")
     );
+    assert!(world.quarantine().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flapping_van_sends_its_first_and_last_state_and_never_delays_a_theft() {
+    let world = world().await;
+    let producer = Producer::new(&world).await;
+    let (config, mut event, _) = example(&world, &producer, "vehicles");
+    let hours = |from: i64| {
+        let [from, to] =
+            [from, from + 4].map(|it| (Utc::now() + TimeDelta::hours(it)).format("%R"));
+        format!("{from}-{to}")
+    };
+    event["recorded_at"] = Utc::now().timestamp().into();
+    event["contacts"][1]["time_zone"] = "UTC".into();
+    event["contacts"][1]["hours"] = hours(-2).into();
+    let asleep =
+        json!({"phone": "+33612345678", "language": "fr", "time_zone": "UTC", "hours": hours(5)});
+    event["contacts"].as_array_mut().unwrap().push(asleep);
+    let publish = async |kind: &str, vehicle: &str, sequence: u32| {
+        let mut event = event.clone();
+        (event["type"], event["device"], event["vehicle"]) =
+            (kind.into(), vehicle.into(), vehicle.into());
+        (event["sequence"], event["zone"]) = (sequence.into(), format!("Z{sequence}").into());
+        producer.publish("vehicle.1.alert", &event, &[]).await;
+    };
+    let lines = async |query: &'static str| -> Vec<String> {
+        let lines = sqlx::query_scalar(query).fetch_all(&world.database.pool);
+        lines.await.unwrap()
+    };
+    let wait_for_rest = async |rows: usize| {
+        let resting = "select key from notification where settled_at is not null or phase = 'queued' and due_at > now()";
+        wait_until("every row has ended or waits", async || {
+            (lines(resting).await.len() == rows).then_some(())
+        })
+        .await;
+    };
+    let sent = "select left(recipient, 3) || ' ' || regexp_replace(convert_from(content, 'UTF8')::json ->> 'text', ' (at|um) .*', '')
+        from notification where phase = 'sent' order by stream desc, seq, recipient";
+    let workers = [world.start(&config).await, world.start(&config).await];
+
+    publish("zone_left", "Van", 1).await;
+    wait_for_rest(3).await;
+    for sequence in (1..=40).chain([40]) {
+        publish("zone_left", "Van", sequence).await;
+    }
+    publish("theft", "Truck", 1).await;
+    wait_for_rest(41 * 3).await;
+    let mut expected = vec![
+        "+44 Van left Z1",
+        "+49 Van hat Z1",
+        "+33 Truck is moving without its key.",
+        "+44 Truck is moving without its key.",
+        "+49 Truck bewegt sich ohne Schlüssel.",
+    ];
+    assert_eq!(lines(sent).await, expected);
+    let waits = "select wait_reason from entry where seq = 40 order by recipient";
+    assert_eq!(
+        lines(waits).await,
+        [
+            "outside_send_window",
+            "over_stream_limit",
+            "over_stream_limit"
+        ]
+    );
+    let explained = world
+        .nuncio(&config, &["explain", "Van/40/zone_left"])
+        .await;
+    assert!(
+        explained.stdout.contains("waiting for `per_stream`"),
+        "{explained:?}"
+    );
+
+    let five_minutes = "update recipient_quota set times[1] = times[1] - interval '5 minutes';
+        update entry set due_at = now() where phase = 'queued'";
+    execute(&world, five_minutes).await;
+    wait_for_rest(41 * 3).await;
+    expected.insert(2, "+44 Van left Z40");
+    expected.insert(3, "+49 Van hat Z40");
+    assert_eq!(lines(sent).await, expected);
+    assert_eq!(world.sandbox.counts().await.values().sum::<u64>(), 7);
+    let others = "select phase || ' ' || count(*) from notification where phase <> 'sent' group by phase order by 1";
+    assert_eq!(lines(others).await, ["queued 1", "superseded 115"]);
+    // Findings take any other outcome for a failed request.
+    let failures = "select detail from history where event = 'outcome' and code is null and detail not like '%newer%'";
+    assert!(lines(failures).await.is_empty());
+    for worker in workers {
+        worker.stop().await;
+    }
     assert!(world.quarantine().await.is_empty());
 }

@@ -82,7 +82,10 @@ async fn cancelling_one_copy_names_the_others_and_the_command_that_stops_them() 
     let ids = office
         .texts("select id::text from entry order by recipient")
         .await;
-    let cancel = format!("cancel {} --channel mail --yes --by joe", ids[0]);
+    let keys = office
+        .texts("select key from entry order by recipient")
+        .await;
+    let cancel = format!("cancel {} --channel mail --yes --by joe", keys[0]);
     let text = office.print(&cancel, 0).await;
     assert_eq!(text.matches("***@example.org, queued").count(), 2, "{text}");
     assert_eq!(
@@ -94,4 +97,26 @@ async fn cancelling_one_copy_names_the_others_and_the_command_that_stops_them() 
     office.run(&format!("{command} --yes --by joe"), 0).await;
     assert_eq!(listed_phases(&office).await, ["cancelled"; 3]);
     assert!(office.run(&cancel, 3).await["other_copies"].is_null());
+}
+
+#[tokio::test]
+async fn the_id_of_a_message_cancels_all_its_copies() {
+    let office = Office::new("").await;
+    let intake = office.intake().await;
+    for (key, envelope) in [("listed", &[][..]), ("relayed", &[ANN, BOB, EVE][..])] {
+        let message = invoice(json!({ "key": key }));
+        let stored = intake
+            .submit(&message, super::smtp(envelope))
+            .await
+            .unwrap();
+        // The id that an HTTP response or an SMTP reply gives.
+        let cancel = format!("cancel {} --yes --by joe", stored.notification.id);
+        assert_eq!(office.run(&cancel, 0).await["phase"], "cancelled");
+    }
+    assert_eq!(listed_phases(&office).await, ["cancelled"; 6]);
+    let late = invoice(json!({ "key": "relayed" }));
+    assert_eq!(
+        intake.result(&late, &["dan@example.org"]).await,
+        "cancelled"
+    );
 }

@@ -348,3 +348,17 @@ async fn no_copy_is_accepted_if_the_provider_cannot_carry_one() {
     let ended = office.world.nuncio(&office.config, &publish).await;
     assert!(ended.stderr.contains("private_copies"), "{ended:?}");
 }
+
+#[tokio::test]
+async fn copies_take_one_position_in_their_stream_when_they_are_stored() {
+    let office = Office::new("ordering = \"latest\"").await;
+    let intake = office.intake().await;
+    for (key, seq) in [("old", 1), ("new", 2), ("rival", 2)] {
+        let message = invoice(json!({ "key": key, "stream": "s", "seq": seq }));
+        assert_eq!(intake.result(&message, &[]).await, "new");
+    }
+    let newest =
+        "select message_key from entry e join message_copy on notification_id = e.id, stream s
+        where not is_behind_stream(e.seq, e.id, s.seq, s.taken_by)";
+    assert_eq!(office.texts(newest).await, ["new"; 3]);
+}

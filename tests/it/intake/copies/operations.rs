@@ -27,7 +27,10 @@ async fn a_message_is_rescheduled_and_cancelled_by_its_key() {
     assert_eq!((copies.len(), &copies[0]["key"]), (3, &json!("invoice/1")));
     let cancel = |key: &str| format!("cancel {key} --channel mail --yes --by joe");
     office
-        .run(&cancel(copies[0]["id"].as_str().unwrap()), 0)
+        .run(
+            &cancel(&format!("copy:{}:1", copies[0]["id"].as_str().unwrap())),
+            0,
+        )
         .await;
     assert_eq!(office.texts(CANCELLED).await, [ANN]);
     let report = office.run(&cancel("invoice/1"), 0).await;

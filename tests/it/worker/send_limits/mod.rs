@@ -1,8 +1,9 @@
-//! `regions`, `per_recipient`, `budget` and `send_window`. Messages are counted at the provider.
+//! `regions`, `per_recipient`, `per_stream`, `budget` and `send_window`. Messages are counted at the provider.
 
 mod batch;
 mod budget;
 mod per_recipient;
+mod per_stream;
 mod regions;
 mod window;
 
