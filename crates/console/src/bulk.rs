@@ -43,6 +43,9 @@ const MAX_GROUPS: usize = 20;
 /// The memory for a decision about an upload, in bytes: about 270,000 lines. A worker may have only 256 MiB.
 const MAX_PROOF_MEMORY: usize = 128 << 20;
 
+/// Ends just before the request's own timeout, whose error page would lack the form.
+const MAX_PLANNING: Duration = super::PLAN_TIMEOUT.saturating_sub(Duration::from_secs(5));
+
 /// How long a confirmation waits for the decision to finish before it shows the progress.
 const CONFIRM_WAIT: Duration = Duration::from_secs(2);
 
@@ -111,16 +114,25 @@ struct SkippedRow {
     why: String,
 }
 
-/// Shows the plan, and stores it for confirmation.
+/// Stores the plan for confirmation, and shows it: directly as JSON, or by a redirect.
 pub(super) async fn prepare(
     State(console): State<Arc<Console>>,
+    headers: HeaderMap,
     AuthorizedForm(mut form): AuthorizedForm,
-) -> Result<ConsolePage, ConsoleError> {
+) -> Result<Response, ConsoleError> {
     let retry = retry::bulk_form(&form);
-    match plan_page(&console, &mut form).await {
-        Ok(page) => Ok(page.with_context(context! { retry })),
-        Err(error) => Err(error.with_form("bulk", retry)),
+    let planning = tokio::time::timeout(MAX_PLANNING, plan_page(&console, &mut form));
+    let planned = planning.await.unwrap_or_else(|_| {
+        let message = "Planning took too long, and nothing was decided. The provider’s log may be slow or \
+            unavailable: narrow the selection, or try again later.";
+        Err(ConsoleError::new(StatusCode::SERVICE_UNAVAILABLE, message))
+    });
+    let page = planned.map_err(|error| error.with_form("bulk", retry.clone()))?;
+    if wants_json(&headers) {
+        return Ok(page.into_response());
     }
+    let page = page.with_context(context! { retry });
+    console.redirect_to_preview(page, &form.user.name).await
 }
 
 async fn plan_page(

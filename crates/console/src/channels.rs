@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use axum::extract::{Path, Query, State};
 use chrono::{DateTime, Utc};
+use minijinja::context;
+use minijinja::value::Serde;
 use serde::{Deserialize, Serialize};
 
 use super::Console;
 use super::render::chart::Chart;
 use super::render::figures::{FigureRow, count_link};
-use super::render::page::{ConsoleError, ConsolePage, NoticeQuery, is_json};
+use super::render::page::{ConsoleError, ConsolePage, is_json};
 use super::render::period::Period;
 use super::render::problem_card::{StatusProblem, checks};
 use super::render::samples::{MinuteSeries, backlog_chart};
@@ -60,7 +62,8 @@ pub(super) struct PeriodQuery {
 struct StartPage<'a> {
     now: DateTime<Utc>,
     title: &'a str,
-    notice: Option<RichText>,
+    /// The result of the request. An HTML page has it in its frame.
+    notice: Option<&'a str>,
     urgent: usize,
     #[serde(skip_serializing_if = "is_json")]
     has_crash: bool,
@@ -158,30 +161,10 @@ struct ProviderView<'a> {
 
 pub(super) async fn start(
     State(console): State<Arc<Console>>,
-    Query(query): Query<NoticeQuery>,
     Query(PeriodQuery { period }): Query<PeriodQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
-    let notice = match query.done.as_deref() {
-        Some("paused") => Some(
-            "Paused. Workers stop within 2 seconds, or one database statement if that takes longer, and complete requests in flight.",
-        ),
-        Some("resumed") => Some("Sending resumes within 2 seconds, unless the database is slow."),
-        Some("acknowledged") => Some("Acknowledged. The finding returns if the problem does."),
-        Some("no-resend") => {
-            Some("The incident has nothing left to resend, or its fault has returned.")
-        }
-        Some("incident-acknowledged") => {
-            Some("Acknowledged. The incident's page still offers the resend.")
-        }
-        Some("offer-acknowledged") => {
-            Some("Acknowledged. You can still resend them from the list.")
-        }
-        Some("no-finding") => Some("The finding had already ended."),
-        Some("not-paused") => Some("The pause had already ended."),
-        _ => None,
-    };
     let period = Period::parse(period.as_deref())?;
-    Ok(console.start(notice.map(Into::into), period).await?.live())
+    Ok(console.start(None, period).await?.live())
 }
 
 pub(super) async fn one(
@@ -240,14 +223,17 @@ pub(super) async fn one(
         backlog: backlog_chart(&minutes, period, channel.now),
         delivery,
     };
-    Ok(ConsolePage::new("channel", format::name(&name), page).live())
+    let shown = context! { shown_at => Serde(status.read_at()) };
+    Ok(ConsolePage::new("channel", format::name(&name), page)
+        .with_context(shown)
+        .live())
 }
 
 impl Console {
     /// The start page, with an optional notice about the last action.
     pub(super) async fn start(
         &self,
-        notice: Option<RichText>,
+        notice: Option<&str>,
         period: Period,
     ) -> Result<ConsolePage, LedgerError> {
         let status = self.status().await?;
@@ -304,7 +290,8 @@ impl Console {
             groups: provider_rows(&delivery, &self.names.channel_names(), &self.names),
             delivery,
         };
-        Ok(ConsolePage::new("start", &title, page))
+        let shown = context! { shown_at => Serde(status.read_at()) };
+        Ok(ConsolePage::new("start", &title, page).with_context(shown))
     }
 
     pub(super) fn pause_control<'a>(

@@ -6,14 +6,19 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use chrono::{DateTime, Utc};
+use minijinja::context;
+use minijinja::value::Serde;
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::Console;
 use super::forms::form::{AuthorizedForm, SubmittedForm};
-use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
+use super::forms::retry::form_values;
+use super::render::page::{ConsoleError, ConsolePage, wants_json};
 use nuncio_domain::phase::Phase;
 use nuncio_ledger::operator::decisions::Action;
+use nuncio_ledger::query::row::Row;
 use nuncio_ops::decision::{Decision, Remedy};
 use nuncio_ops::operator;
 use nuncio_ops::resolve::{self, ResolveRequest};
@@ -32,62 +37,105 @@ pub(super) async fn one(
     headers: HeaderMap,
     AuthorizedForm(form): AuthorizedForm,
 ) -> Result<Response, ConsoleError> {
-    let row = console.row(&id).await?;
-    let request = ResolveRequest {
-        decision: decision(&form, optional(&form, "provider_id", operator::text)?)?,
-        by: operator_name(&form)?,
-        reason: text(&form, "reason", "The reason")?,
-        attempt: optional(&form, "attempt", str::parse)?,
-        sends: optional(&form, "sends", str::parse)?,
-        phase: optional(&form, "phase", |name| {
-            Phase::from_name(name).ok_or("there is no such phase")
-        })?,
+    let (row, as_json) = (console.row(&id).await?, wants_json(&headers));
+    let request = match parse_request(&form) {
+        Ok(request) => Arc::new(request),
+        Err(error) if as_json => return Err(error),
+        Err(error) => {
+            return show_again(
+                &console,
+                row,
+                &form,
+                StatusCode::BAD_REQUEST,
+                error.detail(),
+            )
+            .await;
+        }
     };
-    if request.attempt.is_none() && request.sends.is_none() {
-        return Err(ConsoleError::bad_request(
-            "Give attempt or sends, to identify the state that you saw.",
-        ));
-    }
-    let (shared, id, action) = (console.clone(), row.id, request.decision.action());
+    let (shared, to_apply, id) = (console.clone(), request.clone(), row.id);
     // A task of its own, so that a closed connection cannot leave it half done.
     let task =
         tokio::spawn(
-            async move { resolve::apply(&shared.ledger, &shared.names, &request, row).await },
+            async move { resolve::apply(&shared.ledger, &shared.names, &to_apply, row).await },
         );
     let outcome = task.await.map_err(|_| {
         let message = "Internal error. Check the notification before you decide again.";
         ConsoleError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     })??;
     let (changed, message) = (outcome.result.is_ok(), outcome.message(label));
-    if wants_json(&headers) {
-        let phase = outcome.phase.as_str();
-        let page = ConsolePage::new(
-            "refusal",
-            "",
-            ResolveResponse {
-                id,
-                phase,
-                changed,
-                message,
-            },
-        );
-        let page = if changed {
-            page
-        } else {
-            page.with_status(StatusCode::CONFLICT)
+    if as_json {
+        let response = ResolveResponse {
+            id,
+            phase: outcome.phase.as_str(),
+            changed,
+            message,
         };
-        return Ok(page.into_response());
+        let status = if changed {
+            StatusCode::OK
+        } else {
+            StatusCode::CONFLICT
+        };
+        let page = ConsolePage::new("refusal", "", response);
+        return Ok(page.with_status(status).into_response());
     }
-    if changed {
-        return Ok(redirect(&format!(
-            "/notifications/{id}?done={}",
-            action.as_str()
-        )));
+    let notice = if outcome.result.as_ref().is_err_and(|why| why.has_effect) {
+        message.as_str()
+    } else if changed || resolve::is_repeat(&console.ledger, &request, &outcome.row).await? {
+        describe_done(request.decision.action())
+    } else {
+        return show_again(&console, outcome.row, &form, StatusCode::CONFLICT, &message).await;
+    };
+    console
+        .redirect_with_notice(&format!("/notifications/{id}"), notice)
+        .await
+}
+
+fn parse_request(form: &SubmittedForm) -> Result<ResolveRequest, ConsoleError> {
+    let request = ResolveRequest {
+        decision: decision(form, optional(form, "provider_id", operator::text)?)?,
+        by: operator_name(form)?,
+        reason: text(form, "reason", "The reason")?,
+        attempt: optional(form, "attempt", str::parse)?,
+        sends: optional(form, "sends", str::parse)?,
+        phase: optional(form, "phase", |name| {
+            Phase::from_name(name).ok_or("there is no such phase")
+        })?,
+    };
+    // A cancel holds whatever has become of the notification.
+    if !request.is_fenced() && request.decision != Decision::Cancel {
+        return Err(ConsoleError::bad_request(
+            "Give attempt or sends, to identify the state that you saw.",
+        ));
     }
-    let page = console
-        .notification_page(outcome.row, None, Some(&message))
-        .await?;
-    Ok(page.with_status(StatusCode::CONFLICT).into_response())
+    Ok(request)
+}
+
+fn describe_done(action: Action) -> &'static str {
+    match action {
+        Action::Sent => "It is marked as sent.",
+        Action::Resend => "It is resent. The next free worker sends it, unless one already has.",
+        Action::Close => "It is closed, and will not be sent again.",
+        Action::Cancel => "It is stopped, and will not be sent.",
+        Action::LiftBounces => "Its bounce is lifted.",
+    }
+}
+
+/// The notification as it is now, with the error. If it still offers the decision, that form has the operator's input.
+async fn show_again(
+    console: &Console,
+    row: Row,
+    form: &SubmittedForm,
+    status: StatusCode,
+    error: &str,
+) -> Result<Response, ConsoleError> {
+    let page = console.notification_page(row, None, Some(error)).await?;
+    let page = page.with_context(context! { given => Serde(form_values(form.fields())) });
+    Ok(page.with_status(status).into_response())
+}
+
+/// When the form's page was read, by the database's clock. The form does not apply to what has happened since.
+pub(super) fn shown_at(form: &SubmittedForm) -> Result<Option<DateTime<Utc>>, ConsoleError> {
+    optional(form, "shown_at", str::parse)
 }
 
 /// The button or checkbox for a remedy.

@@ -142,7 +142,9 @@ impl Console {
         let controls = providers
             .chain(channels)
             .map(|(part, name)| self.pause_control(&status, part, name));
-        Ok(context! { can_stop => Serde(Vec::from_iter(controls)) })
+        Ok(
+            context! { can_stop => Serde(Vec::from_iter(controls)), shown_at => Serde(status.read_at()) },
+        )
     }
 
     /// The incidents that count this message.

@@ -23,6 +23,7 @@ mod incident;
 mod list;
 mod notification;
 mod pause;
+mod preview;
 mod quarantine;
 mod queues;
 mod reconciliation;
@@ -198,6 +199,7 @@ fn routes(console: Arc<Console>) -> Router {
         .route("/notifications/{id}/decide", post(decide::one))
         .route("/decisions", get(audit::list))
         .route("/decisions/{id}", get(bulk::show).post(bulk::confirm))
+        .route("/previews/{id}", get(preview::show))
         .route("/ack", post(ack::acknowledge))
         .route("/pause", post(pause::pause))
         .route("/resume", post(pause::resume))

@@ -61,7 +61,7 @@ const FINAL_TABS: [Count; 5] = [
     Count::Lost,
 ];
 
-const RECENT_ONLY: &str = "Only notifications accepted within the last hour are listed and decided about. Use “Since” to go further back. Exports have no such limit.";
+const RECENT_ONLY: &str = "Only notifications accepted within the last hour are listed and decided about. Use “Since” to go further back. Exports have no such limit, and neither does stopping them on the tab “All”.";
 
 #[derive(Serialize)]
 struct ListPage<'a> {

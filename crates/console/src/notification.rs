@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, State};
 use minijinja::context;
 use minijinja::value::Serde;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::Console;
 use super::forms::form::AuthorizedForm;
-use super::render::page::{ConsoleError, ConsolePage, NoticeQuery, is_json};
+use super::render::page::{ConsoleError, ConsolePage, is_json};
 use nuncio_config::visibility::ContentSource;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::message::notification::Content;
@@ -46,17 +46,9 @@ struct NotificationPage<'a> {
 pub(super) async fn show(
     State(console): State<Arc<Console>>,
     Path(id): Path<String>,
-    Query(query): Query<NoticeQuery>,
 ) -> Result<ConsolePage, ConsoleError> {
     let row = console.row(&id).await?;
-    let notice = match query.done.as_deref() {
-        Some("sent") => Some("It is marked as sent."),
-        Some("resend") => Some("It will be sent again by the next free worker."),
-        Some("close") => Some("It is closed, and will not be sent again."),
-        Some("cancel") => Some("It is stopped, and will not be sent."),
-        _ => None,
-    };
-    console.notification_page(row, None, notice).await
+    console.notification_page(row, None, None).await
 }
 
 /// Shows content and recipient, and records that in the history. Requires the role `act`.
@@ -81,7 +73,7 @@ impl Console {
         row.ok_or_else(none)
     }
 
-    /// A notification's page, with an optional notice about the last action.
+    /// A notification's page, with the error of a decision if it was refused.
     pub(super) async fn notification_page(
         &self,
         row: Row,

@@ -11,7 +11,7 @@ use minijinja::value::Serde;
 use rlibphonenumber::Region;
 use serde::{Deserialize, Serialize};
 
-use super::decide::text;
+use super::decide::{shown_at, text};
 use super::forms::form::{AuthorizedForm, SubmittedForm};
 use super::forms::retry::reason_form;
 use super::forms::search::{REGION_FIELD, Search, search_url};
@@ -20,7 +20,8 @@ use super::render::paging::{Pager, Paging};
 use super::{Console, find};
 use nuncio_import::recipients::addresses::canonical;
 use nuncio_import::region::Regions;
-use nuncio_ledger::suppression::SuppressionGroup;
+use nuncio_ledger::operator::bulk_action::{BulkAction, BulkKind};
+use nuncio_ledger::suppression::{SuppressionGroup, SuppressionList};
 use nuncio_ops::OpsError;
 use nuncio_ops::find::{Ambiguity, identify_recipient};
 use nuncio_ops::suppress::{self, ListChange, ListUpdate, SuppressRequest, SuppressionStatus};
@@ -129,15 +130,11 @@ pub(super) async fn remove(
 ) -> Result<Response, ConsoleError> {
     let as_json = wants_json(&headers);
     let recipient = console.recipient_in(&form, as_json).await?;
-    let removed = console.change(&form, &recipient, ListChange::Remove).await;
     let retry = reason_form(&form, "/suppression/remove", "Remove");
-    let notice = match removed.map_err(|error| error.with_form("reason", retry))? {
-        true if category(&form).is_some() => "Removed the opt-out from this category.",
-        true => "Removed. The recipient gets new messages again.",
-        false => "The recipient was not on the list.",
-    };
+    let notice = console.remove_opt_out(&form, &recipient).await;
+    let notice = notice.map_err(|error| error.with_form("reason", retry))?;
     console
-        .respond_to_change(&form, recipient, notice, as_json)
+        .respond_to_change(&form, recipient, &notice, as_json)
         .await
 }
 
@@ -186,6 +183,41 @@ impl Console {
             }
         }
         Ok(Recipient { search, to, region })
+    }
+
+    /// Returns the notice, which names the opt-outs that remain. With `shown_at`, a newer opt-out is one of them.
+    async fn remove_opt_out(
+        &self,
+        form: &SubmittedForm,
+        recipient: &Recipient,
+    ) -> Result<String, ConsoleError> {
+        let (ledger, category) = (&self.ledger, category(form));
+        let mut result = "Removed.";
+        if let Some(shown_at) = shown_at(form)? {
+            let reason = text(form, "reason", "The reason")?;
+            let action = BulkAction::new(BulkKind::SuppressRemove, &form.user.name, &reason);
+            let (kind, address) = canonical(&recipient.to, recipient.region)
+                .map_err(|why| ConsoleError::bad_request(format!("The address {why}.")))?;
+            let list = SuppressionList { kind, category };
+            ledger
+                .unsuppress_shown(list, &address, shown_at, &action)
+                .await?;
+        } else if !self.change(form, recipient, ListChange::Remove).await? {
+            result = "The recipient was not on the list.";
+        }
+        let status = suppress::status(ledger, &recipient.to, recipient.region, None).await?;
+        let mut remaining = Vec::new();
+        for entry in status.entries.iter().filter(|it| it.until.is_none()) {
+            if entry.category.as_deref() == category {
+                result = "Nothing was changed: the recipient has opted out again, and that newer opt-out stays.";
+            }
+            remaining.push(entry.category.as_deref().unwrap_or("all messages"));
+        }
+        Ok(if remaining.is_empty() {
+            format!("{result} The recipient gets new messages again.")
+        } else {
+            format!("{result} Still opted out of: {}.", remaining.join(", "))
+        })
     }
 
     /// Returns whether the list changed.

@@ -95,6 +95,16 @@ impl AckRequest<'_> {
         Ok(acknowledged)
     }
 
+    /// Whether a matching finding has been acknowledged since it was shown.
+    #[nuncio_runtime::boxed]
+    pub async fn is_done(&self, ledger: &Ledger) -> Result<bool, OpsError> {
+        Ok(ledger.acknowledgements().await?.iter().any(|it| {
+            it.code.as_str() == self.code
+                && self.matches(it.channel.as_deref(), it.provider.as_deref())
+                && self.shown_at.is_some_and(|at| it.at >= at)
+        }))
+    }
+
     fn matches(&self, channel: Option<&str>, provider: Option<&str>) -> bool {
         match (self.channel, self.provider) {
             (Some(_), None) => self.channel == channel,

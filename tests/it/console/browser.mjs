@@ -72,7 +72,7 @@ const tasks = {
     await first.getByText("It is closed").waitFor();
     await decide(second, "To send it again, even if that makes a duplicate", "Send it again", "second");
     await second.getByText("Nothing was changed.").waitFor();
-    assert.match(await second.textContent(".notice"), /It is closed as unconfirmed. .*“Mark as sent”/);
+    assert.match(await second.textContent(".notice"), /ann closed it, and it is now unconfirmed/);
   },
 
   async "a bulk resend of 800 skips and lists the row that changed"() {
@@ -98,7 +98,7 @@ const tasks = {
     await other.getByText("It is closed").waitFor();
 
     await page.getByRole("button", { name: "Send 800 notifications again" }).click();
-    await page.getByRole("heading", { name: "799 notifications changed" }).waitFor();
+    await page.getByRole("heading", { name: "799 of 800 notifications changed" }).waitFor();
     assert.match(await page.textContent("main"), /many-17: ann closed it/);
     await page.getByRole("link", { name: "System" }).click();
     await page.getByRole("link", { name: "Decisions" }).click();

@@ -69,7 +69,7 @@ async fn the_forms_accept_proof_file_options_and_national_numbers() {
         ("channel", "sms"),
         ("reason", "wrong"),
     ];
-    let plan = console.post("/decisions", &ann, &cancel).await;
+    let plan = console.submit("/decisions", &ann, &cancel).await;
     assert!(plan.text.contains("This filter skips"), "{}", plan.text);
     for (to, response) in [
         ("07700 900001", "gets no more messages"),

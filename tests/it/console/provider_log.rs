@@ -60,7 +60,7 @@ async fn after_a_crash_a_settled_log_resends_exactly_what_the_provider_never_got
     let mut settled = world.start_with_roles(&config("1s"), "console").await;
     let settled = ConsoleClient::new(address(&mut settled).await);
     let page = settled
-        .post("/decisions/listing", &ANN[..1], &FORM)
+        .submit("/decisions/listing", &ANN[..1], &FORM)
         .await
         .text;
     assert!(

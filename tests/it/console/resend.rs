@@ -46,18 +46,18 @@ async fn failed_notifications_are_resent_singly_and_in_bulk_after_a_warning() {
         ("reason", "fixed"),
     ];
     let one = [&resend[..], &[("attempt", "1")]].concat();
-    for status in [303, 409] {
+    for _ in 0..2 {
         assert_eq!(
             console
                 .post(&format!("{path}/decide"), &ann, &one)
                 .await
                 .status,
-            status
+            303
         );
     }
 
     let all = [&resend[..], &[("channel", "sms"), ("phase", "failed")]].concat();
-    let plan = console.post("/decisions", &ann, &all).await;
+    let plan = console.submit("/decisions", &ann, &all).await;
     assert!(plan.text.contains("may have resent"), "{}", plan.text);
     let confirmation = [("form", page.csrf_token()), ("expect", "2")];
     let confirmed = console.post("/decisions/1", &ann, &confirmation).await;
@@ -125,7 +125,7 @@ async fn false_bounces_are_lifted_and_a_plan_obeys_an_opt_out_since_it_was_shown
         ("suppressed_by", "bounced"),
     ];
     let resend = [&common[..], &resend].concat();
-    let plan = console.post("/decisions", &ann, &resend).await;
+    let plan = console.submit("/decisions", &ann, &resend).await;
     assert!(plan.text.contains("Lift their bounces"), "{}", plan.text);
 
     let confirm = async |id: i64| {

@@ -52,7 +52,7 @@ async fn stop_on_the_queued_list_also_stops_what_is_in_doubt_or_in_quarantine() 
         ("reason", "wrong"),
     ];
     let listing = [&common[..], &[("decision", "proof_listing")]].concat();
-    let plan = console.post("/decisions/listing", &ann, &listing).await;
+    let plan = console.submit("/decisions/listing", &ann, &listing).await;
     assert!(
         plan.text.contains("Mark 1 notification as sent"),
         "{}",
@@ -68,7 +68,7 @@ async fn stop_on_the_queued_list_also_stops_what_is_in_doubt_or_in_quarantine() 
         list.text
     );
     let stop = [&common[..], &[("decision", "cancel"), ("phase", "any")]].concat();
-    let plan = console.post("/decisions", &ann, &stop).await;
+    let plan = console.submit("/decisions", &ann, &stop).await;
     assert!(
         plan.text
             .contains("Cancel 2 notifications and drop 1 from quarantine"),
@@ -129,7 +129,7 @@ async fn stop_holds_for_a_failed_message_and_for_a_message_that_fails_after_the_
     let stop = [form, ("decision", "cancel"), ("reason", "wrong")];
 
     let all = [&stop[..], &[("channel", "sms"), ("phase", "any")]].concat();
-    let plan = console.post("/decisions", &ann, &all).await;
+    let plan = console.submit("/decisions", &ann, &all).await;
     assert!(plan.text.contains("This filter skips"), "{}", plan.text);
     h.set(late, failed).await;
     console
@@ -197,7 +197,7 @@ async fn stop_takes_a_paused_campaign_out_of_rabbitmq_although_the_list_is_empty
         ("metadata", "campaign=spring"),
         ("reason", "wrong"),
     ];
-    let plan = console.post("/decisions", &ann, &stop).await.text;
+    let plan = console.submit("/decisions", &ann, &stop).await.text;
     assert!(
         plan.contains("Cancel the matches among 3 in RabbitMQ"),
         "{plan}"

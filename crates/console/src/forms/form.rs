@@ -17,7 +17,7 @@ use crate::render::page::ConsoleError;
 use nuncio_toml::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 52] = [
+const FIELDS: [&str; 53] = [
     "after",
     "again",
     "as_new",
@@ -61,6 +61,7 @@ const FIELDS: [&str; 52] = [
     "search",
     "send_at",
     "sends",
+    "shown_at",
     "since",
     "stream",
     "suppressed_by",

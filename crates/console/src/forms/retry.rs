@@ -64,7 +64,8 @@ pub fn form_values<'f>(
 /// The context of `parts/bulk.html` for a submitted bulk decision.
 pub fn bulk_form(form: &SubmittedForm) -> minijinja::Value {
     let fields = |is_filter| {
-        let fields = form.fields();
+        // The page supplies the CSRF token, so a stored preview has none.
+        let fields = form.fields().filter(|(name, _)| *name != "form");
         form_values(fields.filter(move |(name, _)| is_filter_field(name) == is_filter))
     };
     context! {

@@ -84,7 +84,7 @@ function autoRefresh(control) {
 
   async function update() {
     const url = new URL(location);
-    for (const name of ["done", "notice"]) url.searchParams.delete(name); // The result of the last action.
+    url.searchParams.delete("notice"); // The result of the last action.
     // A redirect leads to the login page.
     const response = await fetch(url, { redirect: "manual", signal: AbortSignal.timeout(TIMEOUT) });
     if (response.type === "opaqueredirect" || response.status === 401) {

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use minijinja::context;
 use minijinja::value::Serde;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::templates::render;
 use crate::access::audit_log::AuditedIds;
@@ -96,6 +96,11 @@ impl ConsolePage {
         self
     }
 
+    /// The title, and the values for the template.
+    pub fn into_values(self) -> (String, minijinja::Value) {
+        (self.title, self.context)
+    }
+
     pub fn with_status(mut self, status: StatusCode) -> Self {
         self.status = status;
         self
@@ -155,12 +160,6 @@ pub fn is_html<T>(value: &T) -> bool {
     !is_json(value)
 }
 
-/// Selects a notice about the last action. It is a code, so that a crafted URL cannot put text on the page.
-#[derive(Deserialize)]
-pub struct NoticeQuery {
-    pub done: Option<String>,
-}
-
 impl IntoResponse for ConsolePage {
     fn into_response(self) -> Response {
         let mut response = self.status.into_response();
@@ -211,6 +210,14 @@ impl ConsoleError {
             [StatusCode::BAD_REQUEST, StatusCode::SERVICE_UNAVAILABLE].contains(&self.status);
         self.form = can_retry.then_some((part, context));
         self
+    }
+
+    pub fn detail(&self) -> &str {
+        &self.detail
+    }
+
+    pub fn is_bad_request(&self) -> bool {
+        self.status == StatusCode::BAD_REQUEST
     }
 
     pub fn not_found(detail: &str) -> Self {

@@ -39,7 +39,7 @@ mod stalls;
 #[cfg(test)]
 mod stalls_tests;
 
-use chrono::TimeDelta;
+use chrono::{DateTime, TimeDelta, Utc};
 
 use self::faults::FaultData;
 use self::health::{HealthData, read_expiries};
@@ -141,6 +141,11 @@ pub struct StatusSnapshot {
 }
 
 impl StatusSnapshot {
+    /// A time before which the snapshot has every pause and failure, by the database's clock. Needs `Health`.
+    pub fn read_at(&self) -> Option<DateTime<Utc>> {
+        self.outages.now().or(self.health.now)
+    }
+
     /// Reads `sections` in order. `filter` narrows the stuck groups, missing templates, orphans, crashes and the quarantine.
     #[nuncio_runtime::boxed]
     pub async fn read(
