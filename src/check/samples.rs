@@ -193,13 +193,8 @@ fn check_texts(copies: &[Notification], expected: &[String]) -> Result<(), Strin
         let text = whole.as_ref().and_then(|it| it.text.as_deref());
         text.unwrap_or_default().trim().to_owned()
     }));
-    if expected.is_empty()
-        || texts
-            == expected
-                .iter()
-                .map(|it| it.trim().to_owned())
-                .collect::<BTreeSet<_>>()
-    {
+    let expected = BTreeSet::from_iter(expected.iter().map(|it| it.trim().to_owned()));
+    if expected.is_empty() || texts == expected {
         return Ok(());
     }
     let texts = Vec::from_iter(texts.iter().map(|text| format!("{text:?}")));
