@@ -54,7 +54,6 @@ pub(super) async fn pause(
     let stops = affected_channels(&console.names, part, name);
     let retry = context! {
         can_stop => vec![context! { part => part.as_str(), name, stops => Serde(stops) }],
-        shown_at => Serde(form.get("shown_at")),
         given => Serde(form_values(form.fields())),
     };
     Err(error.with_form("controls", retry))

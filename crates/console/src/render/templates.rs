@@ -47,9 +47,9 @@ fn part(state: &State<'_, '_>, value: Value, name: &str) -> Result<Value, Error>
         now => state.lookup("now").unwrap_or_default(),
         may_act => state.lookup("may_act").unwrap_or_default(),
         has_to_say => state.lookup("has_to_say").unwrap_or_default(),
+        shown_at => state.lookup("shown_at").unwrap_or_default(),
         path => state.lookup("path").unwrap_or_default(),
-        ..value,
-        ..context! { shown_at => state.lookup("shown_at").unwrap_or_default() }
+        ..value
     };
     render(name, context).map(Value::from_safe_string)
 }
