@@ -46,13 +46,14 @@ async fn the_forms_accept_proof_file_options_and_national_numbers() {
             .header("cookie", &cookie)
             .header("content-type", "multipart/form-data; boundary=b")
             .body(format!("{body}--b--\r\n"));
-        let text = request
-            .send()
-            .await
-            .expect("a response")
-            .text()
-            .await
-            .expect("a page");
+        let sent = request.send().await.expect("a response");
+        let text = match sent.headers().get("location") {
+            Some(preview) => {
+                let preview = preview.to_str().expect("a URL");
+                console.get(preview, &ann).await.text
+            }
+            None => sent.text().await.expect("a page"),
+        };
         assert!(text.contains(response), "{text}");
     }
     let oversized = part(("file\"; filename=\"a.csv", &"x".repeat(48 << 20)));
