@@ -279,7 +279,7 @@ const FIELDS: &[&str] = &[
 
 /// The errors for a recipient or sender, after the field's name.
 const RECIPIENTS: &[&str] = &[
-    "contains U+#, which the ledger cannot store",
+    "contains U+# or a lone surrogate: remove it",
     "is not a single email address, such as ann@example.org",
     "has a control character, a line break or an encoded word (=?...?=)",
     "has non-ASCII letters before the @, which the provider does not support (smtputf#)",
@@ -361,7 +361,7 @@ const SENTENCES: &[(&str, &str)] = &[
     ("bad_key", "the key has # bytes; at most #"),
     (
         "nul_character",
-        "a string contains U+#, which the ledger cannot store",
+        "U+# or a lone surrogate is in a field other than subject, text and html: remove it",
     ),
     ("too_many_segments", "the text needs # SMS; at most #"),
     (
