@@ -174,12 +174,12 @@ fn what_copies_share_cannot_depend_on_the_recipient() {
         (
             OBJECTS,
             "stream = '{{ recipient.to }}'\nseq = 1",
-            "unknown variable",
+            "there is no variable",
         ),
         (
             OBJECTS,
             "stream = '{{ language }}'\nseq = 1",
-            "unknown variable",
+            "there is no variable",
         ),
         (OBJECTS, "bcc = 'archive@example.org'", "copies are private"),
         (
@@ -191,7 +191,7 @@ fn what_copies_share_cannot_depend_on_the_recipient() {
         (
             "{ each = 'event.x' }",
             "hours = '{{ recipient.hours }}'",
-            "unknown variable",
+            "there is no variable",
         ),
     ] {
         let settings = rule(to, &format!("subject = 's'\ntext = 't'\n{more}"));

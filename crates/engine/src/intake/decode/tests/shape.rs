@@ -85,11 +85,17 @@ fn a_wrong_type_is_refused_in_every_field() {
         "send_at",
         "expires_at",
         "time_zone",
+        "hours",
         "occurred_at",
         "stream",
     ];
     for name in names {
-        for invalid in [json!(17), json!(["x"]), json!({"a": TEXT}), json!(false)] {
+        let list = if name == "to" {
+            json!([17])
+        } else {
+            json!(["x"])
+        };
+        for invalid in [json!(17), list, json!({"a": TEXT}), json!(false)] {
             let body = sms(json!({name: invalid}));
             assert_eq!(reason("sms", &body), "wrong_shape", "{name} {invalid}");
         }
