@@ -106,7 +106,7 @@ impl<'p> Obstacle<'p> {
     }
 }
 
-/// The records of a page that may concern any notification to their recipient.
+/// The records of a page that may concern any notification to their recipient. Those of `other_senders` do not.
 #[derive(Default)]
 pub(super) struct StrayRecords<'p> {
     /// By the [end](fuzzy) of the recipient, because a provider or an export may have rewritten its prefix.
@@ -126,9 +126,11 @@ impl<'p> StrayRecords<'p> {
             }
         }
         for &record in &assignment.refusals {
-            strays
-                .refusals
-                .extend(record.recipient.as_deref().map(|to| (to, record)));
+            if let Some(to) = &record.recipient
+                && !scope.has_other_sender(record)
+            {
+                strays.refusals.insert(to, record);
+            }
             strays
                 .refusals_by_owner
                 .extend(record.owner.map(|id| (id, record)));

@@ -123,3 +123,17 @@ fn an_email_that_a_relay_has_neither_accepted_nor_rejected_is_unclear() {
         }
     }
 }
+
+#[test]
+fn a_record_of_a_declared_sender_is_disregarded() {
+    let scope = Scope {
+        other_senders: vec!["Other".into()],
+        ..scope()
+    };
+    for record in [stray(TO), rejected(Refused)] {
+        let sender = Some("Other".into());
+        let records = [StagedRecord { sender, ..record }];
+        let found = describe(&scope, &[row("a", Phase::Parked)], &records);
+        assert_eq!(found, "absent");
+    }
+}
