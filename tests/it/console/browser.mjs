@@ -328,9 +328,10 @@ async function openInCalc(page, control) {
   const [download] = await Promise.all([page.waitForEvent("download"), control.click()]);
   const name = download.suggestedFilename();
   await download.saveAs(`${fixture.folder}/${name}`);
-  // The filter options are: tabs between fields, no quotes, and UTF-8.
+  // A filter's options are the separator, the quote and the encoding, where 76 is UTF-8. For CSV, Calc asks its user.
+  const input = name.endsWith(".csv") ? ["--infilter=Text - txt - csv (StarCalc):44,34,76"] : [];
   execFileSync("soffice", [
-    `-env:UserInstallation=file://${fixture.folder}/calc`, "--headless",
+    `-env:UserInstallation=file://${fixture.folder}/calc`, "--headless", ...input,
     "--convert-to", "tsv:Text - txt - csv (StarCalc):9,,76", "--outdir", fixture.folder, `${fixture.folder}/${name}`,
   ], { env: { ...process.env, LC_ALL: "C.UTF-8" } });
   const text = readFileSync(`${fixture.folder}/notifications.tsv`, "utf8");

@@ -256,7 +256,7 @@ async fn an_outage_is_in_the_stuck_list_the_shares_and_the_chart() {
         ("phase=any", "All"),
         ("phase=lost", "Lost"),
         ("phase=any&delivery=undelivered,bounced", "Not delivered"),
-        ("phase=expired", "expired"),
+        ("phase=expired", "Expired"),
     ] {
         let html = console.get(&format!("/list?{filter}"), &[]).await.text;
         assert!(
