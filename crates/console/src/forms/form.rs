@@ -17,7 +17,7 @@ use crate::render::page::ConsoleError;
 use nuncio_toml::values::unknown_name;
 
 /// The allowed form fields. Others are rejected, since a misspelled field would look like an omitted one.
-const FIELDS: [&str; 53] = [
+const FIELDS: [&str; 54] = [
     "after",
     "again",
     "as_new",
@@ -71,6 +71,7 @@ const FIELDS: [&str; 53] = [
     "token",
     "until",
     "who",
+    "without_log",
 ];
 
 /// A form or JSON object from an authenticated user, with a verified CSRF token.
