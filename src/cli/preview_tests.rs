@@ -257,7 +257,7 @@ fn a_response_is_shown_with_the_matching_rule_and_the_next_step() {
          because  rule 1 (accepted) does not match: the id is missing\n         \
          rule 2 (opted-out) does not match: the status differs\n         \
          no rule matches, so the status decides: 200\n\
-         next     it is in doubt, and nothing can settle that: it is parked for an operator until a rule matches the response"
+         next     it is in doubt, and nothing can settle that: a healthy spare sends it once more, perhaps as a duplicate; without one it is parked"
     );
     for (channel, text, status, parts) in [
         (
