@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use chrono::{TimeDelta, Utc};
+use nuncio::domain::message::identity::{notification_id, notification_of};
 use nuncio::domain::phase::Phase::{self, Queued, Sent, Unconfirmed};
 use serde_json::{Value, json};
 
@@ -141,9 +142,13 @@ async fn double_clicks_reloads_and_colleagues_cause_no_second_copy_in_a_browser(
     .await;
 
     world.wait_until_terminal(10).await;
-    let copies = world.sandbox.counts().await;
-    let expected =
-        ["twice", "old-1", "old-2"].map(|key| (World::reference("sms", key).to_string(), 1));
+    // A resend has a new send key.
+    let mut copies = BTreeMap::new();
+    for (send_key, count) in world.sandbox.counts().await {
+        let id = notification_of(send_key.parse().expect("a send key"));
+        *copies.entry(id).or_insert(0) += count;
+    }
+    let expected = ["twice", "old-1", "old-2"].map(|key| (notification_id("sms", key), 1));
     assert_eq!(copies, BTreeMap::from(expected));
     worker.stop().await;
 }
