@@ -339,7 +339,7 @@ fn a_text_that_waits_for_its_send_window_is_not_called_a_retry() {
         h.apply(postponed.wait(Duration::from_hours(1)).text(WINDOW_CLOSED))
             .await;
         insta::assert_snapshot!(status_section(&h.explain(&["k"]).await.1), @r"
-        Not sent yet: it is waiting for the channel's `send_window` to open.
+        Not sent yet: it is waiting for its `hours` or the channel's `send_window` to open.
         It is due at TIME, in SPAN.
         ");
         h.set(id, "due_at = now()").await;
