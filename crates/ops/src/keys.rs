@@ -5,8 +5,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use uuid::Uuid;
 
 use super::OpsError;
+use super::lookup::typed_id;
 use nuncio_config::ConfiguredNames;
-use nuncio_domain::message::identity::{notification_id, notification_of};
+use nuncio_domain::message::identity::notification_id;
 use nuncio_import::keys::{KeyColumn, KeyFile, KnownKeys, may_be_heading, spellings};
 use nuncio_import::sheet::rows::is_rounded;
 use nuncio_ledger::{Ledger, LedgerError};
@@ -138,7 +139,7 @@ impl KeyLookup<'_> {
                 let mut candidates = self.candidates(text);
                 let found = candidates.find_map(|mut ids| {
                     // A send key names one copy.
-                    let send_key = Uuid::try_parse(text.trim()).ok().map(notification_of);
+                    let send_key = typed_id(text.trim());
                     if self.with_copies && ids.first().copied() != send_key {
                         let is_envelope =
                             |id: &&Uuid| copies.get(*id).is_some_and(|all| !all.contains(id));
@@ -160,7 +161,7 @@ impl KeyLookup<'_> {
     /// The ids that a cell may identify, most likely first. Whitespace may belong to the key or to the file.
     fn candidates(&self, cell: &str) -> impl Iterator<Item = Vec<Uuid>> {
         let variants = spellings(cell);
-        let send_key = Uuid::try_parse(variants[2]).ok().map(notification_of);
+        let send_key = typed_id(variants[2]);
         let by_key = variants.map(|key| {
             let ids = self.channels.iter();
             ids.map(|channel| notification_id(channel, key)).collect()

@@ -34,11 +34,12 @@ pub fn typed_id(key: &str) -> Option<Uuid> {
         .map(notification_of)
 }
 
-/// [`format::handle`] for this row alone. The key of a list's first copy names the whole message, so its id is used.
+/// [`format::handle`] for this row alone. The key or id of a list's first copy would cancel the whole message.
 pub fn handle(row: &Row) -> String {
-    match row.message_key.as_ref() == Some(&row.key) {
-        true => row.id.to_string(),
-        false => format::handle(&row.key, row.id),
+    if row.message_key.as_ref() == Some(&row.key) {
+        format!("copy:{}:1", row.id)
+    } else {
+        format::handle(&row.key, row.id)
     }
 }
 

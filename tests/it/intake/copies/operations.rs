@@ -69,11 +69,7 @@ async fn a_message_is_summarized_by_its_key_and_each_copy_is_decided_by_its_own(
     let intake = office.intake().await;
     assert_eq!(intake.result(&invoice(json!({})), &[]).await, "new");
     let id = World::reference("mail", "invoice/1");
-    let [ann, bob, eve] = [
-        id.to_string(),
-        format!("copy:{id}:2"),
-        format!("copy:{id}:3"),
-    ];
+    let [ann, bob, eve] = [1, 2, 3].map(|position| format!("copy:{id}:{position}"));
     execute(&office.world, &format!("{FAIL} and recipient <> '{BOB}'")).await;
 
     let summary = office.print("explain invoice/1", 0).await;
@@ -113,10 +109,12 @@ async fn a_message_is_summarized_by_its_key_and_each_copy_is_decided_by_its_own(
         format!(":\n  {ann}  a***@example.org, failed\n  {eve}  e***@example.org, failed\n");
     assert!(refusal.ends_with(&choices), "{refusal}");
     let file = office.world.file(&office.config).with_extension("txt");
-    std::fs::write(&file, "invoice/1\n").unwrap();
     let by_file = resend(&format!("--keys {} --dry-run", file.display()));
-    let plan = office.print(&by_file, 0).await;
-    assert!(plan.contains("Copies not selected: 2"), "{plan}");
+    for key in ["invoice/1", ann.as_str()] {
+        std::fs::write(&file, format!("{key}\n")).unwrap();
+        let plan = office.print(&by_file, 0).await;
+        assert!(plan.contains("Copies not selected: 2"), "{plan}");
+    }
     office.run(&resend(&format!("{ann} --yes")), 0).await;
     let failed = "select recipient from entry where phase = 'failed'";
     assert_eq!(office.texts(failed).await, [EVE]);
