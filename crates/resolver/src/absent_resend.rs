@@ -195,7 +195,7 @@ impl Resolver {
                 let waits_until = Some(opens + RETRY_PERIOD);
                 // What already needs an operator keeps its reason.
                 if is_trying
-                    && !is_control_overdue(&row, channel, settled_for)
+                    && !is_control_overdue(&row, channel.limits.send_window.as_ref(), settled_for)
                     && previous.is_none_or(|it| it.waits_until != waits_until)
                 {
                     let hold = HoldReason::ClosedWindow.into();
@@ -453,13 +453,15 @@ fn window_opening(
     }
 }
 
-/// Whether the provider has accepted no later message, although the window has been open for a while since the log settled.
-fn is_control_overdue(row: &AbsenceCandidate, channel: &Channel, settled_for: Duration) -> bool {
-    let window = channel.limits.send_window.as_ref();
-    !row.has_later_acceptance
-        && window.is_some_and(|it| {
-            it.open_time(row.now - settled_for..row.now, row.time_zone) >= RETRY_PERIOD
-        })
+/// Whether the provider has accepted no later message, although the window and the row's hours have been open for
+/// [`RETRY_PERIOD`] since the log settled.
+fn is_control_overdue(
+    row: &AbsenceCandidate,
+    window: Option<&SendWindow>,
+    settled_for: Duration,
+) -> bool {
+    let times = row.allowed_times(window);
+    !row.has_later_acceptance && times.open_time(row.now - settled_for..row.now) >= RETRY_PERIOD
 }
 
 /// A time in which the window was open for [`MAX_DOUBT_AGE`] in every time zone, which a day at each end allows for.
@@ -512,6 +514,9 @@ fn renew_hold(
 mod tests {
     use super::HoldReason::{ClosedWindow, IncompleteListing, Replaced, SenderQueue};
     use super::*;
+    use nuncio_domain::evidence::absent_resend::DoubtHistory;
+    use nuncio_domain::gate::hours::Hours;
+    use nuncio_domain::time_zone::TimeZone;
 
     fn minutes(count: u64) -> Duration {
         Duration::from_secs(60 * count)
@@ -519,6 +524,25 @@ mod tests {
 
     fn at(minute: u64) -> DateTime<Utc> {
         DateTime::UNIX_EPOCH + minutes(minute)
+    }
+
+    #[test]
+    fn a_later_message_becomes_overdue_within_a_notifications_own_hours() {
+        let row = AbsenceCandidate {
+            id: uuid::Uuid::nil(),
+            channel: "sms".to_owned(),
+            attempt: 1,
+            generation: 1,
+            requests: (at(0), at(0)),
+            history: DoubtHistory::default(),
+            scope: None,
+            has_later_acceptance: false,
+            time_zone: None,
+            hours: Hours::parse("08:00-09:00", TimeZone::UTC).map(Box::new),
+            now: at(600),
+        };
+        assert!(!is_control_overdue(&row, None, minutes(74)));
+        assert!(is_control_overdue(&row, None, minutes(75)));
     }
 
     #[test]
