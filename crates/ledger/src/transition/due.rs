@@ -311,8 +311,10 @@ impl Ledger {
                     -- A row that was superseded during a planned wait is not lost, although it has expired by now.
                     expired and not (behind and has_waited) as expired
                 from arg, due left join lateral suppression_of(arg.list_kind, recipient, arg.inner_key, arg.outer_key) s on true,
-                    lateral (select stream is not null and (select is_behind_stream(due.seq, due.id, a.seq, a.taken_by)
-                        from advanced a where a.name = due.stream) is true as behind offset 0) position
+                    -- The first test is hashed, and spares most rows the second, which scans `advanced`.
+                    lateral (select stream is not null and id not in (select taken_by from advanced)
+                        and (select is_behind_stream(due.seq, due.id, a.seq, a.taken_by)
+                            from advanced a where a.name = due.stream) is true as behind offset 0) position
             ),
             -- Decide each row's phase. A stopped row that may have been sent is `unconfirmed`, whatever stopped it.
             decided as (
