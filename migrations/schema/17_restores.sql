@@ -147,8 +147,9 @@ create index gap_record_taken on gap_record (taken_by) where taken_by is not nul
 create index gap_record_unapplied on gap_record (taken_by) where taken_by is not null and not is_applied;
 comment on table gap_record is 'Messages that a provider sent in a gap, and whose rows the ledger has lost.';
 
--- The new messages that a later listing may still show. Each is undated, or dated between the gap and its
--- detection. A record with its recipient and text may be another message's, so only a send key can prove it sent.
+-- The new messages that a later listing may still show. Each is undated, or dated after the gap. It has no
+-- fingerprint if it is dated after the detection. A record with its recipient and text may be another message's, so
+-- only a send key can prove it sent.
 create table gap_arrival (
     notification_id uuid primary key,
     noticed_at      timestamptz not null,

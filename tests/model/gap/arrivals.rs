@@ -195,7 +195,7 @@ impl Intake {
             && !self.is(Mutation::NothingWaits);
         state.with(own, |it| {
             let is_unsure = it.may_precede() && !it.is_dated_in_gap();
-            it.is_arrival = is_unsure && !self.is(Mutation::ArrivalIsNotStored);
+            it.is_arrival = !it.is_dated_in_gap() && !self.is(Mutation::ArrivalIsNotStored);
             (it.stage, it.waits) = (Stage::Announced, is_unsure && may_wait);
         })
     }
@@ -283,22 +283,14 @@ impl Model for Intake {
             ],
             ..State::default()
         });
-        // Only a send key reveals a lost message with a new timestamp. It is no arrival, so the last listing misses it if
-        // its insert is in progress, and the first has to show it.
-        all.filter(|state| {
-            state.has_keys && !state.is_log_late
-                || state.count(|it| it.is_lost && !it.may_precede()) == 0
-        })
-        .collect()
+        // Only a send key reveals a lost message with a new timestamp.
+        all.filter(|state| state.has_keys || state.count(|it| it.is_lost && !it.may_precede()) == 0)
+            .collect()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<State>) {
         if state.listings() < LISTINGS {
-            // For the same reason, an insert does not outlast the time between two listings.
-            let is_slow = |it: &Message| it.stage == Stage::Compared && !it.may_precede();
-            if state.listing_steps != 3 || state.count(is_slow) == 0 {
-                actions.push(self.advance_listing(*state));
-            }
+            actions.push(self.advance_listing(*state));
         }
         for own in 0..2 {
             self.steps(*state, own, actions);

@@ -322,7 +322,8 @@ impl Ledger {
                         else false end as "resent_on_absence!",
                     n.send_at as "send_at?",
                     (select last_request_at from gap_row where notification_id = n.id
-                        and (scheduled or (select true from gap_arrival where notification_id = n.id))) as "after_gap?",
+                        and (scheduled or (select fingerprint is not null from gap_arrival where notification_id = n.id)))
+                        as "after_gap?",
                     n.doubt_since is not null as "is_in_doubt!",
                     (n.doubt_generation = gap_generation()) is true as "is_in_gap!",
                     coalesce(n.phase = 'sending' and n.last_request_at > now()

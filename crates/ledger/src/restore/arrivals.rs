@@ -88,10 +88,8 @@ impl Ledger {
         };
         let key = self.list_key().await?;
         let arrivals = Vec::from_iter(claims.iter().map(|it| Arrival::of(it, &key, noticed_at)));
-        let unsure = claims.iter().zip(&arrivals).filter(|(claim, _)| {
-            may_precede(&claim.notification, noticed_at) && !self.may_have_lost(claim)
-        });
-        let unsure = Vec::from_iter(unsure);
+        let mut unsure = Vec::from_iter(claims.iter().zip(&arrivals));
+        unsure.retain(|(claim, _)| !self.may_have_lost(claim));
         let mut found = self.store_arrivals(&unsure, terms, noticed_at).await?;
         found.listed = self.take_records(&arrivals, false).await?;
         found.waiting.retain(|id| !found.listed.contains_key(id));
@@ -108,7 +106,8 @@ impl Ledger {
         arrivals.is_some_and(|it| it.waiting.contains(&claim.notification.id))
     }
 
-    /// Stores the messages without a row, unless the final listings have already shown that none is a lost one.
+    /// Stores the messages without a row, unless the final listings have already shown that none is a lost one. One that
+    /// is dated after the detection does not wait, but a listing may have its send key, and cannot see its row yet.
     async fn store_arrivals(
         &self,
         unsure: &[(&NewClaim, &Arrival)],
@@ -119,6 +118,7 @@ impl Ledger {
             return Ok(Arrivals::default());
         }
         let messages = || unsure.iter().map(|it| &it.0.notification);
+        let precedes = Vec::from_iter(messages().map(|it| may_precede(it, noticed_at)));
         let query = named_query!(
             "store the arrivals after a gap",
             {
@@ -129,6 +129,7 @@ impl Ledger {
                 "recipients": "bytea[]" = &Vec::from_iter(unsure.iter().map(|it| &it.1.recipient[..])) as _,
                 "fingerprints": "bytea[]" = &Vec::from_iter(unsure.iter().map(|it| it.1.fingerprint.as_deref())) as _,
                 "expiry_times": "timestamptz[]" = &Vec::from_iter(messages().map(|it| it.expires_at)) as _,
+                "precedes": "bool[]" = &precedes,
             },
             ", listings as materialized (
                 select count(*) as tried, count(*) filter (where is_final) as final
@@ -136,11 +137,11 @@ impl Ledger {
              )
              insert into gap_arrival (notification_id, noticed_at, recipient, fingerprint, waits_until)
              select distinct on (u.id) u.id, arg.noticed_at, u.recipient, u.fingerprint,
-                case when tried < cardinality(arg.providers)
+                case when may_precede and tried < cardinality(arg.providers)
                         and coalesce(expires_at > now() + make_interval(secs => 2 * max_wait), true)
                     then now() + make_interval(secs => max_wait) end
-             from arg, listings, unnest(arg.ids, arg.recipients, arg.fingerprints, arg.expiry_times)
-                as u(id, recipient, fingerprint, expires_at)
+             from arg, listings, unnest(arg.ids, arg.recipients, arg.fingerprints, arg.expiry_times, arg.precedes)
+                as u(id, recipient, fingerprint, expires_at, may_precede)
              where (select true from entry where id = u.id) is null and (final < cardinality(arg.providers)
                 or (select true from gap_record where fingerprint = u.fingerprint and taken_by is null limit 1))
              order by u.id
