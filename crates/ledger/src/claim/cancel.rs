@@ -127,6 +127,9 @@ impl Ledger {
             };
             self.record_cancel(&copies, source, &reason).await?;
         }
+        if may_be_lost {
+            self.doubt_waiting_arrivals(&copies).await?;
+        }
         let query = sqlx::query!(
             r#"select distinct e.id as "id!", attempt as "attempt!", phase as "phase!: Phase",
                 doubt_since is not null as "in_doubt!", stream is not null as "has_stream!"

@@ -210,14 +210,18 @@ async fn a_strict_stream_waits_for_the_first_listing_and_a_cancel_meanwhile_is_u
         message
     };
     let channel = channel().setting("ordering = \"strict\"");
-    let messages = [in_stream("lost", 1), body("sms", "cancelled")];
+    let messages = [
+        in_stream("lost", 1),
+        body("sms", "cancelled"),
+        body("sms", "bulk"),
+    ];
     let lost = Lost::new(Log::SendKeys, channel, &messages).await;
     let _worker = lost.world.start_with_roles(&lost.config, "worker").await;
     for message in messages.iter().chain([&in_stream("new", 2)]) {
         lost.publish(message).await;
     }
     lost.wait_for("lost", |it| it.due_at.is_some()).await;
-    for key in ["cancelled", "new"] {
+    for key in ["cancelled", "bulk", "new"] {
         lost.wait_for(key, |_| true).await;
     }
     // Only the listing can now end the wait.
@@ -226,7 +230,13 @@ async fn a_strict_stream_waits_for_the_first_listing_and_a_cancel_meanwhile_is_u
     execute(&lost.world, extend).await;
     lost.run("cancel cancelled --channel=sms --by=ann --reason=test --yes")
         .await;
-    assert_eq!(lost.world.row("sms", "cancelled").await.phase, Unconfirmed);
+    let bulk = "cancel --key-prefix=bulk --channel=sms --by=ann --reason=test --yes --expect=1";
+    let arguments = Vec::from_iter(bulk.split(' '));
+    let exit = lost.world.nuncio(&lost.config, &arguments).await;
+    for key in ["cancelled", "bulk"] {
+        let row = lost.world.row("sms", key).await;
+        assert_eq!(row.phase, Unconfirmed, "{key}: {exit:?}");
+    }
 
     let _resolver = lost.world.start_with_roles(&lost.config, "resolver").await;
     for key in ["lost", "new"] {
