@@ -24,6 +24,10 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     ("crates/console/src/access/session.rs", "session expiry"),
     (
+        "crates/console/src/render/notice.rs",
+        "how long a page shows the result of a form",
+    ),
+    (
         "crates/engine/src/events/webhook.rs",
         "a signature's timestamp",
     ),

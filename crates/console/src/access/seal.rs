@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn a_sealed_value_is_unreadable_and_opens_only_unchanged_in_time_and_as_its_own_type() {
-        let (key, now) = (Key::new(HMAC_SHA256, b"one"), Utc::now());
+        let (key, now) = (Key::new(HMAC_SHA256, b"one"), DateTime::UNIX_EPOCH);
         let address = Address("ann@example.org".into());
         let sealed = address.seal(&key, now).expect("it is sealed");
         let bytes = URL_SAFE_NO_PAD.decode(&sealed).expect("base64");
