@@ -96,7 +96,7 @@ fn judge_row<'p>(
     strays: &StrayRecords<'p>,
 ) -> Judgement<'p> {
     let obstacle = strays.obstacle(&assigned);
-    let verdict = verdict(scope, &assigned, obstacle);
+    let verdict = verdict(scope, &assigned, strays, obstacle);
     let Assigned {
         row,
         links,

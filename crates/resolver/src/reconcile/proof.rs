@@ -21,7 +21,9 @@ use nuncio_domain::evidence::reconciliation::LimitationReason;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::mailbox::sender_key;
-use nuncio_import::proof::{ExportMessage, LedgerContext, ProofFile, ProofPage, request_period};
+use nuncio_import::proof::{
+    ExportMessage, ExportStatus, LedgerContext, ProofFile, ProofPage, request_period,
+};
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
 use nuncio_ledger::{Ledger, LedgerError};
@@ -160,8 +162,7 @@ impl<'e> ProofRun<'e> {
             row.is_answered &= row.first_request_at <= Some(self.scope.covered.1);
         }
         let mut messages = source.messages(self.file);
-        let skipped = messages.extract_if(.., |it| it.is_only_engagement());
-        self.found.skipped += skipped.map(|it| it.lines.len()).sum::<usize>();
+        self.found.skipped += skip_engagement(self.file, &mut messages);
         let by_id: HashMap<Uuid, &ComparedRow> = rows.iter().map(|row| (row.id, row)).collect();
         let mut records = Vec::new();
         for message in &messages {
@@ -286,6 +287,24 @@ impl<'e> ProofRun<'e> {
         delays.sort_unstable();
         TimeDelta::seconds(delays.get(delays.len() / 2).copied().unwrap_or(0))
     }
+}
+
+/// Removes the opens and clicks that name no notification, and returns the number of their lines. Those that may disprove a
+/// failure without an id remain.
+fn skip_engagement(file: &ProofFile, messages: &mut Vec<ExportMessage<'_>>) -> usize {
+    let failed: HashSet<&String> = messages
+        .iter()
+        .flat_map(|it| it.lines.iter().copied())
+        .filter(|line| line.status == ExportStatus::Failed && file.message_id(line).is_none())
+        .filter_map(|line| line.to.as_ref())
+        .collect();
+    messages
+        .extract_if(.., |message| {
+            let mut recipients = message.lines.iter().filter_map(|line| line.to.as_ref());
+            message.is_only_engagement() && !recipients.any(|to| failed.contains(to))
+        })
+        .map(|message| message.lines.len())
+        .sum()
 }
 
 /// A file's scope covers all time, because its coverage follows from its lines and its controls afterwards.

@@ -4,11 +4,13 @@
 //!
 //! | the log has | verdict |
 //! |---|---|
+//! | in an export without ids, an acceptance and a failure that may be events of one message | unclear |
 //! | a message of it that has not failed | sent |
 //! | a failure under its send key or id | failed |
 //! | a message that may be its own or another notification's | unclear |
 //! | an opt-out or a filter that matches it | failed |
 //! | an unexplained message to its recipient, at any time | unclear |
+//! | in an operator's evidence, any other opt-out of its recipient | unclear |
 //! | any other failure that matches it | failed |
 //! | a refusal for its recipient, or a message that none of its known requests accounts for | unclear |
 //! | nothing else | absent |
@@ -25,7 +27,7 @@ use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
 use nuncio_domain::evidence::log_record::RecordMeaning;
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
 use nuncio_import::proof::fuzzy;
-use nuncio_ledger::reconcile::pages::StagedRecord;
+use nuncio_ledger::reconcile::pages::{ComparedRow, StagedRecord};
 
 /// What a log shows about a notification. A record `is_exclusive` if it can be no other notification's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +113,7 @@ impl<'p> Obstacle<'p> {
 pub(super) struct StrayRecords<'p> {
     /// By the [end](fuzzy) of the recipient, because a provider or an export may have rewritten its prefix.
     messages: HashMap<&'p str, Vec<&'p StagedRecord>>,
+    /// Likewise, the most severe refusal.
     refusals: HashMap<&'p str, &'p StagedRecord>,
     refusals_by_owner: HashMap<Uuid, &'p StagedRecord>,
 }
@@ -129,7 +132,10 @@ impl<'p> StrayRecords<'p> {
             if let Some(to) = &record.recipient
                 && !scope.has_other_sender(record)
             {
-                strays.refusals.insert(to, record);
+                let kept = strays.refusals.entry(fuzzy(to)).or_insert(record);
+                if severity(record) >= severity(kept) {
+                    *kept = record;
+                }
             }
             strays
                 .refusals_by_owner
@@ -156,23 +162,29 @@ impl<'p> StrayRecords<'p> {
             .filter(|it| it.is_current || it.record.reference.is_none())
             .map(|it| it.record)
             .find(|it| !it.provider_id.as_ref().is_some_and(|id| known.remove(id)));
-        let refusal = self
-            .refusals
-            .get(&*to)
-            .or(self.refusals_by_owner.get(&row.id));
         if assigned.is_ambiguous {
             return Some(Obstacle::Ambiguous(stray.or(new)));
         }
         stray
             .map(Obstacle::Stray)
             .or(new.map(Obstacle::NewMessage))
-            .or(refusal.copied().or(assigned.refusal).map(Obstacle::Refusal))
+            .or(self
+                .refusal(row)
+                .or(assigned.refusal)
+                .map(Obstacle::Refusal))
+    }
+
+    fn refusal(&self, row: &ComparedRow) -> Option<&'p StagedRecord> {
+        let to = row.recipient.to_ascii_lowercase();
+        let by_recipient = self.refusals.get(fuzzy(&to)).copied();
+        by_recipient.or(self.refusals_by_owner.get(&row.id).copied())
     }
 }
 
 pub(super) fn verdict<'p>(
     scope: &Scope,
     assigned: &Assigned<'p>,
+    strays: &StrayRecords<'p>,
     obstacle: Option<Obstacle<'p>>,
 ) -> LogVerdict<&'p StagedRecord> {
     let messages = assigned
@@ -184,12 +196,6 @@ pub(super) fn verdict<'p>(
         .clone()
         .filter(|it| severity(it.record).is_none())
         .max_by_key(|it| (it.record.delivery, it.basis == Basis::Named));
-    if let Some(link) = sent {
-        return LogVerdict::Sent {
-            record: link.record,
-            is_exclusive: is_exclusive(link),
-        };
-    }
     let rejections = assigned
         .rejections
         .iter()
@@ -198,7 +204,40 @@ pub(super) fn verdict<'p>(
         .map(|it| (it.record, it.basis == Basis::Named, is_exclusive(it)))
         .chain(rejections)
         .max_by_key(|(record, ..)| severity(record));
+    if let Some(link) = sent {
+        let is_event = |it: &StagedRecord| {
+            scope.from_file && it.provider_id.is_none() && it.reference.is_none()
+        };
+        let has_arrived = matches!(
+            link.record.delivery,
+            Some(Delivery::Delivered | Delivery::Complained)
+        );
+        let may_have_failed =
+            failure.is_some_and(|(record, ..)| severity(record).is_some() && is_event(record));
+        if may_have_failed && is_event(link.record) && !has_arrived {
+            return LogVerdict::Unclear {
+                reason: HoldReason::SimilarRecord,
+                record: Some(link.record),
+            };
+        }
+        return LogVerdict::Sent {
+            record: link.record,
+            is_exclusive: is_exclusive(link),
+        };
+    }
     if let Some((record, is_named, is_exclusive)) = failure {
+        // An operator may resend what has failed.
+        if scope.is_chosen
+            && !is_named
+            && !is_blocked(record)
+            && let Some(refusal) = strays.refusal(assigned.row)
+            && refusal.opted_out_at.is_some()
+        {
+            return LogVerdict::Unclear {
+                reason: HoldReason::Refused,
+                record: Some(refusal),
+            };
+        }
         let is_decisive = match obstacle {
             None => true,
             Some(_) if record.meaning() == RecordMeaning::Retryable => false,

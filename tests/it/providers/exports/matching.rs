@@ -239,3 +239,17 @@ async fn an_open_is_a_send_only_in_an_export_with_one_line_for_each_email() {
         assert_eq!(account.phases().await, [Sent, bob], "{vendor}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_without_an_id_keeps_a_failed_email_from_being_resent() {
+    let (at, later) = (noon(), noon() + TimeDelta::minutes(20));
+    let export = format!(
+        "Email,Event,Time\nann@example.org,drop,{at:?}\nbob@example.org,delivered,{at:?}\nann@example.org,open,{later:?}\n"
+    );
+    let account = Account::open("email", "kind = 'sendgrid'\napi_key = 'key'", json!({})).await;
+    for to in ["ann@example.org", "bob@example.org"] {
+        account.insert(Uuid::new_v4(), to, "Hello", None).await;
+    }
+    account.resend_rest(Some(&export)).await;
+    assert_eq!(account.phases().await, [Parked, Sent]);
+}

@@ -67,6 +67,7 @@ fn a_verdict_needs_a_record_that_nothing_else_contests() {
         (1, vec![stray(TO)], "SimilarRecord"),
         (1, vec![stray("+44612345678")], "SimilarRecord"),
         (1, vec![stray("+33612345679")], "absent"),
+        (1, vec![StagedRecord { recipient: Some("+44612345678".into()), ..rejected(Refused) }], "Refused"),
         (1, vec![undelivered()], "failed, settled"),
         (1, vec![undelivered(), stray(TO)], "SimilarRecord"),
         (1, vec![named, stray(TO)], "failed, settled"),
@@ -84,6 +85,51 @@ fn a_verdict_needs_a_record_that_nothing_else_contests() {
     for (index, (count, records, expected)) in table.into_iter().enumerate() {
         let found = describe(&scope(), &rows[..count], &records);
         assert_eq!(found, expected, "case {index}");
+    }
+}
+
+#[test]
+fn an_acceptance_without_an_id_proves_nothing_beside_a_failure() {
+    let scope = Scope {
+        from_file: true,
+        ..scope()
+    };
+    let resent = ComparedRow {
+        possible_duplicates: 1,
+        ..row("a", Phase::Parked)
+    };
+    for failure in [rejected(Recipient), undelivered()] {
+        for (delivery, has_ids, expected) in [
+            (Delivery::Accepted, false, "SimilarRecord"),
+            (Delivery::Accepted, true, "sent, settled"),
+            (Delivery::Delivered, false, "sent, settled"),
+        ] {
+            let mut records = [record("x"), failure.clone()];
+            records[0].delivery = Some(delivery);
+            for record in &mut records {
+                record.provider_id.take_if(|_| !has_ids);
+            }
+            let found = describe(&scope, std::slice::from_ref(&resent), &records);
+            assert_eq!(found, expected, "{records:?}");
+        }
+    }
+}
+
+#[test]
+fn a_later_opt_out_keeps_an_operator_from_resending_a_failure() {
+    let scope = Scope {
+        is_chosen: true,
+        ..scope()
+    };
+    let later = |at, opted_out_at| StagedRecord {
+        at: minute(at),
+        opted_out_at,
+        ..rejected(Recipient)
+    };
+    for (opted_out_at, expected) in [(Some(minute(50)), "Refused"), (None, "failed, settled")] {
+        let records = [undelivered(), later(50, opted_out_at), later(55, None)];
+        let found = describe(&scope, &[row("a", Phase::Parked)], &records);
+        assert_eq!(found, expected);
     }
 }
 
