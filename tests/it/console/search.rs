@@ -228,6 +228,21 @@ async fn a_recipients_page_has_a_url_without_the_address_that_an_erasure_ends() 
         "{page}"
     );
 
+    let form = [
+        form[0],
+        form[1],
+        form[2],
+        ("reason", "+442079460999 called"),
+    ];
+    let page = console
+        .submit("/suppression/remove", &ann, &form)
+        .await
+        .text;
+    assert!(
+        page.contains("[recipient] called") && !page.contains("2079460999"),
+        "{page}"
+    );
+
     let linked = link(ids[0]).await;
     let forget = [
         "forget",

@@ -298,7 +298,9 @@ impl RecipientReport {
     /// Masks the recipient, for someone who has not named it. Call it after [`Self::reveal`].
     pub fn mask(&mut self) {
         for entry in self.opt_outs.iter_mut().flatten() {
-            entry.detail = format::text(&entry.detail, &self.to);
+            for text in std::iter::once(&mut entry.detail).chain(&mut entry.why_removed) {
+                *text = format::text(text, &self.to);
+            }
         }
         for one in &mut self.notifications {
             one.is_masked = true;
