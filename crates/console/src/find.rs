@@ -313,6 +313,8 @@ impl Console {
             all_histories: false,
             unsearched: self.unsearched(to),
         };
+        // Read first, so that the page has every opt-out up to this time, which its form may remove.
+        let now = self.ledger.now().await?;
         let mut report = find(&self.ledger, &self.names, request).await?;
         if report.is_empty() {
             return Ok(None);
@@ -370,7 +372,7 @@ impl Console {
                 true => Total::exactly(report.notifications.len()),
                 false => self.total(&filter).await?,
             },
-            now: self.ledger.now().await?,
+            now,
             conclusion,
             report,
             paging,

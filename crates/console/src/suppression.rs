@@ -192,8 +192,8 @@ impl Console {
         recipient: &Recipient,
     ) -> Result<String, ConsoleError> {
         let (ledger, category) = (&self.ledger, category(form));
-        let mut result = "Removed.";
-        if let Some(shown_at) = shown_at(form)? {
+        let (shown_at, mut is_removed) = (shown_at(form)?, false);
+        if let Some(shown_at) = shown_at {
             let reason = text(form, "reason", "The reason")?;
             let action = BulkAction::new(BulkKind::SuppressRemove, &form.user.name, &reason);
             let (kind, address) = canonical(&recipient.to, recipient.region)
@@ -202,17 +202,28 @@ impl Console {
             ledger
                 .unsuppress_shown(list, &address, shown_at, &action)
                 .await?;
-        } else if !self.change(form, recipient, ListChange::Remove).await? {
-            result = "The recipient was not on the list.";
+        } else {
+            is_removed = self.change(form, recipient, ListChange::Remove).await?;
         }
         let status = suppress::status(ledger, &recipient.to, recipient.region, None).await?;
-        let mut remaining = Vec::new();
-        for entry in status.entries.iter().filter(|it| it.until.is_none()) {
-            if entry.category.as_deref() == category {
-                result = "Nothing was changed: the recipient has opted out again, and that newer opt-out stays.";
+        let (mut remaining, mut is_renewed) = (Vec::new(), false);
+        for entry in &status.entries {
+            let is_named = entry.category.as_deref() == category;
+            if let Some(until) = entry.until {
+                // This request or an earlier one from the same page has removed it.
+                is_removed |= is_named && shown_at.is_some_and(|at| until >= at);
+            } else {
+                is_renewed |= is_named;
+                remaining.push(entry.category.as_deref().unwrap_or("all messages"));
             }
-            remaining.push(entry.category.as_deref().unwrap_or("all messages"));
         }
+        let result = if is_renewed {
+            "Nothing was changed: the recipient has opted out again, and that newer opt-out stays."
+        } else if is_removed {
+            "Removed."
+        } else {
+            "The recipient was not on the list."
+        };
         Ok(if remaining.is_empty() {
             format!("{result} The recipient gets new messages again.")
         } else {
@@ -286,6 +297,8 @@ impl Console {
             to: &it.search.text,
             region: it.search.region.as_deref(),
         });
+        // Read first, so that the page has every opt-out up to this time, which its forms may remove.
+        let now = self.ledger.now().await?;
         let found = match recipient {
             Some(it) => Some(suppress::status(&self.ledger, &it.to, it.region, None).await?),
             None => None,
@@ -297,7 +310,7 @@ impl Console {
             group.reason = suppress::describe_reason(&group.reason).to_owned();
         }
         let page = SuppressionPage {
-            now: self.ledger.now().await?,
+            now,
             count,
             groups,
             paging,

@@ -305,6 +305,10 @@ async fn removing_an_opt_out_spares_a_newer_one_and_names_those_that_remain() {
         assert_shows(&page, &["Removed. Still opted out of: marketing."]);
     }
 
+    let unlisted = [("category", "news"), ("reason", "ticket 7")];
+    let page = ann.open(&ann.redirect(&remove, &unlisted).await).await;
+    assert_shows(&page, &["The recipient was not on the list. Still"]);
+
     // The person unsubscribes again: first while the entry still exists, and then after its removal.
     for is_removed in [false, true] {
         let remove = ann.form(&url, "Remove the opt-out from marketing").await;
