@@ -176,7 +176,6 @@ pub async fn rename(system: &mut System) {
 
 /// Production has reminders, doubt, a request in flight, and a list that is sealed with a secret which staging lacks.
 pub async fn copy_production(system: &mut System) {
-    system.exit_codes = vec![("nuncio cancel", 3)];
     let ledger = &system.ledger;
     schedule(ledger, "sms", (1..=50).map(|n| format!("reminder/{n}"))).await;
     ledger.parked("order/1", Doubt::Timeout).await;
