@@ -55,6 +55,9 @@ pub struct RestoredArgs {
     /// With --send-rest: also send what cannot be checked against this provider's log. Can be repeated.
     #[arg(long, value_name = "PROVIDER", requires = "send_rest", conflicts_with_all = NOT_FOR_SENDING)]
     without_log: Vec<String>,
+    /// With --send-rest: include messages that were already resent before the gap.
+    #[arg(long, requires = "send_rest", conflicts_with_all = NOT_FOR_SENDING)]
+    again: bool,
     /// With --send-rest: the reason, which is stored with each notification.
     #[arg(long, value_name = "TEXT", value_parser = operator::text, requires = "send_rest", conflicts_with_all = NOT_FOR_SENDING)]
     reason: Option<String>,

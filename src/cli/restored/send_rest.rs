@@ -79,7 +79,7 @@ pub(super) async fn run(
     let request = |waivers: &GapWaivers| BulkRequest {
         filter: Filter::default(),
         action: BulkAction::after_gap(comparison.clone(), waivers.clone()),
-        again: false,
+        again: args.again,
         other_providers: false,
         suppressed_by: None,
         in_broker: 0,

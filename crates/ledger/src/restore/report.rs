@@ -99,7 +99,7 @@ impl Ledger {
         Ok(counts.collect())
     }
 
-    /// Counts, by channel, the rows of a gap that are neither settled nor resent.
+    /// Counts, by channel, the rows of a gap that are neither settled nor resent since.
     ///
     /// There can be millions, so it reads only [`MAX_COUNTED`] of each kind.
     pub async fn count_held_by_gaps(&self, channels: &[String]) -> Result<ByChannel, LedgerError> {
@@ -119,10 +119,12 @@ impl Ledger {
                     order by parked_at desc limit $2) parked
                 where doubt_generation = gap_generation()) sample
              cross join lateral (
-                select channel, settled_at, doubt_generation, possible_duplicates
+                select channel, phase, sends, settled_at, last_request_at, doubt_generation, possible_duplicates
                 from entry where id = sample.id offset 0) e
              where e.channel = any($1) and e.settled_at is null and e.doubt_generation = gap_generation()
-                and e.possible_duplicates = 0
+                and case when e.phase = 'queued' then e.sends = 0 and e.possible_duplicates = 0
+                    else e.possible_duplicates = 0
+                        or e.last_request_at <= (select max(sends_end) from gap where released is distinct from 'all') end
                 and exists (select from gap where released is distinct from 'all')
              group by 1"#,
             channels,

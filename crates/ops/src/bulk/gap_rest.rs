@@ -43,6 +43,8 @@ pub struct HeldRows {
     rows: Vec<Row>,
     /// There are more than one decision can take.
     has_more: bool,
+    /// The last moment at which a gap can have made a request.
+    sends_end: Option<DateTime<Utc>>,
     /// The database's clock.
     pub now: DateTime<Utc>,
 }
@@ -95,12 +97,16 @@ impl HeldRows {
     #[nuncio_runtime::boxed]
     pub async fn read(ledger: &Ledger) -> Result<Self, OpsError> {
         require_recorded(ledger).await?;
+        let gaps = ledger.gaps().await?;
+        let lossy = gaps.iter().filter(|it| !it.nothing_lost);
+        let sends_end = lossy.map(|it| it.gap.sends_end).max();
         let mut held = Self {
             rows: Vec::new(),
             has_more: false,
+            sends_end,
             now: ledger.now().await?,
         };
-        if ledger.gaps().await?.iter().all(|it| it.nothing_lost) {
+        if sends_end.is_none() {
             return Ok(held);
         }
         // A row that was in doubt before the gap keeps its cause.
@@ -118,7 +124,8 @@ impl HeldRows {
             for page in ids.chunks(PAGE_SIZE) {
                 let in_gap = Vec::from_iter(ledger.in_gap(page).await?);
                 let rows = ledger.rows_by_id(in_gap).await?;
-                held.rows.extend(rows.into_iter().filter(is_undecided));
+                let undecided = rows.into_iter().filter(|row| is_undecided(row, sends_end));
+                held.rows.extend(undecided);
                 if held.rows.len() > MAX_NOTIFICATIONS as usize {
                     held.rows.truncate(MAX_NOTIFICATIONS as usize);
                     held.has_more = true;
@@ -186,7 +193,8 @@ impl HeldRows {
                     || own.iter().any(|it| matches!(it, Obstacle::Sent(_)))
                 {
                     comparison.found += 1;
-                } else if is_undecided(&row) && requests.get(&row.id) == Some(&row.last_request_at)
+                } else if is_undecided(&row, self.sends_end)
+                    && requests.get(&row.id) == Some(&row.last_request_at)
                 {
                     comparison.rows.push((row, own));
                 }
@@ -196,8 +204,16 @@ impl HeldRows {
     }
 }
 
-fn is_undecided(row: &Row) -> bool {
-    !row.phase.is_final() && row.doubt_since.is_some() && row.possible_duplicates == 0
+/// Whether a row of a gap still needs a decision. [`Ledger::count_held_by_gaps`] has the same rule.
+fn is_undecided(row: &Row, sends_end: Option<DateTime<Utc>>) -> bool {
+    let is_decided = if row.phase == Phase::Queued {
+        // Workers hand only a row without a send to the resolver.
+        row.sends > 0 || row.possible_duplicates > 0
+    } else {
+        // A resend from before the gap has decided nothing about it.
+        row.possible_duplicates > 0 && row.last_request_at > sends_end
+    };
+    !row.phase.is_final() && row.doubt_since.is_some() && !is_decided
 }
 
 /// When the evidence of every provider of its channel is complete. `None` if it is by now, or no longer matters.

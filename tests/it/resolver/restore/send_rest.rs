@@ -125,3 +125,33 @@ async fn a_failing_listing_is_named_and_a_cancel_ends_a_message_within_the_gaps_
     assert_eq!(code, Some(0), "{output}");
     assert_eq!(world.row("sms", "order").await.phase, Unconfirmed);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_was_resent_before_the_gap_needs_again_and_a_queued_resend_is_not_held() {
+    let world = World::new().await;
+    let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).without_listing();
+    let config = world.config().channel(channel);
+    let worker = world.start(&config).await;
+    schedule(&world, &config, "sms", ["before", "since", "queued"]).await;
+    worker.stop().await;
+    let marks = "insert into gap (since, until, sends_end, noticed_at, sign, done)
+            select at - interval '1 hour', at, at, at, 'by_hand', true from (select now() - interval '3 hours' as at) t;
+        update entry set attempt = 2, sends = 2, token = gen_random_uuid(), request_hash = sha256(content),
+            first_request_at = since, last_request_at = sends_end,
+            doubt_since = since, doubt_cause = 'ledger_restored', doubt_generation = gap_generation() from gap;
+        update entry set phase = 'sending', possible_duplicates = 1 where key <> 'queued';
+        update entry set phase = 'parked', parked_at = now(), due_at = null where key <> 'queued';
+        update entry set last_request_at = last_request_at + interval '1 hour' where key = 'since'";
+    execute(&world, marks).await;
+    let (_, status) = run(&world, &config, "status").await;
+    assert!(status.contains("1 held by a gap"), "{status}");
+
+    let (counts, report) = send_rest(&world, &config, "--yes --without-log sms").await;
+    assert_eq!(counts, json!([3, [0, 0, 0, 1]]), "{report}");
+    let refused = report["refused"].to_string();
+    assert!(refused.contains("--again"), "{report}");
+    let (counts, report) = send_rest(&world, &config, "--yes --without-log sms --again").await;
+    assert_eq!(counts, json!([0, [0, 1, 0, 0]]), "{report}");
+    let row = world.row("sms", "before").await;
+    assert_eq!((row.phase, row.possible_duplicates), (Queued, 2));
+}
