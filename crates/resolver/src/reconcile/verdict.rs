@@ -26,6 +26,7 @@ use super::scope::Scope;
 use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
 use nuncio_domain::evidence::log_record::RecordMeaning;
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
+use nuncio_domain::recipient::mailbox::sender_key;
 use nuncio_import::proof::fuzzy;
 use nuncio_ledger::reconcile::pages::{ComparedRow, StagedRecord};
 
@@ -108,7 +109,8 @@ impl<'p> Obstacle<'p> {
     }
 }
 
-/// The records of a page that may concern any notification to their recipient. Those of `other_senders` do not.
+/// The records of a page that may concern any notification to their recipient. Those of `other_senders` do not, unless a
+/// notification of the page has that sender itself.
 #[derive(Default)]
 pub(super) struct StrayRecords<'p> {
     /// By the [end](fuzzy) of the recipient, because a provider or an export may have rewritten its prefix.
@@ -121,16 +123,22 @@ pub(super) struct StrayRecords<'p> {
 impl<'p> StrayRecords<'p> {
     pub(super) fn of(scope: &Scope, assignment: &Assignment<'p>) -> Self {
         let mut strays = Self::default();
+        let used: HashSet<&str> = assignment.rows.iter().map(|it| &*it.row.sender).collect();
+        let is_foreign = |record: &StagedRecord| {
+            let sender = record.sender.as_deref().filter(|_| !scope.is_relay_log);
+            scope.has_other_sender(record)
+                && !sender.is_some_and(|it| used.contains(&*sender_key(it)))
+        };
         for &(record, _) in &assignment.unassigned {
             if let Some(to) = &record.recipient
-                && !scope.has_other_sender(record)
+                && !is_foreign(record)
             {
                 strays.messages.entry(fuzzy(to)).or_default().push(record);
             }
         }
         for &record in &assignment.refusals {
             if let Some(to) = &record.recipient
-                && !scope.has_other_sender(record)
+                && !is_foreign(record)
             {
                 let kept = strays.refusals.entry(fuzzy(to)).or_insert(record);
                 if severity(record) >= severity(kept) {

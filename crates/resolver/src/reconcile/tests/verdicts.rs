@@ -183,3 +183,20 @@ fn a_record_of_a_declared_sender_is_disregarded() {
         assert_eq!(found, "absent");
     }
 }
+
+#[test]
+fn a_record_of_a_declared_sender_holds_a_notification_from_that_sender() {
+    let scope = Scope {
+        other_senders: vec!["Other".into()],
+        ..scope()
+    };
+    let rows = [ComparedRow {
+        sender: "other".into(),
+        ..row("a", Phase::Parked)
+    }];
+    let records = [StagedRecord {
+        sender: Some("Other".into()),
+        ..stray(TO)
+    }];
+    assert_eq!(describe(&scope, &rows, &records), "SimilarRecord");
+}
