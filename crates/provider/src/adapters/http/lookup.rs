@@ -18,6 +18,7 @@ use crate::settings::CommonSettings;
 use crate::{Credentials, LookupQuery, LookupStep, Response};
 use nuncio_domain::evidence::capability::Lookup;
 use nuncio_domain::evidence::log_record::LogRecord;
+use nuncio_domain::recipient::mailbox::gives_way;
 use nuncio_toml::{Section, values};
 
 /// Reads the capability of a `lookup`: `by`, `settle` and `retention`.
@@ -138,13 +139,44 @@ impl ConfiguredLookup {
         lookup: &LookupQuery<'_>,
         responses: &[Response],
     ) -> LookupStep {
-        match responses {
-            [.., response] => self.found(lookup, response),
-            [] => self.call.render(&variables::of_lookup(lookup)).map_or_else(
-                |_| LookupStep::failed("the lookup request cannot be built for this message"),
-                LookupStep::request,
-            ),
+        let [first, later @ ..] = responses else {
+            return self.request(lookup);
+        };
+        let (mut records, own) = match (self.found(lookup, first), self.with_own_sender(lookup)) {
+            (LookupStep::Done(Ok(records)), Some(own)) => (records, own),
+            (step, _) => return step,
+        };
+        let is_by_reference = matches!(self.matching, RecordMatcher::Reference { .. });
+        if is_by_reference && records.iter().any(|it| !it.rejected) {
+            return LookupStep::Done(Ok(records));
         }
+        let Some(second) = later.first() else {
+            return self.request(&own);
+        };
+        let step = self.found(&own, second);
+        let LookupStep::Done(Ok(mut more)) = step else {
+            return step;
+        };
+        more.retain(|it| !records.contains(it));
+        records.append(&mut more);
+        LookupStep::found(records)
+    }
+
+    fn request(&self, lookup: &LookupQuery<'_>) -> LookupStep {
+        self.call.render(&variables::of_lookup(lookup)).map_or_else(
+            |_| LookupStep::failed("the lookup request cannot be built for this message"),
+            LookupStep::request,
+        )
+    }
+
+    /// A second lookup, if the request names the sender and the default now replaces the message's own. It may not have
+    /// done so when the message was sent.
+    fn with_own_sender<'a>(&self, lookup: &LookupQuery<'a>) -> Option<LookupQuery<'a>> {
+        let mut own = *lookup;
+        let default = own.message.default_from.take();
+        let is_needed = gives_way(own.message.content.from.as_deref(), default)
+            && self.call.reads(&["from", "from_address", "from_name"]);
+        is_needed.then_some(own)
     }
 
     /// Interprets the lookup's response.

@@ -381,3 +381,41 @@ fn a_lookup_reads_statuses_only_if_it_names_their_field() {
         );
     }
 }
+
+#[test]
+fn a_lookup_by_sender_also_searches_for_the_one_that_the_default_replaces() {
+    let adapter = adapter(&format!(
+        r#"{SEND}
+        [providers.p.lookup]
+        by = "reference"
+        url = "https://p.example/log?ref={{{{ send_key }}}}&from={{{{ from }}}}"
+        records = "$"
+        reference = "$.ref"
+        id = "$.id"
+        settle = "5m"
+        retention = "30d""#
+    ));
+    let content = Content {
+        from: Some("root@web1".into()),
+        ..content("hello")
+    };
+    let mut query = question(&content);
+    query.message.default_from = Some("shop@example.com");
+    let ours = format!(r#"[{{"id":"a","ref":"{KEY}"}}]"#);
+    for (bodies, expected) in [
+        (vec![], "example.com"),
+        (vec![&*ours], "1 found"),
+        (vec!["[]"], "web1"),
+        (vec!["[]", &*ours], "1 found"),
+        (vec!["[]", "[]"], "0 found"),
+        (vec!["[]", "busy"], "failed"),
+    ] {
+        let responses = Vec::from_iter(bodies.iter().copied().map(|it| response(200, &[], it)));
+        let step = match adapter.look_up(&query, &responses) {
+            crate::LookupStep::Request(request) => request.url.to_string(),
+            crate::LookupStep::Done(Ok(records)) => format!("{} found", records.len()),
+            crate::LookupStep::Done(Err(_)) => "failed".to_owned(),
+        };
+        assert!(step.ends_with(expected), "{bodies:?}: {step}");
+    }
+}
