@@ -296,7 +296,9 @@ impl<'a> ConsumerSession<'a> {
     async fn next_batch(&mut self) -> Result<DeliveryBatch, SessionEnd> {
         self.fill().await?;
         let lane = &self.consumer.lane;
-        if lane.stores_during_outage() || lane.has_own_rate() {
+        // With `per_stream`, only the ledger knows which of them need a turn under the rate.
+        if lane.stores_during_outage() || lane.has_own_rate() || lane.paced_stream_quota().is_some()
+        {
             let count = self.batch_len(MAX_BATCH);
             let deliveries = self.subscription.waiting.drain(..count).collect();
             return DeliveryBatch::new(deliveries, None).ok_or(SessionEnd::Over);

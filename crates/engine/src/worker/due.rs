@@ -251,7 +251,7 @@ async fn pass(
     Ok(full || no_probe || is_read_ahead)
 }
 
-/// Claims the rows whose send window is closed, without waiting for the rate. Returns whether there were any.
+/// Claims the rows that the gate would postpone, without waiting for the rate. Returns whether there were any.
 async fn postpone(
     lane: &Lane,
     ledger: &Ledger,

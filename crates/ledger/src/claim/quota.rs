@@ -86,14 +86,9 @@ impl Ledger {
         notification: &Notification,
         quota: Quota,
     ) -> Result<Option<Duration>, LedgerError> {
-        let (stream, to) = (
-            notification.stream.as_deref().unwrap_or_default(),
-            notification.to.to_ascii_lowercase(),
-        );
-        let counter = self
-            .list_key()
-            .await?
-            .hash_bytes(format!("\0stream\0{stream}\0{to}").as_bytes());
+        let stream = notification.stream.as_deref().unwrap_or_default();
+        let name = stream_counter_name(stream, &notification.to);
+        let counter = self.list_key().await?.hash_bytes(name.as_bytes());
         let query = sqlx::query_scalar!(
             "select reserve_stream_quota($1, $2, $3, $4, $5)",
             &*notification.channel,
@@ -103,6 +98,38 @@ impl Ledger {
             seconds(quota.period),
         );
         Ok(self.fetch_one(query).await?.map(age))
+    }
+
+    /// Which of these rows [`Ledger::reserve_stream_quota`] would delay now. Reserves nothing.
+    pub async fn over_stream_quota(
+        &self,
+        channel: &str,
+        ids: &[Uuid],
+        quota: Quota,
+    ) -> Result<Vec<Uuid>, LedgerError> {
+        let query = sqlx::query!(
+            r#"select id as "id!", stream as "stream!", recipient as "recipient!" from entry
+               where id = any($1) and (stream is not null and doubt_since is null) is true"#,
+            ids,
+        );
+        let rows = self.fetch_all(query).await?;
+        let key = self.list_key().await?;
+        let ids = Vec::from_iter(rows.iter().map(|row| row.id));
+        let counters = Vec::from_iter(rows.iter().map(|row| {
+            let name = stream_counter_name(&row.stream, &row.recipient);
+            key.hash_bytes(name.as_bytes()).to_vec()
+        }));
+        let query = sqlx::query_scalar!(
+            r#"select u.id as "id!" from unnest($2::uuid[], $3::bytea[]) as u(id, counter)
+               where $4::bigint <= (
+                    select count(*) from quota_reservations($1, u.counter, u.id, $5, $4) where state <> 'free')"#,
+            channel,
+            &ids,
+            &counters,
+            i64::from(quota.limit),
+            seconds(quota.period),
+        );
+        self.fetch_all(query).await
     }
 
     /// Deletes expired counters, charges and texts. Sends do not: while a snapshot is open, each would pass over all
@@ -251,4 +278,9 @@ pub(crate) async fn refund_requests(
 
 pub(super) fn period_seconds(budget: Quota) -> i64 {
     i64::try_from(budget.period.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// The text whose hash identifies a counter of `per_stream`.
+fn stream_counter_name(stream: &str, to: &str) -> String {
+    format!("\0stream\0{stream}\0{}", to.to_ascii_lowercase())
 }

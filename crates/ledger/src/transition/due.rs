@@ -12,6 +12,7 @@ use crate::claim::content::{Undecodable, read_for_sending};
 use crate::claim::latest_only::Diversion;
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, age, count, seconds, to_deadline, to_usize};
+use nuncio_domain::gate::hours::Hours;
 use nuncio_domain::gate::{CANCELLED, OVERTAKEN};
 use nuncio_domain::message::identity::of_generation;
 use nuncio_domain::message::notification::{Kind, Notification};
@@ -19,6 +20,13 @@ use nuncio_domain::phase::{Phase, transition};
 use nuncio_domain::send::outcome::Doubt;
 use nuncio_domain::send::route::Resend;
 use nuncio_domain::time_zone::TimeZone;
+
+/// What a notification's content says about the times at which it may be sent.
+#[derive(Debug)]
+pub struct OwnTimes {
+    pub zone: Option<TimeZone>,
+    pub hours: Option<Box<Hours>>,
+}
 
 /// A due row that this process has just claimed.
 #[derive(Debug)]
@@ -405,15 +413,16 @@ impl Ledger {
         Ok(to_usize(due))
     }
 
-    /// The time zone that each of these notifications has of its own.
-    pub async fn own_time_zones(
-        &self,
-        ids: &[Uuid],
-    ) -> Result<Vec<(Uuid, Option<TimeZone>)>, LedgerError> {
+    /// The time zone and the hours that each of these notifications has of its own.
+    pub async fn own_times(&self, ids: &[Uuid]) -> Result<Vec<(Uuid, OwnTimes)>, LedgerError> {
         let query = sqlx::query!("select id, content from entry where id = any($1)", ids);
         let rows = self.fetch_all(query).await?.into_iter();
-        let zones = rows.map(|row| (row.id, read_for_sending(&row.content).0.time_zone));
-        Ok(zones.collect())
+        let times = rows.map(|row| {
+            let content = read_for_sending(&row.content).0;
+            let (zone, hours) = (content.time_zone, content.hours);
+            (row.id, OwnTimes { zone, hours })
+        });
+        Ok(times.collect())
     }
 
     /// Picks the due row with which to probe an unavailable provider, and returns its attempt count. After a run of

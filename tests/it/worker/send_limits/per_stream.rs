@@ -74,3 +74,27 @@ async fn only_what_was_sent_to_a_recipient_delays_their_next_message() {
     assert_eq!(newest.await.phase, Sent);
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_over_the_limit_or_outside_its_hours_is_postponed_without_waiting_for_the_rate() {
+    let world = World::new().await;
+    let config = super::window::paced(&world, LIMIT);
+    let worker = world.start(&config).await;
+    let publisher = world.publisher(&config).await;
+    publisher.json("sms", &alert(1, json!(ANN))).await;
+    assert_eq!(count(&world.wait_until_terminal(1).await, Sent), 1);
+
+    let [opens, closes] =
+        [5, 7].map(|it| (chrono::Utc::now() + chrono::TimeDelta::hours(it)).format("%R"));
+    let asleep = json!({ "stream": "truck", "seq": 1, "hours": format!("{opens}-{closes}"), "time_zone": "UTC" });
+    for (key, body) in [
+        ("k2", alert(2, json!(ANN))),
+        ("asleep", message("asleep", asleep)),
+    ] {
+        publisher.json("sms", &body).await;
+        let row = world.wait_for_row("postponed", "sms", key, is_postponed);
+        assert_eq!(row.await.attempt, 1);
+    }
+    worker.stop().await;
+    assert_eq!(delivered(&world).await, 1);
+}

@@ -157,7 +157,7 @@ async fn a_message_in_doubt_is_neither_replayed_nor_resent_outside_the_window() 
 }
 
 /// One request per minute, so postponements that waited for their turns would take hours.
-fn paced(world: &World, settings: &str) -> Config {
+pub(super) fn paced(world: &World, settings: &str) -> Config {
     let mut channel = Channel::new("sms", AtLeastOnce, Supports::Replay).setting(settings);
     channel.provider_extra = "rate = \"60/h\"".into();
     world.config().channel(channel)
