@@ -1,5 +1,6 @@
 //! Finds, erases and prunes the records of copies. [`super::claim`] inserts them.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use uuid::Uuid;
@@ -74,11 +75,24 @@ impl Ledger {
 
     /// For the first copy of an SMTP transaction, which its reply names, the id of the message. Otherwise `id` itself.
     pub async fn message_named_by(&self, id: Uuid) -> Result<Uuid, LedgerError> {
-        let query = sqlx::query_scalar!(
-            "select message_id from message_copy where notification_id = $1 and position = 0 and recipients is null limit 1",
-            id,
+        let named = self.messages_named_by(&[id]).await?;
+        Ok(named.get(&id).copied().unwrap_or(id))
+    }
+
+    /// The messages that those of these ids name which belong to the first copy of an SMTP transaction.
+    pub async fn messages_named_by(
+        &self,
+        ids: &[Uuid],
+    ) -> Result<HashMap<Uuid, Uuid>, LedgerError> {
+        let query = sqlx::query!(
+            "select notification_id, message_id from message_copy
+             where notification_id = any($1) and (position = 0 and recipients is null) is true",
+            ids,
         );
-        Ok(self.fetch_optional(query).await?.unwrap_or(id))
+        let rows = self.fetch_all(query).await?.into_iter();
+        Ok(rows
+            .map(|row| (row.notification_id, row.message_id))
+            .collect())
     }
 
     /// The id of the message that a notification is a copy of.

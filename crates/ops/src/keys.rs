@@ -29,7 +29,7 @@ pub struct KeyMatches {
     pub unmatched: Vec<(u64, String)>,
     /// The line number of its first row.
     pub first_line: u64,
-    /// The ids of the emails from SMTP that it names by key, and that can still get recipients.
+    /// The ids of the emails from SMTP that it names by key or id, and that can still get recipients.
     pub envelopes: BTreeSet<Uuid>,
     /// About lines that match nothing or are skipped, and copies that are left out.
     pub warning: Option<String>,
@@ -124,7 +124,17 @@ impl KeyLookup<'_> {
             let ids = some.iter().flat_map(|text| self.candidates(text)).flatten();
             let mut ids: Vec<Uuid> = ids.collect();
             let mut copies: HashMap<Uuid, Vec<Uuid>> = HashMap::new();
+            let mut named = HashMap::new();
             if self.with_copies {
+                let typed = Vec::from_iter(
+                    some.iter()
+                        .filter_map(|text| Uuid::try_parse(text.trim()).ok()),
+                );
+                named = self.ledger.messages_named_by(&typed).await?;
+                ids.extend(named.values());
+                // A message that is named twice would have its first copy twice.
+                ids.sort_unstable();
+                ids.dedup();
                 for (message, copy) in self.ledger.copies_of(&ids, usize::MAX).await? {
                     copies.entry(message).or_default().push(copy);
                     ids.push(copy);
@@ -138,9 +148,15 @@ impl KeyLookup<'_> {
             for text in some {
                 let mut candidates = self.candidates(text);
                 let found = candidates.find_map(|mut ids| {
-                    // A send key names one copy.
-                    let send_key = typed_id(text.trim());
-                    if self.with_copies && ids.first().copied() != send_key {
+                    // A message's id stands for its key. Any other send key names one copy.
+                    let first = ids.first().copied();
+                    let plain_id = Uuid::try_parse(text.trim())
+                        .ok()
+                        .filter(|id| first == Some(*id));
+                    if self.with_copies && (plain_id.is_some() || first != typed_id(text.trim())) {
+                        if let Some(message) = plain_id.and_then(|id| named.get(&id)) {
+                            ids = vec![*message];
+                        }
                         let is_envelope =
                             |id: &&Uuid| copies.get(*id).is_some_and(|all| !all.contains(id));
                         envelopes.extend(ids.iter().filter(is_envelope).copied());

@@ -120,3 +120,24 @@ async fn the_id_of_a_message_cancels_all_its_copies() {
         "cancelled"
     );
 }
+
+#[tokio::test]
+async fn a_messages_id_in_a_keys_file_cancels_all_copies_and_a_copys_key_only_one() {
+    for envelope in [&[][..], &[ANN, BOB, EVE][..]] {
+        let office = Office::new("").await;
+        let intake = office.intake().await;
+        intake.result(&invoice(json!({})), envelope).await;
+        let first = "select notification_id::text from message_copy order by position limit 1";
+        let id = office.texts(first).await.remove(0);
+        let file = office.world.file(&office.config).with_extension("txt");
+        for (key, count) in [(format!("copy:{id}:1"), 1), (id, 2)] {
+            std::fs::write(&file, format!("{key}\n")).unwrap();
+            let line = format!(
+                "cancel --keys {} --expect {count} --yes --by joe",
+                file.display()
+            );
+            office.run(&line, 0).await;
+        }
+        assert_eq!(listed_phases(&office).await, ["cancelled"; 3]);
+    }
+}
