@@ -117,7 +117,7 @@ impl Ledger {
         let ids = Vec::from_iter(rows.iter().map(|row| row.id));
         let counters = Vec::from_iter(rows.iter().map(|row| {
             let name = stream_counter_name(&row.stream, &row.recipient);
-            key.hash_bytes(name.as_bytes()).to_vec()
+            key.hash_bytes(name.as_bytes())
         }));
         let query = sqlx::query_scalar!(
             r#"select u.id as "id!" from unnest($2::uuid[], $3::bytea[]) as u(id, counter)

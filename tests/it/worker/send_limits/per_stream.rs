@@ -84,17 +84,31 @@ async fn a_message_over_the_limit_or_outside_its_hours_is_postponed_without_wait
     publisher.json("sms", &alert(1, json!(ANN))).await;
     assert_eq!(count(&world.wait_until_terminal(1).await, Sent), 1);
 
-    let [opens, closes] =
-        [5, 7].map(|it| (chrono::Utc::now() + chrono::TimeDelta::hours(it)).format("%R"));
-    let asleep = json!({ "stream": "truck", "seq": 1, "hours": format!("{opens}-{closes}"), "time_zone": "UTC" });
-    for (key, body) in [
-        ("k2", alert(2, json!(ANN))),
-        ("asleep", message("asleep", asleep)),
-    ] {
-        publisher.json("sms", &body).await;
-        let row = world.wait_for_row("postponed", "sms", key, is_postponed);
-        assert_eq!(row.await.attempt, 1);
+    let at = |hours| chrono::Utc::now() + chrono::TimeDelta::hours(hours);
+    let hours = format!("{}-{}", at(5).format("%R"), at(7).format("%R"));
+    for seq in 2..252 {
+        let own =
+            json!({ "stream": format!("s{seq}"), "seq": 1, "hours": hours, "time_zone": "UTC" });
+        for mut body in [alert(seq, json!(ANN)), message(&format!("s{seq}"), own)] {
+            body["send_at"] = json!(at(1));
+            publisher.json("sms", &body).await;
+        }
     }
+    let wait_until_none_is_due = async || {
+        wait_until("all are superseded or wait", async || {
+            let mut rows = world.rows().await;
+            rows.retain(|row| row.phase == Superseded || is_postponed(row));
+            (rows.len() == 500).then_some(())
+        })
+        .await;
+    };
+    wait_until_none_is_due().await;
+    execute(
+        &world,
+        "update entry set due_at = now() where phase = 'queued'",
+    )
+    .await;
+    wait_until_none_is_due().await;
     worker.stop().await;
     assert_eq!(delivered(&world).await, 1);
 }
