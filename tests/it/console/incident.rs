@@ -3,6 +3,7 @@
 use serde_json::json;
 use uuid::Uuid;
 
+use super::forms::{Operator, assert_shows};
 use super::rows::{Parked, park};
 use super::{ConsoleClient, config, token_config};
 use crate::harness::console::address;
@@ -11,7 +12,7 @@ use crate::harness::ledger::harness;
 use crate::harness::ledger::health::{age, record_outage};
 use crate::harness::ledger::stats::Sent;
 use crate::harness::wording::stdout_json;
-use crate::harness::{World, wait_until};
+use crate::harness::{World, execute, wait_until};
 
 #[tokio::test]
 async fn the_resend_of_an_incident_is_previewed_and_confirmed_like_any_bulk_decision() {
@@ -230,4 +231,27 @@ async fn an_ended_incident_is_shown_for_a_day_while_it_is_unacknowledged_and_can
     ];
     let exit = world.nuncio(&config, &cancel).await;
     assert!(!is_shown().await, "{exit:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_page_does_not_dismiss_an_incident_whose_fault_has_returned_since() {
+    let world = World::new().await;
+    let (h, config) = (harness(&world), config(&world, &token_config("ann", "act")));
+    h.ledger.migrate().await.unwrap();
+    let id = end_outage_with_a_failure(&h).await;
+    let mut process = world.start_with_roles(&config, "console").await;
+    let console = ConsoleClient::new(address(&mut process).await);
+    let ann = Operator::new(&console, "ann");
+    let outdated = ann.form("/", "Leave unsent").await;
+    let end_again = "update incident set ended_at = now(), record = record || jsonb_build_object('ended_at', now())";
+    execute(&world, end_again).await;
+
+    let field = format!(r#"name="incident" value="{id}""#);
+    assert_shows(
+        &ann.submit(&outdated).await,
+        &["its fault has returned", &field],
+    );
+    let page = ann.submit(&ann.form("/", "Leave unsent").await).await;
+    assert_shows(&page, &["still offers the resend"]);
+    assert!(!page.contains(&field), "{page}");
 }

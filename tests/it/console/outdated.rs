@@ -229,6 +229,33 @@ async fn an_acknowledged_finding_returns_for_what_its_page_did_not_show() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_page_acknowledges_only_the_gap_that_it_showed() {
+    let desk = Desk::open().await;
+    let [ann, _] = desk.operators();
+    let add_gap = async |age: &str| {
+        let gap = format!(
+            "insert into gap (since, until, sends_end, sign, done)
+             select at - interval '1 minute', at, at, 'by_hand', true from (select now() - interval '{age}' as at) t"
+        );
+        execute(&desk.world, gap).await;
+    };
+    let acknowledged = async || {
+        let gaps = desk.h.ledger.gaps().await.unwrap();
+        gaps.iter().filter(|it| it.is_acknowledged).count()
+    };
+    add_gap("1 hour").await;
+    let outdated = ann.form("/", "Acknowledge").await;
+    add_gap("1 minute").await;
+    for _ in 0..2 {
+        let page = ann.submit(&outdated).await;
+        assert_shows(&page, &["Acknowledged. The", "value=\"ledger_gap\""]);
+        assert_eq!(acknowledged().await, 1);
+    }
+    ann.submit(&ann.form("/", "Acknowledge").await).await;
+    assert_eq!(acknowledged().await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_later_end_of_two_pauses_wins_and_resume_ends_only_what_it_showed() {
     let desk = Desk::open().await;
     let [ann, ben] = desk.operators();
