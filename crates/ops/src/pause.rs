@@ -76,9 +76,7 @@ pub async fn resume(
             describe_pause_with_command(hold).to_string(),
         ));
     }
-    Ok(ledger
-        .resume_shown((part, name), shown_at, by, reason)
-        .await?)
+    Ok(ledger.resume((part, name), shown_at, by, reason).await?)
 }
 
 /// Fails with a usage error if neither the configuration nor the ledger has this channel or provider.

@@ -53,7 +53,12 @@ async fn a_pause_leaves_the_breaker_alone_and_resume_keeps_only_a_retry_after() 
                 .unwrap();
             assert_eq!(hours_left(&ledger, name).await, paused, "{name}");
         }
-        assert!(ledger.resume(Provider, name, "ann", None).await.unwrap());
+        assert!(
+            ledger
+                .resume((Provider, name), None, "ann", None)
+                .await
+                .unwrap()
+        );
         assert_eq!(hours_left(&ledger, name).await, resumed, "{name}");
     }
 }

@@ -73,9 +73,12 @@ fn only_a_real_resume_is_logged_as_one_whatever_its_reason() {
                 .pause(PauseTarget::Channel, "sms", None, by, "ticket 7");
             paused.await.unwrap();
         }
-        let resumed = h
-            .ledger
-            .resume(PauseTarget::Channel, "sms", "cleo", Some("paused anew"));
+        let resumed = h.ledger.resume(
+            (PauseTarget::Channel, "sms"),
+            None,
+            "cleo",
+            Some("paused anew"),
+        );
         assert!(resumed.await.unwrap());
         let log = h.ledger.audit_log(None, None, 10).await.unwrap();
         let actors: Vec<&str> = log.iter().map(|entry| &*entry.actor).collect();

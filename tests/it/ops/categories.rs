@@ -90,7 +90,12 @@ fn a_hold_outlasts_an_operators_pause_and_a_process_with_the_old_name_until_it_l
             .pause(channel, "a", None, "ann", "first")
             .await
             .unwrap();
-        assert!(h.ledger.resume(channel, "a", "ann", None).await.unwrap());
+        assert!(
+            h.ledger
+                .resume((channel, "a"), None, "ann", None)
+                .await
+                .unwrap()
+        );
         h.ledger
             .pause(channel, "a", None, "ben", "second")
             .await

@@ -91,19 +91,9 @@ impl Ledger {
     }
 
     /// Ends operators' pauses for every worker. Returns whether there was one. A provider's `Retry-After` keeps running.
+    /// Keeps the pauses that began after `shown_at`.
     /// Safe to retry after an error.
     pub async fn resume(
-        &self,
-        part: PauseTarget,
-        name: &str,
-        by: &str,
-        reason: Option<&str>,
-    ) -> Result<bool, LedgerError> {
-        self.resume_shown((part, name), None, by, reason).await
-    }
-
-    /// Like [`Ledger::resume`], but keeps the pauses that began after `shown_at`.
-    pub async fn resume_shown(
         &self,
         (part, name): (PauseTarget, &str),
         shown_at: Option<DateTime<Utc>>,

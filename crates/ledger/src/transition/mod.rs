@@ -226,14 +226,6 @@ impl Move {
         self
     }
 
-    /// Counts an inconclusive resolver pass, and optionally an empty lookup after the settle time.
-    #[must_use]
-    pub fn checked(mut self, empty_read: bool) -> Self {
-        self.change.checked = true;
-        self.change.empty_read = empty_read;
-        self
-    }
-
     /// It is sent again although an earlier request may have brought it. For a row that has ended, that request is a resend
     /// which a gap may have lost. It is added to `sends`, because several rules assume a request for each possible duplicate.
     #[must_use]

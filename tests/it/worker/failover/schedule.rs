@@ -122,7 +122,10 @@ async fn the_end_of_a_pause_wakes_the_resend_that_it_held() {
     let postpone = "update entry e set due_at = now() + interval '1 h' from recovery_wait w
         where w.attempt = e.attempt and e.checks > w.checks and w.is_paused returning e.id";
     wait_for_any(&world, postpone).await;
-    ledger.resume(part, "sms", "ann", None).await.unwrap();
+    ledger
+        .resume((part, "sms"), None, "ann", None)
+        .await
+        .unwrap();
     assert_eq!(world.wait_until_terminal(1).await[0].phase, Sent);
 }
 
