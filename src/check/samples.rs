@@ -6,7 +6,6 @@ use super::CheckReport;
 use crate::preview::{self, PreviewInput};
 use nuncio_config::{Channel, Config, Sample, SampleResult};
 use nuncio_domain::message::notification::{Notification, RenderedBy};
-use nuncio_engine::intake::decode::DecodedMessage;
 use nuncio_engine::intake::manual;
 use nuncio_engine::worker::gate::region_fault;
 use nuncio_rules::{EventOrigin, Rules, advice, unused};
@@ -128,7 +127,7 @@ fn apply_rules(
 ) -> Result<(SampleResult, RenderedBy, Vec<Notification>), String> {
     let rejection = match manual::read(channel, event.as_bytes(), origin.clone()) {
         Ok((_, decoded)) => {
-            let copies = copies(&decoded);
+            let copies = decoded.copies();
             let rendered_by = decoded.notification.content.rendered_by;
             return Ok((SampleResult::Sent, rendered_by.unwrap_or_default(), copies));
         }
@@ -143,15 +142,6 @@ fn apply_rules(
     };
     let (rule, language) = (rejection.detail, String::new());
     Ok((result, RenderedBy { rule, language }, Vec::new()))
-}
-
-fn copies(message: &DecodedMessage) -> Vec<Notification> {
-    let copies = message.recipients.all.iter().map(|recipient| {
-        let mut copy = message.notification.clone();
-        message.recipients.address(recipient, &mut copy);
-        copy
-    });
-    copies.collect()
 }
 
 /// Fails if the channel's queue would not get an event with this routing key. Without `bind`, the queue's bindings are

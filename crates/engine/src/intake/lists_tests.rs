@@ -6,7 +6,6 @@ use super::{IDENTITY, RULE, channel, event, parse};
 use crate::intake::decode::{DecodedMessage, Rejection, decode_message};
 use crate::intake::envelope::Envelope;
 use nuncio_config::Channel;
-use nuncio_domain::message::notification::Notification;
 
 const ANN: &str = "+447400123456";
 const BOB: &str = "+4915123456789";
@@ -21,22 +20,13 @@ fn decode(channel: &Channel, body: &Value) -> Result<DecodedMessage, Rejection> 
     decode_message(channel, body.to_string().as_bytes(), &Envelope::default())
 }
 
-fn copies(message: &DecodedMessage) -> Vec<Notification> {
-    let copies = message.recipients.all.iter().map(|recipient| {
-        let mut copy = message.notification.clone();
-        message.recipients.address(recipient, &mut copy);
-        copy
-    });
-    copies.collect()
-}
-
 #[test]
 fn each_copy_of_an_sms_equals_an_sms_to_that_number_alone() {
     let plain = channel("sms", "");
     let sms = |to: Value| decode(&plain, &json!({"key": "k", "to": to, "text": "t"}));
     let alone = [ANN, BOB].map(|to| sms(json!(to)).unwrap().notification);
     assert_eq!(
-        copies(&sms(json!([BOB, ANN, "+44 7400 123456"])).unwrap()),
+        sms(json!([BOB, ANN, "+44 7400 123456"])).unwrap().copies(),
         alone
     );
     assert_eq!(
@@ -49,7 +39,7 @@ fn each_copy_of_an_sms_equals_an_sms_to_that_number_alone() {
     let list = json!(["07400 123456", "ann@example.org", BOB]);
     let message = decode(&with_rule, &event(list)).unwrap();
     assert_eq!(
-        Vec::from_iter(copies(&message).into_iter().map(|it| it.to)),
+        Vec::from_iter(message.copies().into_iter().map(|it| it.to)),
         [ANN, BOB]
     );
     assert_eq!(message.recipients.dropped[0].field, "to[1]");
@@ -99,7 +89,7 @@ fn each_object_gets_a_private_copy_in_its_own_language_and_zone() {
         {"to": "al@example.org", "name": "Al", "zone": "UTC", "link": "https://example.org/2"},
     ]);
     let message = decode(&channel, &event(list.clone())).unwrap();
-    let described = copies(&message).into_iter().map(|copy| {
+    let described = message.copies().into_iter().map(|copy| {
         assert!(copy.content.extended.is_none_or(|it| it.shown.is_none()));
         assert!(copy.content.event_time.is_some());
         let (text, at) = (

@@ -128,6 +128,19 @@ pub struct DecodedMessage {
     pub reschedule: bool,
 }
 
+impl DecodedMessage {
+    /// The notification as addressed to each recipient. Intake assigns the copies' keys and ids later.
+    #[must_use]
+    pub fn copies(&self) -> Vec<Notification> {
+        let copies = self.recipients.all.iter().map(|recipient| {
+            let mut copy = self.notification.clone();
+            self.recipients.address(recipient, &mut copy);
+            copy
+        });
+        copies.collect()
+    }
+}
+
 /// Like [`decode_message`], returning only the notification.
 pub fn decode(
     channel: &Channel,

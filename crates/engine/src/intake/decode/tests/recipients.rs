@@ -113,9 +113,7 @@ fn extended_of_copies(providers: &str, keys: &str, fields: &Value) -> Option<Vec
             ..Envelope::default()
         };
         let decoded = decode_message(&channels[0], &mail(fields.clone()), &envelope).unwrap();
-        let copies = decoded.recipients.all.iter().map(|recipient| {
-            let mut copy = decoded.notification.clone();
-            decoded.recipients.address(recipient, &mut copy);
+        let copies = decoded.copies().into_iter().map(|copy| {
             let is_carried = channels[0].providers.iter().any(|it| it.serves(&copy));
             is_carried.then(|| json!(copy.content.extended))
         });
