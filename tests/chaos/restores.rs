@@ -88,7 +88,8 @@ impl RestoreRound {
         backup
     }
 
-    /// Waits until the campaign is sent or parked, and runs the command that `status` prints.
+    /// Waits until the campaign is sent or parked, and runs the command that `status` prints. Vouches for the logs only
+    /// if the command leaves messages without that.
     async fn follow_status(&self) -> String {
         self.publish(&self.messages).await;
         wait_until("the campaign is sent or parked", async || {
@@ -100,18 +101,18 @@ impl RestoreRound {
         let status = self.world.nuncio(&self.config, &["status"]).await.stdout;
         let step = status
             .lines()
-            .find_map(|line| line.trim().strip_prefix("nuncio resolve "));
+            .find_map(|line| line.trim().strip_prefix("nuncio restored "));
         let step = step.unwrap_or_else(|| panic!("status names no decision: {status}"));
-        let parked = self
-            .campaign()
-            .await
-            .into_iter()
-            .filter(|it| it.phase == Phase::Parked);
-        let command = format!("resolve {step} --by ann --yes --expect {}", parked.count());
-        let exit = self
-            .world
-            .nuncio(&self.config, &Vec::from_iter(command.split(' ')))
-            .await;
+        let run = async |command: &str| {
+            let arguments = Vec::from_iter(command.split(' '));
+            self.world.nuncio(&self.config, &arguments).await
+        };
+        let mut command = format!("restored {step} --by ann --yes");
+        let mut exit = run(&command).await;
+        if exit.code == Some(3) && status.contains("--proof-complete") {
+            command += " --proof-complete";
+            exit = run(&command).await;
+        }
         assert_eq!(exit.code, Some(0), "{command}: {exit:?}");
         command
     }
