@@ -211,18 +211,12 @@ impl Worker {
 
     /// The peak resident set size, in KiB.
     pub fn peak_kib(&self) -> u64 {
-        self.memory_kib("VmHWM")
-    }
-
-    /// A field of /proc/PID/status, in KiB.
-    pub fn memory_kib(&self, field: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()))
+        let id = self.child.id().expect("the process is running");
+        let status = std::fs::read_to_string(format!("/proc/{id}/status"))
             .expect("/proc has the process's status");
-        let value = status
-            .lines()
-            .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-        let kib = value.and_then(|value| value.trim().trim_end_matches(" kB").parse().ok());
-        kib.expect("the status includes the field")
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+        let kib = peak.and_then(|peak| peak.trim().trim_end_matches(" kB").parse().ok());
+        kib.expect("the status includes peak memory")
     }
 
     /// SIGKILL, and waits until it is gone.

@@ -22,7 +22,7 @@ async fn oversized_bodies_are_quarantined_as_size_and_hash_in_bounded_memory() {
     worker.ready().await;
     publisher.send("sms", "before").await;
     world.wait_until_terminal(1).await;
-    let (before, code_before) = (worker.peak_kib(), worker.memory_kib("RssFile"));
+    let before = worker.peak_kib();
 
     // The first is valid apart from its size.
     let mut padded = super::body("sms", "padded").to_string().into_bytes();
@@ -55,13 +55,8 @@ async fn oversized_bodies_are_quarantined_as_size_and_hash_in_bounded_memory() {
     // The AMQP library holds two copies of a body while assembling it, plus half of the next one. All the bodies may be
     // in flight at once.
     let limit = 4 * MAX_BODY_BYTES / 1024;
-    // The peak includes the program's own pages, which are loaded as each background task first runs.
-    let code = worker.memory_kib("RssFile").saturating_sub(code_before);
-    let growth = worker.peak_kib().saturating_sub(before + code);
-    assert!(
-        growth < limit as u64,
-        "{growth} KiB more, beside {code} KiB of code"
-    );
+    let growth = worker.peak_kib() - before;
+    assert!(growth < limit as u64, "{growth} KiB more");
     worker.stop().await;
     world.audit(&config).await;
 }
