@@ -74,7 +74,8 @@
 //! | `nuncio-console` | [`console`] | the web console |
 //! | `nuncio-submission` | [`submission`] | SMTP submission |
 //! | `nuncio-api` | [`api`] | the HTTP API |
-//! | `nuncio-ops` | [`ops`] | operator actions and status |
+//! | `nuncio-health` | [`health`] | findings, incidents, their steps and posts |
+//! | `nuncio-ops` | [`ops`] | operator actions |
 //! | `nuncio-resolver` | [`resolver`] | settles messages that are in doubt |
 //! | `nuncio-engine` | [`outbox`], [`events`], [`broker`], [`intake`], [`worker`], [`receipts`], [`http`] | the path of a message |
 //! | `nuncio-import` | [`import`] | reads operators' lists and providers' logs |
@@ -123,6 +124,7 @@ pub use nuncio_console as console;
 pub use nuncio_domain as domain;
 pub use nuncio_domain::{duration, time_zone};
 pub use nuncio_engine::{broker, events, http, intake, outbox, receipts, worker};
+pub use nuncio_health as health;
 pub use nuncio_import as import;
 pub use nuncio_ledger as ledger;
 pub use nuncio_ops as ops;

@@ -21,11 +21,11 @@ use nuncio_domain::health::alert::{
 };
 use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingKey};
 use nuncio_domain::health::local::{LocalFindings, REPEAT_AFTER, is_posted_by_incident};
+use nuncio_health::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
+use nuncio_health::incident::cost::IncidentCost;
+use nuncio_health::next_step;
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::incident::alerts::DueAlert;
-use nuncio_ops::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
-use nuncio_ops::incident::cost::IncidentCost;
-use nuncio_ops::next_step;
 use nuncio_runtime::periodic::schedule;
 
 /// How soon a change is posted.

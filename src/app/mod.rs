@@ -40,7 +40,7 @@ use nuncio_engine::http::server::BindError;
 use nuncio_engine::intake::refusals::RefusalLog;
 use nuncio_engine::worker::poll::Wakeups;
 use nuncio_ledger::{Ledger, LedgerError, LedgerSettings};
-use nuncio_ops::status::queues::QueueDepths;
+use nuncio_ops::queues::QueueDepths;
 use nuncio_provider::client::{Client, ClientBuildError};
 use nuncio_runtime::periodic::{Pass, repeat};
 use nuncio_telemetry::metrics::Metrics;

@@ -2,10 +2,10 @@
 
 use super::{CheckReport, former_names, time_zones, upgrade};
 use nuncio_config::Config;
+use nuncio_health::status::database::findings;
 use nuncio_ledger::schema::gate::Upgrade;
 use nuncio_ledger::schema::sequences::SequenceScope;
 use nuncio_ledger::{Ledger, LedgerError, LedgerSettings};
-use nuncio_ops::status::database::findings;
 
 const NO_TIMELINES: &str = "the database reports no usable WAL timeline, as on Amazon Aurora and Neon. A point-in-time \
     recovery, a restored snapshot, clone or branch, and a failover to a lagging replica are not detected unless a worker \

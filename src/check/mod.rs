@@ -27,9 +27,9 @@ use nuncio_config::purpose::{Condition, Purpose};
 use nuncio_config::{Channel, Config, describe_copies, max_copies, timeout};
 use nuncio_domain::time_zone;
 use nuncio_engine::outbox;
+use nuncio_health::alerts::post_test;
 use nuncio_ledger::operator::pauses::Pause;
-use nuncio_ops::alerts::post_test;
-use nuncio_ops::status::outages::PauseJson;
+use nuncio_ops::outages::PauseJson;
 use nuncio_provider::guarantees::describe_capability;
 
 /// The output of `nuncio check`.

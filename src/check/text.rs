@@ -3,7 +3,7 @@
 use super::{ChannelGuarantees, CheckReport};
 use nuncio_config::Config;
 use nuncio_config::effective::{EffectiveSetting, SettingSource};
-use nuncio_ops::status::outages::describe_pause_with_command;
+use nuncio_ops::outages::describe_pause_with_command;
 use nuncio_provider::Provider;
 
 pub(crate) fn render(config: &Config, report: &CheckReport, verbose: bool) -> String {

@@ -10,10 +10,10 @@ use crate::cli::terminal::Terminal;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::acknowledgement::Acknowledgement;
 use nuncio_domain::sanitize::sanitize;
+use nuncio_health::ack::{AckRequest, acknowledge_incident};
+use nuncio_health::status::findings::HealthFinding;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::offers::OFFER_CODE;
-use nuncio_ops::ack::{AckRequest, acknowledge_incident};
-use nuncio_ops::status::findings::HealthFinding;
 use nuncio_ops::{OpsError, names, offers, operator};
 
 /// Acknowledge a finding that you have handled, which ends it and its alert.

@@ -13,21 +13,23 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::message::notification::Content;
 use nuncio_domain::phase::Phase;
+use nuncio_health::explain::actions::actions;
+use nuncio_health::explain::elsewhere::{Elsewhere, ElsewhereJson};
+use nuncio_health::explain::timeline::timeline;
+use nuncio_health::explain::{self, Explanation, ExplanationJson, describe_rule};
+use nuncio_health::list::table_rows;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::row::{HistoryEntry, Row};
 use nuncio_ledger::traffic::intake_refusals::DROPPED_EVENT;
 use nuncio_ops::applications::{COPIES_MAY_BE_LOST, may_lack_copies};
-use nuncio_ops::explain::elsewhere::{Elsewhere, ElsewhereJson};
-use nuncio_ops::explain::requests::RequestList;
-use nuncio_ops::explain::status::{actions, status_lines};
-use nuncio_ops::explain::timeline::timeline;
-use nuncio_ops::explain::{self, Explanation, ExplanationJson, describe_rule};
-use nuncio_ops::list::row_table_with;
+use nuncio_ops::outages::{Outages, describe_pause_with_command};
 use nuncio_ops::outcome::OutcomeSummary;
+use nuncio_ops::queues::BrokerConfigLoader;
+use nuncio_ops::requests::RequestList;
 use nuncio_ops::restored::unrecorded_gap_warning;
-use nuncio_ops::status::outages::{Outages, describe_pause_with_command};
-use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::row_table::row_table_with;
+use nuncio_ops::status_lines::status_lines;
 use nuncio_ops::{OpsError, names};
 use nuncio_output::rich_text::RichText;
 use nuncio_output::table::indented;
@@ -212,7 +214,11 @@ async fn summarize_messages(ledger: &Ledger, rows: &mut Vec<Row>) -> Result<Vec<
             format::name(&channel),
             copies.len(),
             counts.join(", "),
-            indented(&row_table_with(&copies, &[], &requests, false)),
+            indented(&row_table_with(
+                &table_rows(&copies, &[], false),
+                &requests,
+                false
+            )),
         ));
     }
     Ok(summaries)

@@ -17,6 +17,7 @@ use crate::cli::suppress::show::format_entry;
 use crate::cli::terminal::Terminal;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
+use nuncio_health::next_step;
 use nuncio_import::region::region;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::filter::Moment;
@@ -26,9 +27,9 @@ use nuncio_ops::find::{
     Ambiguity, FindRequest, FoundNotification, RecipientReport, describe_duplicates, find,
     identify_recipient,
 };
-use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::queues::BrokerConfigLoader;
 use nuncio_ops::unsearched::Unsearched;
-use nuncio_ops::{OpsError, lookup, next_step, time};
+use nuncio_ops::{OpsError, lookup, time};
 use nuncio_output::table::{indented, table};
 use nuncio_output::{format, plural, workbook};
 

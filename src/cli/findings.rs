@@ -9,12 +9,12 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
 use nuncio_domain::health::incident::cause::CauseKind;
+use nuncio_health::finding_history::{self, FindingHistory, PastFinding};
+use nuncio_health::incident::IncidentView;
+use nuncio_health::incident::cost::IncidentCost;
+use nuncio_health::next_step::{self, NextStep};
 use nuncio_ledger::query::filter::Moment;
 use nuncio_ledger::{Ledger, LedgerError};
-use nuncio_ops::finding_history::{self, FindingHistory, PastFinding};
-use nuncio_ops::incident::IncidentView;
-use nuncio_ops::incident::cost::IncidentCost;
-use nuncio_ops::next_step::{self, NextStep};
 use nuncio_ops::{OpsError, time};
 use nuncio_output::format::number;
 

@@ -17,24 +17,25 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::acknowledgement::Acknowledgement;
 use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::stats::Count;
+use nuncio_health::incident::{IncidentView, for_display};
+use nuncio_health::list::{self, Listing, NOT_CONFIGURED, RECENT_ONLY};
+use nuncio_health::next_step::NextStep;
+use nuncio_health::overdue::{CauseGroup, OverdueJson};
+use nuncio_health::status::balance::Balance;
+use nuncio_health::status::campaigns::PacedChannel;
+use nuncio_health::status::findings::HealthFinding;
+use nuncio_health::workers::{CrashLoop, crash_loops};
 use nuncio_ledger::Ledger;
 use nuncio_ledger::doubt::backlog::Backlog;
 use nuncio_ledger::query::filter::{Filter, Subset};
 use nuncio_ledger::unsent::missing_template::MissingTemplate;
 use nuncio_ledger::unsent::orphans::Orphans;
-use nuncio_ops::incident::{IncidentView, for_display};
 use nuncio_ops::json::RowJson;
-use nuncio_ops::list::{self, Listing, NOT_CONFIGURED, RECENT_ONLY, row_table_with};
-use nuncio_ops::next_step::NextStep;
 use nuncio_ops::offers::ResendOffer;
-use nuncio_ops::overdue::{CauseGroup, OverdueJson};
+use nuncio_ops::outages::{PauseJson, ProviderOutage};
+use nuncio_ops::queues::ChannelQueues;
 use nuncio_ops::restored::unrecorded_gap_warning;
-use nuncio_ops::status::balance::Balance;
-use nuncio_ops::status::campaigns::PacedChannel;
-use nuncio_ops::status::findings::HealthFinding;
-use nuncio_ops::status::outages::{PauseJson, ProviderOutage};
-use nuncio_ops::status::queues::ChannelQueues;
-use nuncio_ops::workers::{CrashLoop, crash_loops};
+use nuncio_ops::row_table::row_table_with;
 use nuncio_ops::{OpsError, names};
 use nuncio_output::table::{align_right, indented, table};
 use nuncio_output::terminal::print_stderr;
@@ -235,8 +236,7 @@ fn render(listing: &Listing, filter: &Filter) -> String {
     out.extend((!causes.is_empty()).then(|| indented(&causes)));
     out.extend(first.map(|_| {
         indented(&row_table_with(
-            rows,
-            &listing.overdue_rows,
+            &list::table_rows(rows, &listing.overdue_rows, stuck),
             &listing.requests,
             stuck,
         ))

@@ -398,7 +398,7 @@ async fn command(cli: Cli) -> ExitCode {
 async fn run_list(file: Loader<'_>, args: list::ListArgs) -> ExitCode {
     let code = with_ledger(file.outline(), async |ledger, outline, terminal| {
         let queues = async |channels: &[&str]| {
-            ops::status::queues::fetch(&|| file.load(Needs::QUEUE_DEPTHS), channels).await
+            ops::queues::fetch(&|| file.load(Needs::QUEUE_DEPTHS), channels).await
         };
         list::run(ledger, &outline.names, queues, &args, terminal).await
     })

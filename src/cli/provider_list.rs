@@ -6,9 +6,9 @@ use comfy_table::ContentArrangement;
 use serde::Serialize;
 
 use nuncio_config::{ConfiguredNames, Outline};
+use nuncio_health::status::findings::HealthFinding;
 use nuncio_ledger::Ledger;
-use nuncio_ops::status::findings::HealthFinding;
-use nuncio_ops::status::outages::Outages;
+use nuncio_ops::outages::Outages;
 use nuncio_output::table::table;
 use nuncio_output::terminal::print_stderr;
 use nuncio_provider::SERVICES;
@@ -39,7 +39,10 @@ pub(super) async fn run(json: bool, outline: Option<Result<Outline, ConfigErrors
         anyhow::Ok(render(
             json,
             &outline.names,
-            Some(&outages.avoided(&outline.names)),
+            Some(&nuncio_health::status::avoided::findings(
+                &outages,
+                &outline.names,
+            )),
         ))
     };
     read.await.unwrap_or_else(|error| {

@@ -10,8 +10,8 @@ use crate::cli::terminal::Terminal;
 use nuncio_config::ConfiguredNames;
 use nuncio_ledger::Ledger;
 use nuncio_ops::OpsError;
+use nuncio_ops::outages::ProviderOutage;
 use nuncio_ops::providers::{self, ProviderTest};
-use nuncio_ops::status::outages::ProviderOutage;
 
 /// How long a worker may take to start the probe. It polls once a second, and may first have to connect to the broker.
 const START_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,9 +4,9 @@ use clap::Args;
 
 use crate::cli::exit::DONE;
 use crate::cli::terminal::Terminal;
+use nuncio_health::workers::{WorkerReport, current, starts_on_host};
 use nuncio_ledger::Ledger;
 use nuncio_ops::OpsError;
-use nuncio_ops::workers::{WorkerReport, current, starts_on_host};
 use nuncio_output::format;
 use nuncio_output::table::{indented, table};
 

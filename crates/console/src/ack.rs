@@ -13,8 +13,8 @@ use super::forms::form::{AuthorizedForm, SubmittedForm};
 use super::forms::retry::reason_form;
 use super::pause::respond;
 use super::render::page::ConsoleError;
+use nuncio_health::ack::{AckRequest, acknowledge_incident};
 use nuncio_ledger::query::offers::OFFER_CODE;
-use nuncio_ops::ack::{AckRequest, acknowledge_incident};
 use nuncio_ops::offers;
 use nuncio_output::plural;
 

@@ -12,7 +12,7 @@ use futures_util::stream::try_unfold;
 use super::forms::form::AuthorizedForm;
 use super::render::page::ConsoleError;
 use super::{Console, list};
-use nuncio_ops::export::{Export, ExportFormat, ExportRequest};
+use nuncio_health::export::{Export, ExportFormat, ExportRequest};
 use nuncio_ops::{OpsError, names};
 
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";

@@ -19,11 +19,11 @@ use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use super::render::paging::{Pager, Paging};
 use nuncio_config::visibility::ContentSource;
 use nuncio_domain::message::identity::notification_id;
+use nuncio_health::explain;
 use nuncio_import::recipients::addresses::canonical;
 use nuncio_import::region::Regions;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::query::row::Row;
-use nuncio_ops::explain;
 use nuncio_ops::find::{
     Ambiguity, FindRequest, RecipientReport, describe_duplicates, find, identify_recipient,
 };

@@ -11,8 +11,8 @@ use super::channels::PeriodQuery;
 use super::render::links::Tab;
 use super::render::page::{ConsoleError, ConsolePage};
 use super::render::period::Period;
+use nuncio_health::finding_history::{self, FindingHistory};
 use nuncio_ledger::LedgerError;
-use nuncio_ops::finding_history::{self, FindingHistory};
 
 /// More than a bad month has. The page says if there are more.
 const MAX_FINDINGS: u32 = 200;

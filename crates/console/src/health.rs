@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 use super::Console;
+use nuncio_health::overdue::Overdue;
+use nuncio_health::status::{StatusSection, StatusSnapshot};
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::query::filter::Filter;
-use nuncio_ops::overdue::Overdue;
-use nuncio_ops::status::{StatusSection, StatusSnapshot};
 
 /// As old as the result behind `/health` and the metrics can be.
 const MAX_AGE: Duration = Duration::from_secs(15);

@@ -17,12 +17,12 @@ use super::render::problem_card::StatusProblem;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
 use nuncio_domain::stats::GroupKey;
+use nuncio_health::finding_history::{self, PastFinding};
+use nuncio_health::incident::{IncidentView, current};
+use nuncio_health::next_step;
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::row::Row;
-use nuncio_ops::finding_history::{self, PastFinding};
-use nuncio_ops::incident::{IncidentView, current};
-use nuncio_ops::next_step;
 
 /// A message is compared with this many of the incidents of its lifetime.
 const MAX_CANDIDATES: u32 = 50;

@@ -25,17 +25,18 @@ use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::{Doubt, describe_doubt};
 use nuncio_domain::stats::Count;
+use nuncio_health::list;
+use nuncio_health::overdue::{
+    CauseGroup, Overdue, OverdueCause, OverdueJson, OverduePosition, OverdueRow,
+};
 use nuncio_ledger::query::filter::{Filter, RowPosition};
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::query::stuck::StuckGroup;
 use nuncio_ledger::unsent::orphans::{MAX_ORPHANS, MissingConfig};
-use nuncio_ops::explain::requests::RequestList;
 use nuncio_ops::json::RowJson;
-use nuncio_ops::list::{self, describe_cause};
 use nuncio_ops::outcome::OutcomeSummary;
-use nuncio_ops::overdue::{
-    CauseGroup, Overdue, OverdueCause, OverdueJson, OverduePosition, OverdueRow,
-};
+use nuncio_ops::requests::RequestList;
+use nuncio_ops::row_table::describe_cause;
 use nuncio_toml::values::unknown_name;
 
 /// Larger lists show "More than" this number: counting reads every match.

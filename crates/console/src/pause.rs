@@ -19,8 +19,8 @@ use super::forms::retry::form_values;
 use super::render::page::{ConsoleError, wants_json};
 use super::render::period::Period;
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
+use nuncio_ops::outages::Outages;
 use nuncio_ops::pause::{PausePlan, affected_channels, check_exists, outlasts};
-use nuncio_ops::status::outages::Outages;
 use nuncio_ops::{providers, time};
 use nuncio_output::format;
 

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use nuncio_config::{Broker, Channel};
 use nuncio_engine::broker::connection::{BrokerError, connect};
 use nuncio_engine::broker::pool::close_connection;
-use nuncio_ops::status::queues::{ChannelQueues, QueueDepths, measure};
+use nuncio_ops::queues::{ChannelQueues, QueueDepths, measure};
 use nuncio_runtime::lock::Mutex;
 use nuncio_runtime::periodic::repeat;
 

@@ -25,12 +25,12 @@ use super::render::paging::{Pager, Paging};
 use super::render::period::Period;
 use nuncio_domain::recipient::destination::OTHER;
 use nuncio_domain::stats::{Dimension, GroupKey, Totals};
+use nuncio_health::overdue::Overdue;
+use nuncio_health::stopped::StoppedMessages;
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::query::filter::{Filter, Moment};
 use nuncio_ledger::stats::{Coverage, StatsGroup, StatsQuery};
 use nuncio_ops::filter::FIELDS;
-use nuncio_ops::overdue::Overdue;
-use nuncio_ops::stopped::StoppedMessages;
 use nuncio_toml::values::unknown_name;
 
 const PATH: &str = "/stats";

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::Console;
 use super::render::page::{ConsoleError, ConsolePage};
-use nuncio_ops::workers::{ProcessJson, WorkerReport, current};
+use nuncio_health::workers::{ProcessJson, WorkerReport, current};
 
 #[derive(Serialize)]
 struct WorkersPage<'a> {

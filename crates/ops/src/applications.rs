@@ -6,10 +6,10 @@ use uuid::Uuid;
 
 use super::OpsError;
 use super::decision::Decision;
-use super::explain::requests::{RequestJson, RequestList};
-use super::explain::status::status_lines;
 use super::json::{HistoryJson, RowJson};
 use super::resolve::{ResolveRequest, apply_verified};
+use crate::requests::{RequestJson, RequestList};
+use crate::status_lines::status_lines;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
 use nuncio_domain::message::copies::rank;

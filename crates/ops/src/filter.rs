@@ -376,7 +376,7 @@ pub fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<Filter, 
 }
 
 /// "channel sms, cause timeout", with the recipient masked.
-pub(crate) fn describe(filter: &Filter) -> String {
+pub fn describe(filter: &Filter) -> String {
     let masked = Filter {
         to: filter.to.as_deref().map(format::mask),
         // Every phase is no condition.

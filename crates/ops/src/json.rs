@@ -96,7 +96,7 @@ impl<'a> From<&'a Row> for RowJson<'a> {
 
 /// A history entry with the recipient redacted.
 #[derive(Serialize)]
-pub(crate) struct HistoryJson {
+pub struct HistoryJson {
     at: DateTime<Utc>,
     attempt: u32,
     actor: String,
@@ -107,7 +107,7 @@ pub(crate) struct HistoryJson {
 }
 
 impl HistoryJson {
-    pub(crate) fn new(line: &HistoryEntry, row: &Row) -> Self {
+    pub fn new(line: &HistoryEntry, row: &Row) -> Self {
         Self {
             at: line.at,
             attempt: line.attempt,

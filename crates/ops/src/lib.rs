@@ -4,11 +4,8 @@
 //! exit codes belong to `nuncio::cli`. Text from producers, providers and operators passes through
 //! `nuncio_output::format`, which removes control characters.
 //!
-//! It may depend on `nuncio-resolver` and the crates below it. Start with [`resolve`] for an action, and with [`status`]
-//! for a report.
+//! It may depend on `nuncio-resolver` and the crates below it. Start with [`resolve`].
 
-pub mod ack;
-pub mod alerts;
 pub mod applications;
 pub mod applier;
 pub mod bulk;
@@ -16,38 +13,33 @@ pub mod cancel;
 pub mod cancel_in_advance;
 pub mod decision;
 pub mod events;
-pub mod explain;
-pub mod export;
 pub mod filter;
 pub mod find;
-pub mod finding_history;
 pub mod forget;
-pub mod incident;
 pub mod json;
 pub mod keys;
-pub mod list;
 pub mod lookup;
 pub mod migrate;
 pub mod names;
-pub mod next_step;
 pub mod offers;
 pub mod operator;
+pub mod outages;
 pub mod outcome;
-pub mod overdue;
 pub mod pause;
 pub mod providers;
 pub mod prune;
 pub mod quarantine;
+pub mod queues;
 pub mod redrive;
+pub mod requests;
 pub mod resend;
 pub mod resolve;
 pub mod restored;
-pub mod status;
-pub mod stopped;
+pub mod row_table;
+pub mod status_lines;
 pub mod suppress;
 pub mod time;
 pub mod unsearched;
-pub mod workers;
 
 use std::io;
 

@@ -9,11 +9,7 @@ use nuncio_output::format;
 
 /// The row with this send key, followed by those with this key on one of the channels, and their copies. Each
 /// interpretation is one id, so this is always an index lookup.
-pub(crate) async fn find(
-    ledger: &Ledger,
-    key: &str,
-    channels: &[&str],
-) -> Result<Vec<Row>, LedgerError> {
+pub async fn find(ledger: &Ledger, key: &str, channels: &[&str]) -> Result<Vec<Row>, LedgerError> {
     let mut rows = match typed_id(key) {
         Some(id) => ledger.rows_by_id(vec![id]).await?,
         None => Vec::new(),

@@ -6,7 +6,8 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::incident::resend::count_resendable;
+use crate::decision::{Decision, decide_checked};
+use crate::resend::ResendCheck;
 use nuncio_config::ConfiguredNames;
 use nuncio_ledger::query::offers::{OFFER_CODE, OfferedMessage};
 use nuncio_ledger::{Ledger, LedgerError};
@@ -44,7 +45,7 @@ impl ResendOffer {
 
 /// The offers of one channel, or of all.
 #[nuncio_runtime::boxed]
-pub(crate) async fn read(
+pub async fn read(
     ledger: &Ledger,
     names: &ConfiguredNames,
     channel: Option<&str>,
@@ -129,7 +130,7 @@ pub(crate) async fn offered_ids(
 }
 
 /// A slow ledger must neither hide the findings nor prevent a cancel.
-pub(crate) fn unless_slow<T: Default>(result: Result<T, LedgerError>) -> Result<T, LedgerError> {
+pub fn unless_slow<T: Default>(result: Result<T, LedgerError>) -> Result<T, LedgerError> {
     match result {
         Err(error) if error.is_timeout() => {
             tracing::warn!(%error, "cannot tell which failed messages can be resent");
@@ -137,4 +138,17 @@ pub(crate) fn unless_slow<T: Default>(result: Result<T, LedgerError>) -> Result<
         }
         result => result,
     }
+}
+
+/// How many of these notifications an operator's resend would get past the send gate.
+pub async fn count_resendable(
+    ledger: &Ledger,
+    names: &ConfiguredNames,
+    ids: &[Uuid],
+) -> Result<usize, LedgerError> {
+    let mut rows = ledger.rows_by_id(ids.to_vec()).await?;
+    rows.retain(|row| decide_checked(names, row, &Decision::Resend, "", "").is_ok());
+    let candidates = Vec::from_iter(&rows);
+    let check = Box::pin(ResendCheck::run(ledger, names, &candidates, None)).await?;
+    Ok(rows.len() - check.declined.len())
 }

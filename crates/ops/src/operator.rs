@@ -48,7 +48,7 @@ fn login_of(id: &str, accounts: &str) -> Option<String> {
 }
 
 /// The flag that a suggested command needs if the operator's name cannot be detected.
-pub(super) fn by_flag_hint() -> &'static str {
+pub fn by_flag_hint() -> &'static str {
     let user = std::env::var_os("USER");
     match user.is_some_and(|user| !user.is_empty()) || login().is_some() {
         true => "",

@@ -4,8 +4,8 @@
 use chrono::TimeDelta;
 use serde::Serialize;
 
-use crate::explain::requests::RequestList;
-use crate::list::describe_cause;
+use crate::requests::RequestList;
+use crate::row_table::describe_cause;
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::failure::ATTEMPTS_EXHAUSTED;
@@ -123,7 +123,7 @@ impl OutcomeSummary {
 }
 
 /// The cause, if the send gate has postponed the row for its hours or for `per_stream`.
-pub(crate) fn planned_wait(row: &Row) -> Option<NotSent> {
+pub fn planned_wait(row: &Row) -> Option<NotSent> {
     let is_postponed = row.phase == Phase::Queued && row.due_at.is_some_and(|due| due > row.now);
     row.wait_reason.filter(|_| is_postponed)
 }

@@ -2,9 +2,9 @@
 
 use chrono::{DateTime, Utc};
 
-use super::status::outages::{Outages, describe_pause_with_command};
 use super::time::TimeSpec;
 use super::{OpsError, names};
+use crate::outages::{Outages, describe_pause_with_command};
 use nuncio_config::ConfiguredNames;
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 use nuncio_ledger::{Ledger, LedgerError};

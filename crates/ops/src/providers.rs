@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
 use super::{OpsError, names};
+use crate::outages::{Outages, describe_pause_with_command, describe_provider};
 use nuncio_config::ConfiguredNames;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::availability::breakers::UnavailableProvider;

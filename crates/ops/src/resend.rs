@@ -42,7 +42,7 @@ pub const LIST_UNREAD: &str = "Without `suppression.key`, the suppression list a
 
 /// Whether a notification ended before a gap, which may therefore have lost an operator's resend of it. Another resend then
 /// counts as a possible duplicate. An open notification has no `ended_at`: a gap puts it in doubt instead.
-pub(super) fn precedes_gap(ended_at: Option<DateTime<Utc>>, gaps: &[RecordedGap]) -> bool {
+pub fn precedes_gap(ended_at: Option<DateTime<Utc>>, gaps: &[RecordedGap]) -> bool {
     ended_at.is_some_and(|at| {
         gaps.iter()
             .any(|it| !it.nothing_lost && it.gap.may_have_lost_resend(at))

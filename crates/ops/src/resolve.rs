@@ -11,8 +11,8 @@ use super::decision::{
     Decision, Declined, Remedy, cancelled_in_flight, decide, is_too_late_to_cancel, require_parked,
 };
 use super::{OpsError, applications, lookup};
-use crate::explain::requests::RequestList;
 use crate::outcome::OutcomeSummary;
+use crate::requests::RequestList;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;

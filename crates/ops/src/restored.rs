@@ -14,7 +14,7 @@ use nuncio_ledger::restore::report::{DeclaredGap, RecordedGap};
 use nuncio_ledger::{Ledger, LedgerError};
 
 /// The last step after a gap.
-pub(crate) const SEND_REST: &str = "nuncio restored --send-rest";
+pub const SEND_REST: &str = "nuncio restored --send-rest";
 
 /// How long a command waits for a gap's rows to be marked. Each worker that has run through a restore extends the gap
 /// when it reconnects, and marks the rows again.

@@ -20,7 +20,7 @@ use nuncio_output::format;
 use nuncio_toml::values::unknown_name;
 
 /// Shown with a notification whose recipient is on the list.
-pub(crate) const SUPPRESSED: &str = "The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.";
+pub const SUPPRESSED: &str = "The recipient is on the suppression list (see `nuncio suppress show`), so nothing is sent to them unless the channel has `ignores_suppression`.";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListChange {
@@ -203,7 +203,7 @@ pub async fn status(
 }
 
 /// Whether an entry currently blocks messages of a category, or of none.
-pub(crate) fn blocks(entry: &SuppressionEntry, category: Option<&str>) -> bool {
+pub fn blocks(entry: &SuppressionEntry, category: Option<&str>) -> bool {
     entry.until.is_none() && (entry.category.is_none() || entry.category.as_deref() == category)
 }
 

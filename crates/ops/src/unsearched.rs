@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::filter::take_flags;
-use super::status::queues::{self, BrokerConfigLoader, QueueDepths};
+use crate::queues::{self, BrokerConfigLoader, QueueDepths};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::notification::Kind;
 use nuncio_ledger::query::filter::Filter;

@@ -14,7 +14,7 @@ use nuncio_config::ConfiguredNames;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::quarantine::review::QuarantinedRow;
 use nuncio_ops::filter::{QUARANTINE, inspects_messages};
-use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::queues::BrokerConfigLoader;
 use nuncio_ops::{OpsError, names, quarantine};
 use nuncio_output::progress::Progress;
 use nuncio_toml::values::unknown_name;

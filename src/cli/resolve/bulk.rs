@@ -13,7 +13,7 @@ use nuncio_ops::cancel::{
     CancelScope, CancelSelection, MessageSources, QuarantinedMatches, SKIPS_ENDED,
 };
 use nuncio_ops::keys::{self, KeyMatches};
-use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::queues::BrokerConfigLoader;
 use nuncio_ops::{OpsError, cancel_in_advance, names};
 use nuncio_output::{agree, plural};
 use nuncio_provider::client::Client;

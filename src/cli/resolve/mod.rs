@@ -23,18 +23,19 @@ use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::identity::notification_id;
+use nuncio_health::explain;
+use nuncio_health::explain::timeline::details;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::query::row::Row;
 use nuncio_ops::cancel::OtherCopies;
 use nuncio_ops::decision::{Decision, Declined, Remedy};
-use nuncio_ops::explain::requests::RequestList;
-use nuncio_ops::explain::timeline::details;
+use nuncio_ops::queues::{self, BrokerConfigLoader};
+use nuncio_ops::requests::RequestList;
 use nuncio_ops::resolve::{self, ResolveOutcome, ResolveRequest};
-use nuncio_ops::status::queues::{self, BrokerConfigLoader};
 use nuncio_ops::unsearched::Unsearched;
-use nuncio_ops::{OpsError, explain, lookup, names, operator, resend};
+use nuncio_ops::{OpsError, lookup, names, operator, resend};
 use nuncio_output::format;
 
 /// The arguments that `-h` shows, by id.

@@ -10,7 +10,7 @@ use nuncio_config::ConfiguredNames;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ops::cancel::QuarantinedMatches;
-use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::queues::BrokerConfigLoader;
 use nuncio_ops::{OpsError, quarantine};
 
 /// A configuration that cannot be loaded must not prevent a cancel, whose report names that error.

@@ -21,7 +21,7 @@ use nuncio_ops::bulk::{
     self, BulkAction, BulkRequest, GapReport, GapWaivers, HeldRows, ProviderLogs,
 };
 use nuncio_ops::decision::Remedy;
-use nuncio_ops::status::queues::BrokerConfigLoader;
+use nuncio_ops::queues::BrokerConfigLoader;
 use nuncio_output::progress::Progress;
 use nuncio_output::terminal::print_stderr;
 use nuncio_output::{format, plural};

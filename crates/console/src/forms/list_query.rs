@@ -11,10 +11,10 @@ use crate::render::page::ConsoleError;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;
+use nuncio_health::list::apply_default_range;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ops::bulk::includes_resendable;
 use nuncio_ops::filter::{self, FilterField, NOTIFICATIONS};
-use nuncio_ops::list::apply_default_range;
 
 /// Selects every phase. A filter without a phase selects stuck notifications instead.
 pub const ANY_PHASE: (&str, &str) = ("phase", "any");

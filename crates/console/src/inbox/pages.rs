@@ -29,9 +29,9 @@ use crate::access::guard::CSP;
 use crate::forms::form::SubmittedForm;
 use crate::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use nuncio_domain::message::identity::notification_of;
-use nuncio_ops::explain::requests::RequestList;
 use nuncio_ops::outcome::OutcomeSummary;
 use nuncio_ops::providers;
+use nuncio_ops::requests::RequestList;
 use nuncio_toml::values::unknown_name;
 
 const PAGE_SIZE: usize = 50;

@@ -4,10 +4,10 @@ use chrono::{DateTime, Utc};
 
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::stats::{Dimension, GroupKey, Totals};
+use nuncio_health::overdue::Overdue;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::query::waiting::Wait;
 use nuncio_ledger::stats::{StatsGroup, StatsReport};
-use nuncio_ops::overdue::Overdue;
 
 /// Overdue messages of one group.
 pub struct OverdueCount {

@@ -5,9 +5,9 @@ use serde::Serialize;
 use super::links;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_domain::send::breaker::TripCause;
+use nuncio_health::status::findings::HealthFinding;
+use nuncio_health::status::overdue::IN_QUEUE;
 use nuncio_ledger::operator::pauses::PauseTarget;
-use nuncio_ops::status::findings::HealthFinding;
-use nuncio_ops::status::overdue::IN_QUEUE;
 use nuncio_output::rich_text::RichText;
 
 /// What the findings cover, as shown to operators.

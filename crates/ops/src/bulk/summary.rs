@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::{BulkPlan, PlannedChange, ProofReport, RestAction};
 use crate::decision::{FAILED_RESEND_WARNING, Remedy};
-use crate::list::row_table;
 use crate::resend::LIST_UNREAD;
+use crate::row_table::row_table;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::country;
 use nuncio_domain::send::outcome::Doubt;

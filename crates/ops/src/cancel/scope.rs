@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::status::queues::{self, ChannelQueues, QueueDepths};
+use crate::queues::{self, ChannelQueues, QueueDepths};
 use crate::{OpsError, bulk, filter};
 use nuncio_config::outbox::Outbox;
 use nuncio_config::{Broker, Channel, Config, ConfiguredNames};

@@ -11,13 +11,13 @@ use serde::Serialize;
 
 pub use self::duplicates::describe_duplicates;
 pub use self::number::{Ambiguity, identify_recipient, is_erased_since};
-use super::explain::requests::{RequestJson, RequestList};
 use super::forget::quarantined_mentions;
 use super::json::{HistoryJson, RowJson};
 use super::outcome::OutcomeSummary;
 use super::restored::unrecorded_gap_warning;
 use super::suppress::blocks;
 use super::unsearched::Unsearched;
+use crate::requests::{RequestJson, RequestList};
 use nuncio_config::ConfiguredNames;
 use nuncio_config::visibility::ContentSource;
 use nuncio_domain::evidence::gap::Gap;

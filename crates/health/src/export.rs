@@ -4,15 +4,16 @@
 
 use chrono::{DateTime, SecondsFormat, Utc};
 
+use super::list;
 use super::overdue::Overdue;
-use super::status::queues::QueueDepths;
-use super::{OpsError, filter, list};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::bulk_action::{BulkAction, BulkKind};
 use nuncio_ledger::query::filter::{Filter, Moment};
 use nuncio_ledger::query::row::Row;
+use nuncio_ops::queues::QueueDepths;
+use nuncio_ops::{OpsError, filter};
 use nuncio_output::workbook::WorkbookWriter;
 use nuncio_output::{csv, format};
 

@@ -25,10 +25,6 @@ const UNCLAIMED_AFTER: TimeDelta = TimeDelta::seconds(30);
 /// Fewer notifications in doubt are reported only after [`OVERDUE_AFTER`]: a healthy day has some timeouts.
 const MANY_IN_DOUBT: i64 = 20;
 
-/// How long a failure counts while circuit breakers stop the channel, and so prevent further ones. It is limited because
-/// a quiet channel may have no message with which to prove a recovery.
-pub(super) const TRIPPED_FAILING_FOR: TimeDelta = TimeDelta::hours(1);
-
 /// A pause that holds messages for this long may have been forgotten.
 const LONG_PAUSE: TimeDelta = TimeDelta::hours(1);
 

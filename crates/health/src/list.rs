@@ -4,33 +4,26 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use comfy_table::Table;
 use uuid::Uuid;
 
-use super::explain::requests::RequestList;
 use super::incident::{self, IncidentView};
-use super::lookup;
-use super::offers::unless_slow;
-use super::outcome::OutcomeSummary;
 use super::overdue::{CauseGroup, Overdue, OverdueCause, OverdueRow};
 use super::status::balance::Balance;
 use super::status::campaigns::PacedChannel;
 use super::status::findings::HealthFinding;
-use super::status::queues::ChannelQueues;
 use super::status::{StatusSection, StatusSnapshot};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::request::ProviderRequest;
-use nuncio_domain::sanitize::sanitize;
-use nuncio_domain::send::outcome::Doubt;
 use nuncio_engine::broker::queue_depth::QueueDepth;
 use nuncio_ledger::query::filter::{Filter, Moment, Subset};
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::query::stuck::StuckGroup;
 use nuncio_ledger::unsent::orphans::Orphans;
 use nuncio_ledger::{Ledger, LedgerError};
-use nuncio_output::format;
-use nuncio_output::table::table;
+use nuncio_ops::offers::unless_slow;
+use nuncio_ops::queues::ChannelQueues;
+use nuncio_ops::row_table::TableRow;
 
 /// The default time range for final phases: there can be millions of rows a day, with only a coarse index by time.
 const DEFAULT_RANGE: Duration = Duration::from_hours(1);
@@ -38,9 +31,6 @@ const DEFAULT_RANGE: Duration = Duration::from_hours(1);
 /// The warning that `DEFAULT_RANGE` was applied.
 pub const RECENT_ONLY: &str =
     "Only notifications accepted within the last hour are listed; use --since to go further back.";
-
-/// The start of a provider's message is enough to see what is wrong; `explain` shows the rest.
-const MAX_REASON_CHARS: usize = 100;
 
 /// The cause shown for queued notifications whose channel is not configured.
 pub const NOT_CONFIGURED: &str = OverdueCause::NotConfigured.as_str();
@@ -326,82 +316,20 @@ pub fn groups(stuck: &[StuckGroup], orphans: &[Orphans]) -> Vec<CauseGroup> {
     in_doubt.chain(queued).collect()
 }
 
-pub fn row_table(rows: &[Row], stuck: bool) -> Table {
-    row_table_with(rows, &[], &HashMap::new(), stuck)
-}
-
-/// [`row_table`], followed by overdue rows.
-pub fn row_table_with(
-    rows: &[Row],
-    overdue: &[OverdueRow],
-    requests: &HashMap<Uuid, Vec<ProviderRequest>>,
+/// The listed rows, followed by the overdue ones, each with what it waits for.
+pub fn table_rows<'a>(
+    rows: &'a [Row],
+    overdue: &'a [OverdueRow],
     stuck: bool,
-) -> Table {
-    let time = match stuck {
-        true if !overdue.is_empty() || rows.iter().any(|row| row.phase == Phase::Queued) => {
-            "STUCK SINCE (UTC)"
-        }
-        true => "IN DOUBT SINCE (UTC)",
-        false => "ACCEPTED (UTC)",
-    };
-    let mut table = table([
-        time, "CHANNEL", "PROVIDER", "OUTCOME", "REASON", "SENDS", "TO", "KEY",
-    ]);
-    let overdue = overdue.iter().map(|one| (&one.row, Some(one)));
-    for (row, overdue) in rows.iter().map(|row| (row, None)).chain(overdue) {
-        let since = overdue
-            .map(|it| it.since)
-            .or(row.in_doubt_since().filter(|_| stuck));
-        let wait = overdue
-            .map(|it| it.cause)
-            .filter(|cause| *cause != OverdueCause::InDoubt);
-        let is_orphan = stuck && overdue.is_none() && row.cause().is_none();
-        let wait = wait.or(is_orphan.then_some(OverdueCause::NotConfigured));
-        let own = requests.get(&row.id).cloned().unwrap_or_default();
-        let outcome = OutcomeSummary::of(row, &RequestList::new(row, own));
-        table.add_row([
-            format::since(since.unwrap_or(row.accepted_at), row.now),
-            format::name(&row.channel),
-            format::name(&row.provider),
-            outcome.label.to_owned(),
-            wait.map_or_else(
-                || short_reason(row, &outcome),
-                |wait| wait.describe().to_owned(),
-            ),
-            row.sends.to_string(),
-            format::mask(&row.recipient),
-            lookup::label(row),
-        ]);
-    }
-    table
-}
-
-/// Why a row that is not in doubt was not sent: the provider's or the gate's message, or else the stored reason.
-pub fn describe_cause(row: &Row) -> String {
-    if row.phase == Phase::Sent && !row.is_deferred() {
-        return String::new();
-    }
-    let reason = (row.reason.as_deref()).filter(|reason| *reason != row.phase.as_str());
-    match row.last_text.as_deref().or(reason) {
-        Some(text) => format::text(text, &row.recipient),
-        None if row.phase != Phase::Suppressed => String::new(),
-        // Early releases recorded other causes only in the text that was erased.
-        None if row.content_erased || row.has_no_recipient() => {
-            "probably on the suppression list".to_owned()
-        }
-        None => "on the suppression list".to_owned(),
-    }
-}
-
-/// The start of the reason, with the code that `--error` or `--cause` selects by.
-fn short_reason(row: &Row, outcome: &OutcomeSummary) -> String {
-    let text = sanitize(outcome.shared_reason.as_str(), MAX_REASON_CHARS);
-    let doubt = row
-        .cause()
-        .filter(|_| row.phase != Phase::Sent)
-        .map(Doubt::as_str);
-    match row.error_code.as_deref().or(doubt).map(format::name) {
-        Some(code) if !text.contains(&code) => format!("{text} ({code})"),
-        Some(_) | None => text,
-    }
+) -> Vec<TableRow<'a>> {
+    let listed = rows.iter().map(|row| TableRow {
+        wait: (stuck && row.cause().is_none()).then(|| OverdueCause::NotConfigured.describe()),
+        ..row.into()
+    });
+    let overdue = overdue.iter().map(|one| TableRow {
+        row: &one.row,
+        overdue_since: Some(one.since),
+        wait: (one.cause != OverdueCause::InDoubt).then(|| one.cause.describe()),
+    });
+    listed.chain(overdue).collect()
 }

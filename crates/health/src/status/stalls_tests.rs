@@ -5,7 +5,6 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
-use super::queues::ChannelQueues;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::{self, ChannelFailing, LongPause};
 use nuncio_domain::send::breaker::TripCause;
@@ -14,6 +13,7 @@ use nuncio_ledger::availability::breakers::UnavailableProvider;
 use nuncio_ledger::availability::failed_requests::FailedRequests;
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
+use nuncio_ops::queues::ChannelQueues;
 
 fn ago(minutes: i64) -> DateTime<Utc> {
     DateTime::UNIX_EPOCH - TimeDelta::minutes(minutes)

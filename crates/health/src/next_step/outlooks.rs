@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::status::outages::Outages;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::absence_hold::AbsenceHold;
 use nuncio_domain::evidence::absent_resend::{AbsenceCase, AbsenceObstacle};
@@ -20,6 +19,7 @@ use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::restore::doubts::GapDoubt;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::outages::Outages;
 use nuncio_provider::ProviderSettings;
 use nuncio_resolver::gap::may_be_outdated;
 

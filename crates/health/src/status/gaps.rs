@@ -5,12 +5,12 @@
 use chrono::{DateTime, Utc};
 
 use super::findings::HealthFinding;
-use crate::restored::SEND_REST;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::gap::{GapPeriod, POSSIBLE_LOSSES};
 use nuncio_ledger::restore::gaps::ByChannel;
 use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::restored::SEND_REST;
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
 

@@ -2,11 +2,10 @@
 
 use uuid::Uuid;
 
-use crate::decision::{Decision, decide_checked};
-use crate::resend::ResendCheck;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::incident::Incident;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::offers::count_resendable;
 
 /// If none of this many failed messages can be resent, one of the others is assumed to be. The preview tells.
 const MAX_EXAMINED: usize = 500;
@@ -57,17 +56,4 @@ pub(super) async fn is_possible(
         }
     }
     Ok(failed.len() > MAX_EXAMINED)
-}
-
-/// How many of these notifications an operator's resend would get past the send gate.
-pub(crate) async fn count_resendable(
-    ledger: &Ledger,
-    names: &ConfiguredNames,
-    ids: &[Uuid],
-) -> Result<usize, LedgerError> {
-    let mut rows = ledger.rows_by_id(ids.to_vec()).await?;
-    rows.retain(|row| decide_checked(names, row, &Decision::Resend, "", "").is_ok());
-    let candidates = Vec::from_iter(&rows);
-    let check = Box::pin(ResendCheck::run(ledger, names, &candidates, None)).await?;
-    Ok(rows.len() - check.declined.len())
 }

@@ -3,7 +3,7 @@
 //! Each consumer names the sections it needs, and only their queries run. `StatusSnapshot::findings` alone decides
 //! what is wrong; the consumers render its result.
 
-mod avoided;
+pub mod avoided;
 pub mod balance;
 #[cfg(test)]
 mod balance_tests;
@@ -25,11 +25,9 @@ mod intake_refusals;
 mod interruptions;
 mod logins;
 mod losses;
-pub mod outages;
 mod outboxes;
 pub mod overdue;
 mod pumping;
-pub mod queues;
 mod rejected_tokens;
 mod repeats;
 mod resends;
@@ -43,10 +41,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use self::faults::FaultData;
 use self::health::{HealthData, read_expiries};
-use self::outages::Outages;
-use self::queues::QueueDepths;
 use crate::incident::resend;
-use crate::offers::{self, ResendOffer};
 use nuncio_config::ConfiguredNames;
 pub use nuncio_domain::health::backlog::EXPIRY_HORIZON;
 use nuncio_domain::health::incident::Incident;
@@ -65,6 +60,9 @@ use nuncio_ledger::unsent::orphans::Orphans;
 use nuncio_ledger::unsent::unsendable::UnsendableRun;
 use nuncio_ledger::unsent::waiting::WaitingCounts;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::offers::{self, ResendOffer};
+use nuncio_ops::outages::Outages;
+use nuncio_ops::queues::QueueDepths;
 
 /// Busy workers do not explain a notification that has been due for longer than this.
 pub(crate) const OVERDUE_AFTER: TimeDelta = TimeDelta::minutes(5);

@@ -5,13 +5,13 @@ use uuid::Uuid;
 
 use super::incident::resend;
 use super::status::{StatusSection, StatusSnapshot};
-use super::{OpsError, names};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::acknowledgement::Acknowledgement;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::filter::Filter;
+use nuncio_ops::{OpsError, names};
 
 /// Which findings to acknowledge, by whom and why.
 pub struct AckRequest<'a> {

@@ -93,7 +93,7 @@ impl QueueDepths {
     }
 
     /// The dead-letter queues that are not empty.
-    pub(crate) fn dead_letters(&self) -> impl Iterator<Item = &QueueDepth> {
+    pub fn dead_letters(&self) -> impl Iterator<Item = &QueueDepth> {
         let dead = self.queues.iter().flat_map(|queue| &queue.dead);
         dead.filter(|dead| dead.messages > 0)
     }

@@ -17,62 +17,25 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
-use super::outages::Outages;
-use super::stalls::TRIPPED_FAILING_FOR;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::incident::cause::Cause;
 use nuncio_domain::health::incident::{ChannelState, ProviderState};
 use nuncio_domain::health::{FindingCode, Level};
-use nuncio_ledger::availability::failure_runs::{FailureRun, RUN_MESSAGES};
+use nuncio_ledger::availability::failure_runs::RUN_MESSAGES;
+use nuncio_ops::outages::{INTERMITTENT_FOR, MIN_RUN_SPAN};
 use nuncio_output::format::number;
 use nuncio_output::rich_text::{RichText, text};
-
-/// Failures within a shorter time can be one hiccup. At three messages a minute, the third fails after 40 seconds.
-const MIN_RUN_SPAN: TimeDelta = TimeDelta::seconds(30);
 
 /// A provider fails intermittently once a fifth of its messages have failed in each of this many minutes, out of 15.
 /// A fault of a few seconds touches at most two.
 const MIN_FAILING_MINUTES: usize = 4;
 const MESSAGES_PER_FAILURE: u64 = 5;
 
-/// It has recovered after this long without a failure.
-const INTERMITTENT_FOR: TimeDelta = TimeDelta::minutes(2);
-
 /// The failures of a provider that also accepts requests, on the channels that have no other.
 struct IntermittentFailures {
     since: DateTime<Utc>,
     messages: u64,
     late: u64,
-}
-
-impl Outages {
-    /// A provider's latest failures, if they may still be going on.
-    pub(super) fn recent_run(&self, provider: &str) -> Option<&FailureRun> {
-        self.runs
-            .iter()
-            .find(|run| run.provider == provider && run.last_at > Some(run.now - INTERMITTENT_FOR))
-    }
-
-    /// The providers whose requests keep failing. With little traffic, their circuit breakers take minutes to trip.
-    pub(crate) fn lasting_runs(&self) -> impl Iterator<Item = &FailureRun> {
-        self.runs.iter().filter(|run| {
-            let is_lasting = |(first, last): (DateTime<Utc>, DateTime<Utc>)| {
-                last - first >= MIN_RUN_SPAN && run.now - last < TRIPPED_FAILING_FOR
-            };
-            run.ids.len() >= RUN_MESSAGES && run.since.zip(run.last_at).is_some_and(is_lasting)
-        })
-    }
-
-    /// Whether a channel has this provider, and no healthy one.
-    pub(super) fn is_stopped_with(
-        &self,
-        names: &ConfiguredNames,
-        channel: &str,
-        provider: &String,
-    ) -> bool {
-        let providers = names.providers_of(channel);
-        providers.contains(provider) && !providers.iter().any(|it| self.is_healthy(channel, it))
-    }
 }
 
 impl StatusSnapshot {

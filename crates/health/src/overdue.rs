@@ -11,9 +11,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::json::RowJson;
 use super::status::balance::{Balance, LateWaits};
-use super::status::queues::QueueDepths;
 use super::status::{StatusSection, StatusSnapshot};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
@@ -24,6 +22,8 @@ use nuncio_ledger::query::waiting::{Wait, WaitingQuery, WaitingRow};
 use nuncio_ledger::traffic::channel_stats::{ChannelCounts, MAX_COUNTED};
 use nuncio_ledger::unsent::waiting::MAX_WAITING;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::json::RowJson;
+use nuncio_ops::queues::QueueDepths;
 
 codes! {
     /// Why a notification is overdue.

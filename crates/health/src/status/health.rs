@@ -6,8 +6,6 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
 use super::gaps::GapStatus;
-use super::outages::Outages;
-use super::stalls::TRIPPED_FAILING_FOR;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::reconciliation::Reconciliation;
 use nuncio_domain::gate::quota::Quota;
@@ -41,6 +39,8 @@ use nuncio_ledger::unsent::expiry::ChannelExpiry;
 use nuncio_ledger::unsent::former_names::LostCallbacks;
 use nuncio_ledger::unsent::setbacks::IdleChannel;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::outages::Outages;
+use nuncio_ops::outages::TRIPPED_FAILING_FOR;
 
 /// How long prunable rows may outlast `retention.keep`: enough for a weekly job.
 const PRUNE_GRACE: Duration = Duration::from_hours(7 * 24);

@@ -1,9 +1,8 @@
 //! Gathers everything known about one notification.
 
+pub mod actions;
 mod delays;
 pub mod elsewhere;
-pub mod requests;
-pub mod status;
 pub mod timeline;
 
 use std::borrow::Cow;
@@ -13,14 +12,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::delays::{budget_delay, is_overtaken, resolver_delay, worker_delay};
-use self::requests::{RequestJson, RequestList};
-use super::json::{HistoryJson, RowJson};
-use super::lookup;
 use super::next_step::{self, NextStep, StepKind};
-use super::outcome::planned_wait;
-use super::resend::precedes_gap;
-use super::status::outages::{Outages, describe_pause_with_command, describe_provider};
-use super::suppress::{SUPPRESSED, blocks};
 use crate::status::findings::age;
 use nuncio_config::ConfiguredNames;
 use nuncio_config::visibility::ContentSource;
@@ -34,6 +26,14 @@ use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::query::row::{ContentOrigin, HistoryEntry, Row};
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::json::{HistoryJson, RowJson};
+use nuncio_ops::lookup;
+use nuncio_ops::outages::{Outages, describe_pause_with_command, describe_provider};
+use nuncio_ops::outcome::planned_wait;
+use nuncio_ops::requests::{RequestJson, RequestList};
+use nuncio_ops::resend::precedes_gap;
+use nuncio_ops::status_lines::status_lines;
+use nuncio_ops::suppress::{SUPPRESSED, blocks};
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
 use nuncio_provider::ProviderSettings;
@@ -313,7 +313,7 @@ impl Explanation {
 
     pub fn json(&self) -> ExplanationJson<'_> {
         let row = &self.row;
-        let actions = status::actions(self);
+        let actions = actions::actions(self);
         let mut row_json = RowJson::from(row);
         if self.content.is_some() {
             row_json.to.clone_from(&row.recipient);
@@ -323,7 +323,7 @@ impl Explanation {
             row: row_json,
             circumstances: &self.circumstances,
             send_keys: (1..=row.generation).map(|n| row.send_key(n)).collect(),
-            standing: status::status_lines(row, &self.requests),
+            standing: status_lines(row, &self.requests),
             next_step: self.next_step.as_ref(),
             history: (self.history.iter().map(|line| HistoryJson::new(line, row))).collect(),
             commands: actions.iter().filter_map(|one| one.command(row)).collect(),

@@ -2,7 +2,6 @@
 
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
-use super::outages::{describe_pause, describe_provider};
 use crate::workers::crash_loops;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
@@ -12,6 +11,7 @@ use nuncio_ledger::event::EventBacklog;
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
 use nuncio_ledger::unsent::waiting::capped;
+use nuncio_ops::outages::{describe_pause, describe_provider};
 use nuncio_output::format::{self, number};
 
 impl StatusSnapshot {
@@ -19,7 +19,7 @@ impl StatusSnapshot {
         let providers = self.outages.unavailable.iter();
         let mut all: Vec<_> = providers.map(|one| self.unavailable(names, one)).collect();
         all.extend(self.failing_providers(names));
-        all.extend(self.outages.avoided(names));
+        all.extend(super::avoided::findings(&self.outages, names));
         all.extend((self.outages.pauses.iter()).map(|one| self.paused(names, one)));
         all.extend(crash_loops(&self.processes).iter().map(|host| {
             let text = [

@@ -1,6 +1,6 @@
 //! Unavailable providers (open circuit breakers) and pauses, with their descriptions and JSON.
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 
 use nuncio_config::ConfiguredNames;
@@ -9,12 +9,22 @@ use nuncio_domain::send::breaker::TripCause;
 use nuncio_domain::send::outcome::NotSent;
 use nuncio_domain::stored_text::RUN_DETAIL;
 use nuncio_ledger::availability::breakers::UnavailableProvider;
-use nuncio_ledger::availability::failure_runs::FailureRun;
+use nuncio_ledger::availability::failure_runs::{FailureRun, RUN_MESSAGES};
 use nuncio_ledger::availability::routes::{AvoidedRoute, FailingProvider};
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
+
+/// Failures within a shorter time can be one hiccup. At three messages a minute, the third fails after 40 seconds.
+pub const MIN_RUN_SPAN: TimeDelta = TimeDelta::seconds(30);
+
+/// It has recovered after this long without a failure.
+pub const INTERMITTENT_FOR: TimeDelta = TimeDelta::minutes(2);
+
+/// How long a failure counts while circuit breakers stop the channel, and so prevent further ones. It is limited because
+/// a quiet channel may have no message with which to prove a recovery.
+pub const TRIPPED_FAILING_FOR: TimeDelta = TimeDelta::hours(1);
 
 /// Everything that currently stops sending.
 #[derive(Default)]
@@ -29,7 +39,7 @@ pub struct Outages {
 }
 
 /// Why a channel does not send, and for how long.
-pub(super) struct ChannelStop<'a> {
+pub struct ChannelStop<'a> {
     pub since: DateTime<Utc>,
     pub until: Option<DateTime<Utc>>,
     /// `None` if its providers are unavailable.
@@ -37,6 +47,34 @@ pub(super) struct ChannelStop<'a> {
 }
 
 impl Outages {
+    /// A provider's latest failures, if they may still be going on.
+    pub fn recent_run(&self, provider: &str) -> Option<&FailureRun> {
+        self.runs
+            .iter()
+            .find(|run| run.provider == provider && run.last_at > Some(run.now - INTERMITTENT_FOR))
+    }
+
+    /// The providers whose requests keep failing. With little traffic, their circuit breakers take minutes to trip.
+    pub fn lasting_runs(&self) -> impl Iterator<Item = &FailureRun> {
+        self.runs.iter().filter(|run| {
+            let is_lasting = |(first, last): (DateTime<Utc>, DateTime<Utc>)| {
+                last - first >= MIN_RUN_SPAN && run.now - last < TRIPPED_FAILING_FOR
+            };
+            run.ids.len() >= RUN_MESSAGES && run.since.zip(run.last_at).is_some_and(is_lasting)
+        })
+    }
+
+    /// Whether a channel has this provider, and no healthy one.
+    pub fn is_stopped_with(
+        &self,
+        names: &ConfiguredNames,
+        channel: &str,
+        provider: &String,
+    ) -> bool {
+        let providers = names.providers_of(channel);
+        providers.contains(provider) && !providers.iter().any(|it| self.is_healthy(channel, it))
+    }
+
     #[nuncio_runtime::boxed]
     pub async fn read(ledger: &Ledger) -> Result<Self, LedgerError> {
         let stored = ledger.availability_snapshot().await?;
@@ -52,7 +90,7 @@ impl Outages {
     }
 
     /// The database's clock; `None` if there is no outage.
-    pub(crate) fn now(&self) -> Option<DateTime<Utc>> {
+    pub fn now(&self) -> Option<DateTime<Utc>> {
         let providers = self.unavailable.iter().map(|one| one.now);
         providers.chain(self.pauses.iter().map(|one| one.now)).max()
     }
@@ -66,7 +104,7 @@ impl Outages {
     }
 
     /// Whether a provider takes all of a channel's messages, at worst slowly.
-    pub(super) fn is_healthy(&self, channel: &str, name: &str) -> bool {
+    pub fn is_healthy(&self, channel: &str, name: &str) -> bool {
         self.pause(PauseTarget::Provider, name).is_none()
             && !self.provider(name).is_some_and(|it| it.cause.needs_probe())
             && !self.lasting_runs().any(|run| run.provider == name)
@@ -81,11 +119,7 @@ impl Outages {
     }
 
     /// What stops a channel. Throttling does not: it only slows the channel down.
-    pub(super) fn stop_of(
-        &self,
-        names: &ConfiguredNames,
-        channel: &str,
-    ) -> Option<ChannelStop<'_>> {
+    pub fn stop_of(&self, names: &ConfiguredNames, channel: &str) -> Option<ChannelStop<'_>> {
         let paused = |part, name: &str| {
             self.pause(part, name).map(|pause| ChannelStop {
                 since: pause.since,
@@ -113,7 +147,7 @@ impl Outages {
     }
 
     /// Whether a channel is paused or has no usable provider.
-    pub(super) fn is_stopped(&self, names: &ConfiguredNames, channel: &str) -> bool {
+    pub fn is_stopped(&self, names: &ConfiguredNames, channel: &str) -> bool {
         let is_unusable = |name: &String| {
             self.pause(PauseTarget::Provider, name).is_some() || self.provider(name).is_some()
         };
@@ -216,7 +250,7 @@ impl<'a> From<&'a Pause> for PauseJson<'a> {
 }
 
 /// Who paused what, why, and until when.
-pub(crate) fn describe_pause(pause: &Pause) -> RichText {
+pub fn describe_pause(pause: &Pause) -> RichText {
     let (part, name) = (pause.part.as_str(), format::name(&pause.name));
     let (by, reason) = (format::name(&pause.by), sanitize(&pause.reason, usize::MAX));
     let end = (pause.until).map(|at| text![" It resumes at ", RichText::ago(at, pause.now), "."]);

@@ -5,10 +5,10 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
-use super::requests::RequestList;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::stored_text::REPLACE_EVENT;
 use nuncio_ledger::query::row::{HistoryEntry, Row};
+use nuncio_ops::requests::RequestList;
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
 

@@ -5,11 +5,11 @@ use uuid::Uuid;
 
 use super::outlooks::{GapLogs, RowOutlook};
 use super::{NextStep, StepKind};
-use crate::restored::SEND_REST;
 use nuncio_domain::evidence::outlook::Outlook;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::alert::plain_name;
 use nuncio_ledger::query::row::Row;
+use nuncio_ops::restored::SEND_REST;
 use nuncio_output::rich_text::{RichText, text};
 
 const DECIDE_MANY: &str = "runbook.md#task-messages-are-stuck-in-sending";

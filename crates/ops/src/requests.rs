@@ -23,7 +23,7 @@ pub struct RequestList {
 }
 
 #[derive(Serialize)]
-pub(crate) struct RequestJson<'a> {
+pub struct RequestJson<'a> {
     provider: Option<&'a str>,
     send_key: Option<Uuid>,
     requested_at: Option<DateTime<Utc>>,
@@ -61,7 +61,7 @@ impl RequestList {
     }
 
     /// Marks the requests that one of the ledger's `gaps` only assumes.
-    pub(super) fn with_gaps(mut self, row: &Row, gaps: impl Iterator<Item = Gap>) -> Self {
+    pub fn with_gaps(mut self, row: &Row, gaps: impl Iterator<Item = Gap>) -> Self {
         let is_queued_in_gap = row.sends == 0 && row.first_request_at.is_some();
         let is_affected = |gap: &Gap| {
             self.list.iter().any(|it| it.spans(gap.since))
@@ -76,12 +76,12 @@ impl RequestList {
     }
 
     /// Whether this is the start of a gap, which the row has in place of the time of its first request.
-    pub(super) fn is_gap_start(&self, at: DateTime<Utc>) -> bool {
+    pub fn is_gap_start(&self, at: DateTime<Utc>) -> bool {
         self.gaps.iter().any(|gap| gap.since == at)
     }
 
     /// What the gaps leave unknown.
-    pub(super) fn describe_gap(&self, now: DateTime<Utc>) -> Option<RichText> {
+    pub fn describe_gap(&self, now: DateTime<Utc>) -> Option<RichText> {
         let since = self.gaps.iter().map(|it| it.since).min()?;
         let until = self.gaps.iter().map(|it| it.until).max()?;
         Some(text![
@@ -93,7 +93,7 @@ impl RequestList {
     }
 
     /// Whether its delivery resend is still to be made.
-    pub(crate) fn has_pending(&self) -> bool {
+    pub fn has_pending(&self) -> bool {
         self.list
             .iter()
             .any(|it| it.outcome == RequestOutcome::Pending)
@@ -111,7 +111,7 @@ impl RequestList {
     }
 
     /// How many were made. A delivery resend is not among the row's `sends`.
-    pub(super) fn describe_count(&self, row: &Row) -> String {
+    pub fn describe_count(&self, row: &Row) -> String {
         let was_resent = self
             .list
             .iter()
@@ -134,7 +134,7 @@ impl RequestList {
     }
 
     /// Why the row counts possible duplicates, to follow "sent again".
-    pub(crate) fn resend_reason(&self) -> &'static str {
+    pub fn resend_reason(&self) -> &'static str {
         self.list
             .iter()
             .filter(|it| it.outcome >= RequestOutcome::Unknown)
@@ -144,7 +144,7 @@ impl RequestList {
     }
 
     /// The cause of the failure that the row shows.
-    pub(crate) fn failure_cause(&self, row: &Row) -> Option<FailureCause> {
+    pub fn failure_cause(&self, row: &Row) -> Option<FailureCause> {
         self.list
             .iter()
             .filter(|it| it.delivery == row.delivery && it.error_code == row.error_code)
@@ -193,7 +193,7 @@ impl RequestList {
     }
 
     /// "not in twilio's log at 15:51:03", if that holds for every request that may have brought a message in doubt.
-    pub(crate) fn absence(&self, row: &Row) -> Option<RichText> {
+    pub fn absence(&self, row: &Row) -> Option<RichText> {
         let is_in_doubt =
             row.in_doubt_since().is_some() && row.phase != Phase::Sent && row.delivery.is_none();
         if !is_in_doubt || row.cause() == Some(Doubt::LedgerRestored) || self.lacks_records(row) {
@@ -212,7 +212,7 @@ impl RequestList {
             .reduce(|all, one| text![all, " and ", one])
     }
 
-    pub(crate) fn json(&self) -> Vec<RequestJson<'_>> {
+    pub fn json(&self) -> Vec<RequestJson<'_>> {
         self.list
             .iter()
             .map(|request| RequestJson {

@@ -7,7 +7,6 @@ use fastrand::Rng;
 
 use super::StatusSnapshot;
 use super::balance::Balance;
-use super::queues::ChannelQueues;
 use crate::next_step::posted_command;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::{self, Dropped, Overdue, Unsent};
@@ -26,6 +25,7 @@ use nuncio_ledger::quarantine::review::HeldMessages;
 use nuncio_ledger::query::stuck::StuckGroup;
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
 use nuncio_ledger::unsent::missing_template::MissingTemplate;
+use nuncio_ops::queues::ChannelQueues;
 
 const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
 

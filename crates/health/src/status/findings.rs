@@ -475,11 +475,11 @@ pub(super) fn percent(count: u64, total: u64) -> String {
 mod tests {
     use super::*;
     use crate::next_step::posted_command;
-    use crate::status::queues::ChannelQueues;
     use nuncio_domain::health::Level::{Critical, Warning};
     use nuncio_engine::broker::queue_depth::QueueDepth;
     use nuncio_ledger::unsent::missing_template::MissingTemplate;
     use nuncio_ledger::unsent::unsendable::UnsendableRun;
+    use nuncio_ops::queues::ChannelQueues;
 
     #[test]
     fn a_post_takes_no_command_that_releases_messages_or_names_a_domain_or_a_number() {

@@ -1,31 +1,29 @@
 //! Findings about the providers and routes that channels avoid.
 
 use super::findings::HealthFinding;
-use super::outages::Outages;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::recipient::destination::describe_route;
 use nuncio_ledger::availability::routes::{AvoidedRoute, FailingProvider};
+use nuncio_ops::outages::Outages;
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
 
-impl Outages {
-    /// Omits what an earlier configuration has left behind.
-    pub fn avoided(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
-        let providers = self
-            .failing
-            .iter()
-            .filter(|it| names.has_spare(&it.provider));
-        let routes = self.avoided_routes.iter().filter(|it| {
-            names
-                .providers_of(&it.route.channel)
-                .contains(&it.route.provider)
-        });
-        providers
-            .filter_map(provider)
-            .chain(routes.map(route))
-            .collect()
-    }
+/// Omits what an earlier configuration has left behind.
+pub fn findings(outages: &Outages, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    let providers = outages
+        .failing
+        .iter()
+        .filter(|it| names.has_spare(&it.provider));
+    let routes = outages.avoided_routes.iter().filter(|it| {
+        names
+            .providers_of(&it.route.channel)
+            .contains(&it.route.provider)
+    });
+    providers
+        .filter_map(provider)
+        .chain(routes.map(route))
+        .collect()
 }
 
 fn provider(failing: &FailingProvider) -> Option<HealthFinding> {

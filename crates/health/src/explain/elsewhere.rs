@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
-use crate::status::queues::{self, BrokerConfigLoader, QueueDepths};
 use nuncio_config::ConfiguredNames;
 use nuncio_ledger::quarantine::locate::QuarantineMatches;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_ops::queues::{self, BrokerConfigLoader, QueueDepths};
 
 /// The contents of the queues and the quarantine.
 pub struct Elsewhere {

@@ -1,0 +1,16 @@
+//! Finds out what is wrong, and says what to do about it.
+//!
+//! It may depend on `nuncio-ops` and the crates below it. Start with [`status`].
+
+pub mod ack;
+pub mod alerts;
+pub mod explain;
+pub mod export;
+pub mod finding_history;
+pub mod incident;
+pub mod list;
+pub mod next_step;
+pub mod overdue;
+pub mod status;
+pub mod stopped;
+pub mod workers;
