@@ -12,5 +12,6 @@ pub mod list;
 pub mod next_step;
 pub mod overdue;
 pub mod status;
+pub mod step;
 pub mod stopped;
 pub mod workers;

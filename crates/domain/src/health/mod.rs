@@ -23,6 +23,7 @@ pub mod receipts;
 pub mod remedy;
 pub mod route;
 pub mod runs;
+pub mod selection;
 pub mod silence;
 pub mod uptime;
 pub mod urgency;
