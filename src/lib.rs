@@ -80,10 +80,11 @@
 //! | `nuncio-engine` | [`outbox`], [`events`], [`broker`], [`intake`], [`worker`], [`receipts`], [`http`] | the path of a message |
 //! | `nuncio-import` | [`import`] | reads operators' lists and providers' logs |
 //! | `nuncio-telemetry` | [`telemetry`] | logs, metrics and traces |
-//! | `nuncio-ledger` | [`ledger`] | the tables in Postgres, and all of their SQL |
 //! | `nuncio-config` | [`config`] | loads and validates the configuration |
 //! | `nuncio-sandbox` | [`simulation::sandbox`] | a local provider that fails on demand |
 //! | `nuncio-provider` | [`provider`] | provider adapters and their client |
+//! | `nuncio-ledger` | [`ledger`] | the tables in Postgres, and all of their SQL |
+//! | `nuncio-settings` | [`settings`] | the plain settings that the configuration passes to the ledger, and server URLs |
 //! | `nuncio-rules` | [`rules`] | turns an application's events into messages |
 //! | `nuncio-toml` | [`section`] | reads TOML sections and secrets |
 //! | `nuncio-output` | [`output`] | text, tables and spreadsheets for people |
@@ -133,6 +134,7 @@ pub use nuncio_provider as provider;
 pub use nuncio_resolver as resolver;
 pub use nuncio_rules as rules;
 pub use nuncio_runtime::{lock, periodic, reconnect, signals};
+pub use nuncio_settings as settings;
 pub use nuncio_submission as submission;
 pub use nuncio_telemetry as telemetry;
 pub use nuncio_toml as section;

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _};
 use url::Url;
 
 use super::postgres::PrivateServer;
-use nuncio_config::{connect_options, parse_url};
+use nuncio_settings::url::{connect_options, parse_url};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -6,7 +6,7 @@ use toml_span::Value;
 use super::UrlFile;
 use super::process::{amqp_name, check_url, unchecked_url};
 use super::types::Broker;
-use super::url::split_hosts;
+use nuncio_settings::url::split_hosts;
 use nuncio_toml::Section;
 use nuncio_toml::secret::is_stand_in;
 use nuncio_toml::values::{boolean, integer};

@@ -19,7 +19,8 @@ mod environment;
 mod events;
 mod file;
 pub mod intake;
-pub mod limits;
+mod ledger;
+mod limits;
 mod loader;
 mod names;
 pub mod outbox;
@@ -36,9 +37,7 @@ mod tests;
 pub mod timeout;
 mod tolerance;
 mod types;
-mod url;
-mod url_file;
-pub mod visibility;
+mod visibility;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,18 +48,17 @@ use environment::UsedSettings;
 pub use events::{EventsConfig, WebhookConfig};
 pub use loader::{Loader, Needs};
 pub use names::ConfiguredNames;
+pub use nuncio_settings::channel::{Binding, ChannelSettings};
+pub use nuncio_settings::url_file::UrlFile;
 pub use outline::Outline;
 pub use retention::MAX_PRODUCER_CLOCK_SKEW;
 pub use rules::template_suffixes;
 pub use samples::Sample;
 pub use samples::SampleResult;
 pub use types::{
-    Binding, Broker, Channel, ChannelSettings, Config, Database, HttpConfig, LEASE_MARGIN,
-    LogConfig, LogFormat, ReceiptsConfig, ResolverConfig, Retention,
+    Broker, Channel, Config, Database, HttpConfig, LEASE_MARGIN, LogConfig, LogFormat,
+    ReceiptsConfig, ResolverConfig, Retention,
 };
-pub use url::{PostgresUrl, connect_options, parse_url};
-pub use url_file::Login;
-pub use url_file::UrlFile;
 
 use nuncio_provider::settings::{self, ProviderEntries};
 use nuncio_toml::{self as section, RequiredSecrets, Section};

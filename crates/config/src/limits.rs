@@ -6,15 +6,15 @@ use chrono::NaiveDate;
 use toml_span::value::ValueInner;
 
 use super::ChannelSettings;
-use super::purpose::Purpose;
 use nuncio_domain::duration;
 use nuncio_domain::gate::quota::Quota;
 use nuncio_domain::gate::send_window::{SendWindow, parse_hours};
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::ordering::stream::Ordering;
-use nuncio_domain::recipient::regions::{RegionFault, Regions};
+use nuncio_domain::recipient::regions::Regions;
 use nuncio_domain::time_zone::{self, TimeZone};
 use nuncio_provider::Provider;
+use nuncio_settings::channel::SendLimits;
 use nuncio_toml::Section;
 use nuncio_toml::values::{nearest, one_or_more, regions, string, type_name};
 
@@ -23,32 +23,6 @@ const MAX_PER_RECIPIENT: u32 = 1000;
 const MAX_BUDGET: u32 = 1_000_000_000;
 const DAY: Duration = Duration::from_hours(24);
 const MAX_PERIOD: Duration = Duration::from_hours(31 * 24);
-
-/// Limits that protect recipients and the bill. All are off by default.
-#[derive(Clone, Debug, Default)]
-pub struct SendLimits {
-    /// SMS: the allowed regions. Also excludes premium-rate numbers.
-    pub regions: Option<Regions>,
-    /// Notifications to one recipient, in a sliding window.
-    pub per_recipient: Option<Quota>,
-    /// Notifications of one stream to one recipient, in a sliding window. The excess waits.
-    pub per_stream: Option<Quota>,
-    /// Segments or emails, in fixed periods that begin at midnight UTC.
-    pub budget: Option<Quota>,
-    /// When requests may be made.
-    pub send_window: Option<SendWindow>,
-}
-
-impl ChannelSettings {
-    /// Why it does not send to a recipient's region or kind of number. `is_served`: one of its providers sends there.
-    #[must_use]
-    pub fn region_fault(&self, to: &str, is_served: bool) -> Option<RegionFault> {
-        // Strangers choose these recipients, in a login or sign-up form, and can earn from each text to a costly number.
-        let excludes_costly = self.kind == Kind::Sms
-            && matches!(self.purpose, Some(Purpose::Codes | Purpose::Marketing));
-        RegionFault::of(to, self.limits.regions.as_ref(), excludes_costly, is_served)
-    }
-}
 
 pub(super) fn read(
     section: &mut Section<'_, '_>,

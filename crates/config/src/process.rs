@@ -10,10 +10,10 @@ use url::Url;
 
 use super::UrlFile;
 use super::types::{Database, HttpConfig, LogConfig, LogFormat, ReceiptsConfig, ResolverConfig};
-use super::url::{PostgresUrl, parse_url, password_terminator, split_hosts};
 use nuncio_domain::duration::format_duration;
 use nuncio_provider::settings::ProviderEntries;
 use nuncio_runtime::periodic::schedule;
+use nuncio_settings::url::{PostgresUrl, parse_url, password_terminator, split_hosts};
 use nuncio_toml::secret::{is_stand_in, placeholder};
 use nuncio_toml::values::{boolean, choice, duration, integer, line, string};
 use nuncio_toml::{KeyLocation, Section};

@@ -13,6 +13,7 @@ use super::types::ReceiptsConfig;
 use nuncio_domain::duration;
 use nuncio_provider::settings::ProviderEntry;
 use nuncio_provider::template::as_toml;
+pub use nuncio_settings::channel::Purpose;
 use nuncio_toml::Section;
 use nuncio_toml::values::choice;
 
@@ -66,34 +67,11 @@ const SCHEDULE_KEYS: [&str; 5] = [
     "resend.longest",
 ];
 
-/// What a channel is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
-    Codes,
-    Transactional,
-    Marketing,
-}
-
-impl Purpose {
-    pub const NAMES: &[(&str, Self)] = &[
-        (Self::Codes.as_str(), Self::Codes),
-        (Self::Transactional.as_str(), Self::Transactional),
-        (Self::Marketing.as_str(), Self::Marketing),
-    ];
-
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Codes => "codes",
-            Self::Transactional => "transactional",
-            Self::Marketing => "marketing",
-        }
-    }
-
-    /// Its rows of [`PURPOSE_VALUES`].
-    pub fn values(self) -> impl Iterator<Item = &'static PurposeValue> {
-        PURPOSE_VALUES.iter().filter(move |it| it.purpose == self)
-    }
+/// A purpose's rows of [`PURPOSE_VALUES`].
+pub fn values_of(purpose: Purpose) -> impl Iterator<Item = &'static PurposeValue> {
+    PURPOSE_VALUES
+        .iter()
+        .filter(move |it| it.purpose == purpose)
 }
 
 /// The value that a purpose gives a key, unless the file sets that key or a condition fails.
@@ -213,7 +191,7 @@ pub(super) fn apply(
             section.replace(row.key, None);
         }
     }
-    for row in purpose.values() {
+    for row in values_of(purpose) {
         if settings.is_explicit(row.key) {
             continue;
         }

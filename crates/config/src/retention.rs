@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use super::purpose::Purpose;
-use super::types::{ChannelSettings, Retention};
+use super::types::Retention;
 use nuncio_domain::duration::format_duration;
 use nuncio_toml::Section;
 use nuncio_toml::values::long_duration;
@@ -25,16 +24,6 @@ const REPLAY_HORIZON: Duration = days(30);
 /// How far ahead a producer's clock may be: a message that looks newer than it is must still be recognized. One day
 /// covers local time mistaken for UTC.
 pub const MAX_PRODUCER_CLOCK_SKEW: Duration = days(1);
-
-impl ChannelSettings {
-    /// How long its quarantined messages keep their bodies. Only a code has a limit, because the quarantine has the only
-    /// copy of a message, and only an expired code is of no use.
-    #[must_use]
-    pub fn keep_quarantined_body(&self) -> Option<Duration> {
-        (self.purpose == Some(Purpose::Codes) && !self.has_timed_rule)
-            .then_some(self.keep_content?.max(self.expires_after?))
-    }
-}
 
 pub(super) fn retention(file: &mut Section<'_, '_>) -> Retention {
     let Some(mut section) = file.section("retention") else {

@@ -9,7 +9,6 @@ use std::time::Duration;
 use secrecy::SecretString;
 use url::Url;
 
-use super::UrlFile;
 use super::alerts::AlertsConfig;
 use super::console::ConsoleConfig;
 use super::effective::EffectiveSettings;
@@ -17,19 +16,13 @@ use super::events::EventsConfig;
 use super::intake::IntakeConfig;
 use super::names::ConfiguredNames;
 use super::outbox::Outbox;
-use super::purpose::Purpose;
+use super::{ChannelSettings, UrlFile};
 use nuncio_domain::evidence::capability::ReceiptSupport;
-use nuncio_domain::gate::only_to::OnlyTo;
-use nuncio_domain::limit::Priority;
-use nuncio_domain::limit::rate::Rate;
 use nuncio_domain::message::attachment::max_body_bytes;
 use nuncio_domain::message::notification::{Kind, Notification};
 use nuncio_domain::ordering::stream::Ordering;
 use nuncio_domain::policy::Policy;
-use nuncio_domain::recipient::DefaultRegion;
-use nuncio_domain::send::resends::Resends;
-use nuncio_domain::send::schedule::Schedule;
-use nuncio_provider::{Message, Provider, ProviderOverride};
+use nuncio_provider::{Message, Provider};
 
 /// The contents of `nuncio.toml`.
 pub struct Config {
@@ -203,6 +196,7 @@ pub enum LogFormat {
 #[derive(Clone)]
 pub struct Channel {
     pub settings: ChannelSettings,
+    pub effective: Arc<EffectiveSettings>,
     /// Those of [`ChannelSettings::provider_names`].
     pub providers: Vec<Provider>,
     /// With rules, it takes only events.
@@ -216,120 +210,6 @@ impl Deref for Channel {
 
     fn deref(&self) -> &ChannelSettings {
         &self.settings
-    }
-}
-
-/// `[channels.NAME]`: a queue with its policy and providers.
-#[derive(Clone)]
-pub struct ChannelSettings {
-    pub name: Arc<str>,
-    pub kind: Kind,
-    /// The values that it sets are in the other fields.
-    pub purpose: Option<Purpose>,
-    pub effective: Arc<EffectiveSettings>,
-    /// The queue that it reads; no other channel reads it.
-    pub queue: String,
-    /// The applications' exchanges that the queue is bound to.
-    pub bind: Vec<Binding>,
-    /// Some of its events leave no record.
-    pub has_skip_rule: bool,
-    /// A rule sets `send_at` or `expires_at`, so its message may outlive `expires_after`.
-    pub has_timed_rule: bool,
-    /// An HTTP post without a key is a new message each time.
-    pub key_optional: bool,
-    /// The top-level setting: an AMQP `message-id` is the key only of a message that has no other.
-    pub amqp_message_id_last: bool,
-    /// Whether the queue is a quorum queue rather than a classic one.
-    pub quorum: bool,
-    /// The queue's delivery limit. `None` uses the broker's default.
-    pub delivery_limit: Option<u32>,
-    /// What to do with a doubt that cannot be settled.
-    pub policy: Policy,
-    /// In order of preference; at least one, without duplicates.
-    pub provider_names: Vec<String>,
-    /// The maximum of in-flight requests per process, 1 to 4,096. Also bounds what one crash can leave in doubt.
-    pub concurrency: usize,
-    /// Its priority among the channels that share a provider's rate limit.
-    pub priority: Priority,
-    /// The most that all workers together send on it: emails, or SMS segments.
-    pub rate: Option<Rate>,
-    /// How long a claim belongs to its owner; at least [`LEASE_MARGIN`] longer than each
-    /// provider's request timeout.
-    pub lease: Duration,
-    /// The maximum of requests per notification, 1 or more.
-    pub max_sends: u32,
-    /// The retry backoff.
-    pub schedule: Schedule,
-    /// At-least-once: the limit and backoff for resending unsettled notifications.
-    pub resends: Resends,
-    /// The ordering guarantee within a stream.
-    pub ordering: Option<Ordering>,
-    /// How long a failing lookup is retried before the row counts as undecidable.
-    pub resolve_within: Duration,
-    /// The expiry age of notifications without `expires_at`.
-    pub expires_after: Option<Duration>,
-    /// Only a recipient's newest message is sent.
-    pub latest_only: bool,
-    /// SMS: how numbers without a plus are read. If `None`, such numbers are rejected.
-    pub default_region: Option<DefaultRegion>,
-    /// SMS: the maximum of segments, 1 to 255.
-    pub max_segments: u32,
-    /// Limits on regions, volume and time of day.
-    pub limits: super::limits::SendLimits,
-    /// Its category, and the scope of opt-outs.
-    pub consent: nuncio_domain::gate::consent::Consent,
-    /// Email: the maximum bytes of a message's attachments. `None` rejects attachments.
-    pub max_attachments: Option<usize>,
-    /// Email: whether providers may track opens and clicks.
-    pub tracking: bool,
-    /// Its `from`, unless that is a table. See [`Channel::sender_at`].
-    pub from: Option<String>,
-    /// Its `from` and `validity` by provider.
-    pub overrides: Vec<ProviderOverride>,
-    /// The recipient allowlist. `None` allows everyone.
-    pub only_to: Option<OnlyTo>,
-    /// The window in which identical content to the same recipient is not sent under another key.
-    pub same_text_within: Option<Duration>,
-    /// How long a final notification keeps its content. `None`: as long as its row.
-    pub keep_content: Option<Duration>,
-    /// Whether the console hides its content: see [`super::visibility`].
-    pub hide_content: bool,
-    /// Whether it also sends to suppressed recipients.
-    pub ignores_suppression: bool,
-}
-
-/// An entry of a channel's `bind`.
-#[derive(Clone)]
-pub struct Binding {
-    pub exchange: String,
-    pub routing_key: String,
-}
-
-impl ChannelSettings {
-    /// Whether it has the settings of a channel for codes.
-    #[must_use]
-    pub fn sends_codes(&self) -> bool {
-        self.latest_only || (self.expires_after.is_some() && self.resends.within.is_some())
-    }
-
-    /// Whether it prefers a counted possible duplicate to a possible loss.
-    #[must_use]
-    pub fn allows_duplicates(&self) -> bool {
-        self.policy == Policy::AtLeastOnce && self.resends.max > 0
-    }
-
-    /// Whether a message in doubt stops its repeats, which therefore must not overtake it.
-    #[must_use]
-    pub fn doubt_stops_repeats(&self) -> bool {
-        self.same_text_within.is_some() && !self.allows_duplicates()
-    }
-
-    /// Whether a send limit causes a loss. With both `expires_after` and `resend.within`, a channel is for codes, and
-    /// its limits are meant to stop abuse.
-    #[must_use]
-    pub fn has_lossy_limits(&self) -> bool {
-        self.policy == Policy::AtLeastOnce
-            && (self.expires_after.is_none() || self.resends.within.is_none())
     }
 }
 

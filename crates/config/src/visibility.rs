@@ -3,66 +3,36 @@
 use std::collections::BTreeSet;
 
 use super::{ChannelSettings, Config};
+use nuncio_settings::visibility::{ContentVisibility, VisibleNames};
 
-/// Where stored content came from.
-#[derive(Clone, Copy, Debug)]
-pub enum ContentSource<'a> {
-    /// A notification on this channel.
-    Channel(&'a str),
-    /// A quarantined message. One from an outbox has the queue of its channel.
-    Quarantine { queue: &'a str, reason: &'a str },
-}
-
-/// The default shows everything.
-#[derive(Debug, Default)]
-pub struct ContentVisibility {
-    /// `None` if no channel hides its content. Otherwise, whatever is not listed is hidden, because a name that the
-    /// configuration lacks may be the former name of such a channel.
-    visible: Option<VisibleNames>,
-}
-
-#[derive(Debug)]
-struct VisibleNames {
-    channels: BTreeSet<String>,
-    queues: BTreeSet<String>,
-}
-
-impl ContentVisibility {
-    pub fn in_console(config: &Config) -> Self {
-        let channels = config.names.channels.values();
+impl Config {
+    #[must_use]
+    pub fn console_visibility(&self) -> ContentVisibility {
+        let channels = self.names.channels.values();
         let (hidden, shown): (Vec<&ChannelSettings>, Vec<_>) =
             channels.partition(|it| it.hide_content);
         // Routing keys are not compared: some types of exchange ignore them.
         let bindings = hidden.iter().flat_map(|it| &it.bind);
         let exchanges: BTreeSet<&String> = bindings
             .map(|it| &it.exchange)
-            .chain([&config.broker.exchange])
+            .chain([&self.broker.exchange])
             .collect();
         let queues = shown
             .iter()
             .filter(|it| !it.bind.iter().any(|to| exchanges.contains(&to.exchange)));
-        Self {
+        ContentVisibility {
             visible: (!hidden.is_empty()).then(|| VisibleNames {
                 channels: shown.iter().map(|it| it.name.to_string()).collect(),
                 queues: queues.map(|it| it.queue.clone()).collect(),
             }),
         }
     }
-
-    pub fn hides(&self, source: ContentSource<'_>) -> bool {
-        self.visible.as_ref().is_some_and(|visible| match source {
-            ContentSource::Channel(name) => !visible.channels.contains(name),
-            // A message with this reason names another channel than its queue's.
-            ContentSource::Quarantine { queue, reason } => {
-                reason == "unknown_channel" || !visible.queues.contains(queue)
-            }
-        })
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use nuncio_settings::visibility::ContentSource;
 
     fn visibility(setting: &str) -> ContentVisibility {
         let channel = |name: &str, exchange: &str, lines: &str| {
@@ -81,7 +51,9 @@ mod tests {
             channel("orders", "shop", ""),
         ];
         let config = crate::parse("nuncio.toml", &text.concat(), &|_| None);
-        ContentVisibility::in_console(&config.unwrap_or_else(|errors| panic!("{errors}")))
+        config
+            .unwrap_or_else(|errors| panic!("{errors}"))
+            .console_visibility()
     }
 
     #[test]

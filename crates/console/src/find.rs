@@ -17,7 +17,6 @@ use super::forms::search::{REGION_FIELD, Search, search_url};
 use super::list::{self, Total};
 use super::render::page::{ConsoleError, ConsolePage, redirect, wants_json};
 use super::render::paging::{Pager, Paging};
-use nuncio_config::visibility::ContentSource;
 use nuncio_domain::message::identity::notification_id;
 use nuncio_health::explain;
 use nuncio_import::recipients::addresses::canonical;
@@ -30,6 +29,7 @@ use nuncio_ops::find::{
 use nuncio_ops::suppress::describe_reason;
 use nuncio_ops::unsearched::{Unsearched, channels_for};
 use nuncio_output::rich_text::RichText;
+use nuncio_settings::visibility::ContentSource;
 
 pub(super) const PATH: &str = "/find";
 

@@ -57,7 +57,6 @@ use self::health::SharedHealth;
 use self::inbox::Inbox;
 use self::queues::QueuePoller;
 use self::render::page::ConsoleError;
-use nuncio_config::visibility::{ContentSource, ContentVisibility};
 use nuncio_config::{Config, ConfiguredNames};
 use nuncio_engine::http::limits::timeout_layer;
 use nuncio_engine::http::server::ListeningSocket;
@@ -67,6 +66,7 @@ use nuncio_ops::bulk::ProviderLogs;
 use nuncio_ops::cancel::MessageSources;
 use nuncio_provider::client::Client;
 use nuncio_runtime::lock::Mutex;
+use nuncio_settings::visibility::ContentSource;
 
 /// The console has its own pool, so its queries never delay claims.
 const POOL_SIZE: u32 = 2;
@@ -121,7 +121,7 @@ impl Console {
             return Ok(None);
         };
         let ledger = Ledger::open(LedgerSettings {
-            visibility: ContentVisibility::in_console(config),
+            visibility: config.console_visibility(),
             ..LedgerSettings::for_occasional_use(config, POOL_SIZE)
         })?;
         Ok(Some(Self {

@@ -32,8 +32,9 @@ use nuncio_health::overdue::{
 use nuncio_ledger::query::filter::{Filter, RowPosition};
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::query::stuck::StuckGroup;
-use nuncio_ledger::unsent::orphans::{MAX_ORPHANS, MissingConfig};
+use nuncio_ledger::unsent::orphans::MAX_ORPHANS;
 use nuncio_ops::json::RowJson;
+use nuncio_ops::orphans::{MissingConfig, missing_config};
 use nuncio_ops::outcome::OutcomeSummary;
 use nuncio_ops::requests::RequestList;
 use nuncio_ops::row_table::describe_cause;
@@ -308,7 +309,7 @@ impl Console {
         overdue: &[OverdueRow],
     ) -> Result<Vec<minijinja::Value>, ConsoleError> {
         let rows = rows.iter().map(|row| {
-            let is_orphan = row.missing_config(&self.names) == Some(MissingConfig::Channel);
+            let is_orphan = missing_config(row, &self.names) == Some(MissingConfig::Channel);
             (
                 row,
                 is_orphan.then_some(OverdueCause::NotConfigured),

@@ -11,7 +11,6 @@ use uuid::Uuid;
 use super::Console;
 use super::forms::form::AuthorizedForm;
 use super::render::page::{ConsoleError, ConsolePage, is_json};
-use nuncio_config::visibility::ContentSource;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::message::notification::Content;
 use nuncio_health::explain::actions::{OperatorAction, actions, fence};
@@ -22,6 +21,7 @@ use nuncio_ops::applications;
 use nuncio_ops::outcome::OutcomeSummary;
 use nuncio_output::format;
 use nuncio_output::rich_text::RichText;
+use nuncio_settings::visibility::ContentSource;
 
 #[derive(Serialize)]
 struct NotificationPage<'a> {

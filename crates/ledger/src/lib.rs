@@ -1,7 +1,7 @@
 //! The Postgres ledger. All of its SQL is here.
 //!
-//! It may depend on `nuncio-config` and the crates below it. Each folder adds methods to [`Ledger`]. Start with [`claim`]
-//! and [`transition`].
+//! It may depend on `nuncio-settings` and the crates below it, so an edit of an adapter or of `nuncio-config` does not
+//! rebuild it. Each folder adds methods to [`Ledger`]. Start with [`claim`] and [`transition`].
 //!
 //! | folder | subject |
 //! |---|---|
@@ -58,7 +58,6 @@ pub mod request;
 pub mod restore;
 pub mod retention;
 pub mod schema;
-mod settings;
 mod statement;
 pub mod stats;
 pub mod stream;
@@ -78,18 +77,17 @@ use claim::batch::FinishedBatches;
 use claim::gate_batch::GateQueues;
 use clock::ClockReading;
 pub use error::LedgerError;
-use nuncio_config::visibility::{ContentSource, ContentVisibility};
 use nuncio_domain::gate::consent::ConsentRules;
 use nuncio_runtime::lock::Mutex;
 use nuncio_runtime::periodic::schedule::Task;
-pub use pool::ConnectionTest;
+use nuncio_settings::ledger::{ChannelReceiptRules, OfferSettings};
+pub use nuncio_settings::ledger::{ConnectionTest, LedgerSettings, SegmentCounter};
+use nuncio_settings::visibility::{ContentSource, ContentVisibility};
 use pool::{Connector, Outages, Pool, PoolShare, PooledConnection};
 use process::processes::ProcessId;
 use restore::detection::{RestoreDetector, VerifiedLedger};
 use schema::session::CommitLevel;
-pub use settings::{ChannelList, LedgerSettings};
 use suppression::key::KeyRing;
-pub use transition::apply::SegmentCounter;
 
 /// The statement timeout, after which the connection is dropped. Longer than any statement takes on a healthy server,
 /// and short enough to detect a hang within a lease.
@@ -110,8 +108,8 @@ pub struct Ledger {
     commit_level: CommitLevel,
     key_ring: Arc<KeyRing>,
     consent: Arc<ConsentRules>,
-    channels: ChannelList,
-    offers: Arc<query::offers::OfferSettings>,
+    receipt_rules: Arc<[ChannelReceiptRules]>,
+    offers: Arc<OfferSettings>,
     finished_batches: Arc<FinishedBatches>,
     gate_queues: Arc<Mutex<GateQueues>>,
     detector: Arc<RestoreDetector>,
@@ -144,7 +142,7 @@ impl Ledger {
             commit_level: CommitLevel::required(settings.synchronous_replication),
             key_ring: Arc::new(KeyRing::new(settings.suppression_key)),
             consent: Arc::new(settings.consent),
-            channels: settings.channels,
+            receipt_rules: settings.receipt_rules,
             offers: Arc::new(settings.offers),
             finished_batches: Arc::default(),
             gate_queues: Arc::default(),
@@ -156,6 +154,17 @@ impl Ledger {
             segment_counter: settings.segment_counter,
             visibility: Arc::new(settings.visibility),
         })
+    }
+
+    /// A handle that knows the channels of a configuration, for a command that has opened the ledger without them.
+    #[must_use]
+    pub fn with_channels(&self, settings: impl Into<LedgerSettings>) -> Self {
+        let settings = settings.into();
+        Self {
+            consent: settings.consent.into(),
+            receipt_rules: settings.receipt_rules,
+            ..self.clone()
+        }
     }
 
     /// Whether this handle's users must not see content, nor what would reveal it: its hashes, and a provider's texts,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::orphans::replacement_provider;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::history::HistoryCode;
 use nuncio_domain::phase::{IllegalTransition, Phase};
@@ -160,7 +161,7 @@ pub(super) fn decide_checked(
         // The worker skips those that are unavailable or avoided.
         names.providers_of(&row.channel).first().map(String::as_str)
     } else {
-        row.replacement_provider(names)
+        replacement_provider(row, names)
     };
     Ok(match provider.filter(|_| is_resend) {
         Some(provider) => change.with(provider.into()),

@@ -23,6 +23,7 @@ pub mod migrate;
 pub mod names;
 pub mod offers;
 pub mod operator;
+pub mod orphans;
 pub mod outages;
 pub mod outcome;
 pub mod pause;

@@ -54,6 +54,7 @@ use nuncio_domain::message::unsubscribe;
 use nuncio_domain::recipient::mailbox;
 use nuncio_domain::sanitize::{redact, sanitize};
 use nuncio_domain::send::outcome::Outcome;
+pub use nuncio_domain::send::provider_override::ProviderOverride;
 
 pub use adapters::SERVICES;
 pub use client::Transport;
@@ -84,15 +85,6 @@ pub struct Message<'a> {
     /// What its channel sets for single providers. [`Provider`] applies it before an adapter sees the message.
     pub overrides: &'a [ProviderOverride],
     /// How long the vendor may try to deliver it, in seconds. Set from `overrides` or [`ProviderSettings::validity`].
-    pub validity: Option<u64>,
-}
-
-/// A channel's values for keys of one provider, which replace the provider's own.
-#[derive(Clone, Debug)]
-pub struct ProviderOverride {
-    pub provider: String,
-    pub from: Option<String>,
-    /// In seconds.
     pub validity: Option<u64>,
 }
 

@@ -17,6 +17,7 @@ use nuncio_config::{self as config, Config};
 use nuncio_engine::broker::connection::connect;
 use nuncio_engine::broker::topology;
 use nuncio_ledger::Ledger;
+use nuncio_settings::url::{connect_options, parse_url};
 
 /// The two servers.
 pub(super) struct Servers {
@@ -34,7 +35,7 @@ pub(super) fn servers(env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<Se
     let database = given("NUNCIO_DATABASE_URL")?;
     Ok(Servers {
         // Not the URL itself, which may hold a password.
-        database: config::parse_url(&database)
+        database: parse_url(&database)
             .ok()
             .context("NUNCIO_DATABASE_URL is not a URL")?,
         broker: given("NUNCIO_AMQP_URL")?,
@@ -81,7 +82,7 @@ impl Setup {
 
         // Connect to both servers before changing either.
         let connection = to_broker(&config).await?;
-        let server = config::connect_options(servers.database.as_str())?;
+        let server = connect_options(servers.database.as_str())?;
         let database = database_name(&args.name);
         create_database(&server, &database).await?;
         let url = servers.database_of(&args.name);

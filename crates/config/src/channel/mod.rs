@@ -13,8 +13,8 @@ use toml_span::value::ValueInner;
 use super::effective::EffectiveSettings;
 use super::process::amqp_name;
 use super::purpose::Purpose;
-use super::types::{Channel, ChannelSettings, ReceiptsConfig};
-use super::{consent, limits, overrides, purpose, rules, samples};
+use super::types::{Channel, ReceiptsConfig};
+use super::{ChannelSettings, consent, limits, overrides, purpose, rules, samples};
 use nuncio_domain::gate::only_to::OnlyTo;
 use nuncio_domain::limit::Priority;
 use nuncio_domain::message::attachment::parse_max_total;
@@ -135,11 +135,10 @@ fn read(
     let max_segments = section.optional("max_segments", integer(1..=255));
     let max_segments = max_segments.unwrap_or(MAX_SEGMENTS);
     let consent = consent::read(section, kind, receipts);
-    let mut settings = ChannelSettings {
+    let settings = ChannelSettings {
         name: name.into(),
         kind: kind.unwrap_or(Kind::Email),
         purpose,
-        effective: Arc::default(),
         queue,
         bind: rules::bindings(section),
         has_skip_rule: rules::has_skip_rule(section),
@@ -201,11 +200,11 @@ fn read(
         recipient::load_plans();
     }
     effective.add_defaults(&settings);
-    settings.effective = Arc::new(effective);
     let providers =
         providers.filter(|providers| !providers.is_empty() && kind.is_some() && policy.is_some());
     let channel = providers.map(|providers| Channel {
         settings: settings.clone(),
+        effective: Arc::new(effective),
         providers,
         rules: rules.map(Arc::new),
         samples,

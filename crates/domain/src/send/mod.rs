@@ -8,6 +8,7 @@ pub mod diversion;
 pub mod error_code;
 pub mod failure;
 pub mod outcome;
+pub mod provider_override;
 pub mod resends;
 pub mod route;
 pub mod schedule;

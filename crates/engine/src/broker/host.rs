@@ -10,7 +10,8 @@ use url::{Host, Url};
 
 use super::connection::{BrokerError, with_timeout};
 use super::socket::{self, ShutdownGuard, Tls};
-use nuncio_config::{Broker, Login, UrlFile};
+use nuncio_config::Broker;
+use nuncio_settings::url_file::{Login, UrlFile};
 
 /// The default heartbeat in seconds. A connection is given up after two of them. With RabbitMQ's default of 60, a hung
 /// node, or a load balancer that silently drops the connection, would stop a channel for over two minutes.

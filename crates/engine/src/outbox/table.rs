@@ -11,9 +11,10 @@ use sqlx::query::Query;
 use sqlx::{AssertSqlSafe, Connection as _, FromRow, PgConnection, Postgres};
 
 use crate::intake::decode::Rejection;
-use nuncio_config::connect_options;
 use nuncio_config::outbox::Outbox;
-use nuncio_ledger::pool::{AcquireTimeout, ConnectionTest, Connector, Pool, PoolShare};
+use nuncio_ledger::ConnectionTest;
+use nuncio_ledger::pool::{AcquireTimeout, Connector, Pool, PoolShare};
+use nuncio_settings::url::connect_options;
 
 /// The table may be locked, or the server may disappear silently.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use uuid::Uuid;
 
 use super::record::ReceiptRecorder;
-use nuncio_config::Channel;
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause, ReceiptScope};
 use nuncio_domain::send::choice::{Candidates, ProviderCandidate};
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::receipt::{IncomingReceipt, MessageRouting};
+use nuncio_settings::ledger::ChannelReceiptRules;
 
 impl ReceiptRecorder {
     /// Completes the receipts of these rows. It reads only the code, which logs and stored receipts have too.
@@ -19,7 +19,7 @@ impl ReceiptRecorder {
         batch: &'b [IncomingReceipt],
         ids: &[Option<Uuid>],
     ) -> Result<Cow<'b, [IncomingReceipt]>, LedgerError> {
-        let channels = self.ledger.channels();
+        let channels = self.ledger.receipt_rules();
         let has_rule = |of| channels.iter().any(|it| Rule::find(it, of).is_some());
         let affected: Vec<Uuid> = batch
             .iter()
@@ -61,33 +61,36 @@ enum Rule {
 }
 
 impl Rule {
-    fn find(channel: &Channel, incoming: &IncomingReceipt) -> Option<Self> {
+    fn find(channel: &ChannelReceiptRules, incoming: &IncomingReceipt) -> Option<Self> {
         let receipt = &incoming.receipt;
         let is_failure = receipt.delivery == Delivery::Undelivered;
         let code = receipt.error_code.as_deref().filter(|_| is_failure)?;
         let mut providers = channel.providers.iter().enumerate();
         let (index, provider) = providers.find(|(_, it)| it.name == incoming.provider)?;
-        if receipt.cause == Some(FailureCause::Refused)
-            && (provider.facts.is_account_limit)(code, "")
-        {
+        if receipt.cause == Some(FailureCause::Refused) && (provider.is_account_limit)(code, "") {
             return Some(Self::AccountLimit(index));
         }
         if provider.has_receipts
             && receipt.beyond == ReceiptScope::Nothing
             && receipt.cause == Some(FailureCause::Route)
-            && (provider.facts.is_account_failure)(code)
+            && (provider.is_account_failure)(code)
         {
             return Some(Self::AccountFailure);
         }
-        let has_validity = provider.validity_on(&channel.overrides).is_some();
-        (has_validity && provider.facts.expiry_codes.contains(&code)).then_some(Self::Expired)
+        provider
+            .expiry_codes
+            .contains(&code)
+            .then_some(Self::Expired)
     }
 }
 
 /// Only SMS providers report an account's limits in receipts, and each of them can carry any text.
-fn is_stand_in(channel: &Channel, index: usize, row: &MessageRouting) -> bool {
+fn is_stand_in(channel: &ChannelReceiptRules, index: usize, row: &MessageRouting) -> bool {
     let candidates = channel.providers.iter().map(|provider| ProviderCandidate {
-        serves: provider.serves_region_of(&row.recipient),
+        serves: provider
+            .regions
+            .as_ref()
+            .is_none_or(|it| it.contains(&row.recipient)),
         has_refused: row.refused_by.iter().any(|name| **name == *provider.name),
         ..ProviderCandidate::HEALTHY
     });

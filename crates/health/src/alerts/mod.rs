@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use self::post::Post;
-use nuncio_config::{AlertsConfig, PostgresUrl};
+use nuncio_config::AlertsConfig;
 use nuncio_domain::health::history::FindingChange;
 use nuncio_domain::health::incident::Incident;
 use nuncio_provider::Request;
 use nuncio_provider::client::Client;
+use nuncio_settings::url::PostgresUrl;
 
 /// The limit for one request. Chat servers respond within a second or two.
 pub const POST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,7 +15,6 @@ use self::delays::{budget_delay, is_overtaken, resolver_delay, worker_delay};
 use super::next_step::{self, NextStep, StepKind};
 use crate::status::findings::age;
 use nuncio_config::ConfiguredNames;
-use nuncio_config::visibility::ContentSource;
 use nuncio_domain::message::notification::{Content, Kind, RenderedBy};
 use nuncio_domain::message::simplify::Simplification;
 use nuncio_domain::phase::Phase;
@@ -28,6 +27,7 @@ use nuncio_ledger::query::row::{ContentOrigin, HistoryEntry, Row};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_ops::json::{HistoryJson, RowJson};
 use nuncio_ops::lookup;
+use nuncio_ops::orphans::describe_missing_config;
 use nuncio_ops::outages::{Outages, describe_pause_with_command, describe_provider};
 use nuncio_ops::outcome::planned_wait;
 use nuncio_ops::requests::{RequestJson, RequestList};
@@ -37,6 +37,7 @@ use nuncio_ops::suppress::{SUPPRESSED, blocks};
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
 use nuncio_provider::ProviderSettings;
+use nuncio_settings::visibility::ContentSource;
 
 /// Finds a key or send key on one channel, or on all that are configured or have open notifications.
 #[nuncio_runtime::boxed]
@@ -204,7 +205,7 @@ impl Explanation {
             entries => Some(entries?),
         };
         let category = names.category_of(&row.channel);
-        let orphaned = row.describe_missing_config(names);
+        let orphaned = describe_missing_config(row, names);
         let closed_provider = outages.provider(&row.provider).map(describe_provider);
         let over_budget_until = budget_delay(ledger, names, &row).await?;
         let is_held = orphaned.is_some()

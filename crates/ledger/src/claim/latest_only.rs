@@ -17,12 +17,12 @@ use crate::suppression::key::ListKey;
 use crate::transition::Move;
 use crate::transition::due::RequestRecord;
 use crate::{Ledger, LedgerError, count, seconds};
-use nuncio_config::ChannelSettings;
 use nuncio_domain::change::DoubtAfter;
 use nuncio_domain::gate::OVERTAKEN;
 use nuncio_domain::message::notification::Notification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::diversion::{EarlierMessage, RecipientHistory};
+use nuncio_settings::channel::ChannelSettings;
 
 /// Parked notifications that one statement closes.
 const PAGE: i64 = 500;

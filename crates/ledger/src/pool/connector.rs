@@ -21,7 +21,7 @@ use crate::error::has_sqlstate;
 use crate::restore::switchover::mark_session;
 use crate::schema::login::LoginReport;
 use crate::schema::session::{self, CommitLevel};
-use nuncio_config::{Login, UrlFile};
+use nuncio_settings::url_file::{Login, UrlFile};
 
 /// Limits an attempt, including the session's setup. An attempt that hangs delays recovery by up to this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);

@@ -24,6 +24,7 @@ pub use self::connector::{AcquireTimeout, Connector};
 use self::connector::{AdjustOptions, ConnectFailures};
 use super::error::has_sqlstate;
 use super::{ACQUIRE_TIMEOUT, STATEMENT_TIMEOUT};
+use crate::ConnectionTest;
 use nuncio_runtime::lock::Mutex;
 
 /// A connection that nobody has used for this long is closed, at the latest after twice this time.
@@ -77,16 +78,6 @@ pub enum PoolShare {
     Background,
     /// The reads that applications request. Their wait for that half can time out.
     ApiReads,
-}
-
-/// When a connection is pinged before use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ConnectionTest {
-    /// Only after another connection was lost. For busy pools, whose callers retry: a ping costs a round trip.
-    #[default]
-    AfterFailure,
-    /// For pools that may be idle throughout an outage, and would otherwise fail the first request after it.
-    Always,
 }
 
 /// A pool that connects on first use, and serves its callers in order.

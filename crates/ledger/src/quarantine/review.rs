@@ -7,7 +7,7 @@ use crate::named_query::named_query;
 use crate::operator::bulk_action::BulkAction;
 use crate::query::filter::{Filter, moment_params};
 use crate::{Ledger, LedgerError};
-use nuncio_config::visibility::ContentSource;
+use nuncio_settings::visibility::ContentSource;
 
 /// A quarantined message, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]

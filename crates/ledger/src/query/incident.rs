@@ -232,7 +232,7 @@ impl Ledger {
             })
             .map(|row| AffectedMessage {
                 id: row.id,
-                is_curable: self.offers.allows_resend(&RecordedFailure {
+                is_curable: self.allows_resend(&RecordedFailure {
                     channel: &row.channel,
                     provider: &row.provider,
                     reason: row.failure_reason.as_deref(),

@@ -10,7 +10,6 @@ use super::filter::{Filter, SortKey, Subset, moment_params};
 use super::row::{ContentOrigin, HistoryEntry, ResendSummary, Row};
 use crate::claim::content::{metadata_patterns, read_content, read_metadata};
 use crate::{Ledger, LedgerError, count};
-use nuncio_config::visibility::ContentSource;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::gate::{OVER_STREAM_LIMIT, WINDOW_CLOSED};
 use nuncio_domain::health::balance;
@@ -21,6 +20,7 @@ use nuncio_domain::phase::Phase;
 use nuncio_domain::sanitize::redact;
 use nuncio_domain::send::outcome::{Doubt, NotSent};
 use nuncio_domain::stored_text;
+use nuncio_settings::visibility::ContentSource;
 
 impl Ledger {
     /// The rows with these ids, newest first.

@@ -2,7 +2,7 @@
 //!
 //! An incident offers its own (see [`super::incident`]). On an at-least-once channel, the channel offers the rest.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
@@ -11,9 +11,7 @@ use super::filter::Subset;
 use crate::named_query::named_query;
 use crate::operator::bulk_action::{BulkAction, BulkKind};
 use crate::{Ledger, LedgerError};
-use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::receipt::FailureCause;
-use nuncio_domain::policy::Policy;
 use nuncio_domain::send::failure;
 
 /// This many of the day's latest failures are read. So many have an incident, which offers them all.
@@ -25,33 +23,6 @@ const MAX_SEARCHED: i64 = 200_000;
 /// The code under which a channel's offer is acknowledged. It is not that of a finding.
 pub const OFFER_CODE: &str = Subset::Offered.as_str();
 
-/// What the offers need from the configuration. By default, no channel offers anything.
-#[derive(Clone, Debug, Default)]
-pub struct OfferSettings {
-    /// The at-least-once channels.
-    channels: Vec<String>,
-    /// By provider.
-    account_limits: BTreeMap<String, IsAccountLimit>,
-}
-
-/// Judges a refusal by its code and text.
-type IsAccountLimit = fn(&str, &str) -> bool;
-
-impl From<&ConfiguredNames> for OfferSettings {
-    fn from(names: &ConfiguredNames) -> Self {
-        let (channels, providers) = (names.channels.iter(), names.providers.iter());
-        Self {
-            channels: channels
-                .filter(|(_, it)| it.policy == Policy::AtLeastOnce)
-                .map(|(name, _)| name.clone())
-                .collect(),
-            account_limits: providers
-                .map(|(name, it)| (name.clone(), it.facts.is_account_limit))
-                .collect(),
-        }
-    }
-}
-
 /// What the ledger has recorded about a `failed` message.
 pub(super) struct RecordedFailure<'a> {
     pub channel: &'a str,
@@ -62,13 +33,13 @@ pub(super) struct RecordedFailure<'a> {
     pub text: Option<&'a str>,
 }
 
-impl OfferSettings {
+impl Ledger {
     /// Applies [`failure::allows_resend`]. An account's limit may guard against fraud, so it counts only under at-least-once.
     pub(super) fn allows_resend(&self, one: &RecordedFailure<'_>) -> bool {
         let (code, text) = (one.code.unwrap_or_default(), one.text.unwrap_or_default());
-        let is_limit = self.account_limits.get(one.provider);
+        let is_limit = self.offers.account_limits.get(one.provider);
         let is_account_limit = is_limit.is_some_and(|is_limit| is_limit(code, text))
-            && self.channels.iter().any(|name| name == one.channel);
+            && self.offers.channels.iter().any(|name| name == one.channel);
         let cause = one.cause.and_then(FailureCause::from_name);
         failure::allows_resend(one.reason, cause, is_account_limit)
     }
@@ -163,7 +134,7 @@ impl Ledger {
         );
         let mut rows = self.fetch_all(query).await?;
         rows.retain(|row| {
-            self.offers.allows_resend(&RecordedFailure {
+            self.allows_resend(&RecordedFailure {
                 channel: &row.channel,
                 provider: &row.provider,
                 reason: row.reason.as_deref(),

@@ -141,7 +141,7 @@ impl Ledger {
     }
 
     fn source_at(&self, provider: &str, source: ReportSource) -> ReportSource {
-        let mut providers = self.channels().iter().flat_map(|it| &it.providers);
+        let mut providers = self.receipt_rules.iter().flat_map(|it| &it.providers);
         if source == ReportSource::Evidence
             && providers.any(|it| *it.name == *provider && it.has_receipts)
         {

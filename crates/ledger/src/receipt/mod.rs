@@ -13,9 +13,9 @@ use uuid::Uuid;
 pub(super) use self::delivery::write_deliveries;
 pub use self::delivery::{DeliveryUpdate, ReceiptTarget, RecordedReceipts};
 use super::{Ledger, LedgerError, count};
-use nuncio_config::Channel;
 use nuncio_domain::evidence::receipt::{Delivery, Receipt};
 use nuncio_domain::stored_text::{ERASED_DETAIL, receipt_quote};
+use nuncio_settings::ledger::ChannelReceiptRules;
 
 /// A receipt and its provider.
 #[derive(Clone, Debug)]
@@ -48,10 +48,10 @@ pub struct MessageRouting {
 }
 
 impl Ledger {
-    /// The channels of the configuration that opened this handle.
+    /// The rules of each channel of the configuration that opened this handle.
     #[must_use]
-    pub fn channels(&self) -> &[Arc<Channel>] {
-        &self.channels.0
+    pub fn receipt_rules(&self) -> &[ChannelReceiptRules] {
+        &self.receipt_rules
     }
 
     /// The routing of those of these notifications that exist.

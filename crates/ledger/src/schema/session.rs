@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::error::is_closed_before_handshake;
 use crate::{ACQUIRE_TIMEOUT, Ledger, LedgerError, with_timeout};
-use nuncio_config::connect_options;
+use nuncio_settings::url::connect_options;
 
 /// What every session needs, spelled as `current_setting` returns it. Behind PgBouncer, the user's role must have them.
 pub(super) const SETTINGS: [(&str, &str); 7] = [

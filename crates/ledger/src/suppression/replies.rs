@@ -11,7 +11,7 @@ use crate::named_query::named_query;
 use crate::operator::bulk_action::{BulkAction, BulkKind};
 use crate::query::filter::{Moment, moment_params};
 use crate::{Ledger, LedgerError, seconds};
-use nuncio_config::visibility::ContentSource;
+use nuncio_settings::visibility::ContentSource;
 
 /// Long enough to look into a complaint about a monthly campaign.
 const KEEP_REPLIES: Duration = Duration::from_hours(30 * 24);

@@ -7,13 +7,13 @@ use chrono::{DateTime, TimeDelta, Utc};
 use crate::query::filter::{Filter, Moment, Subset};
 use crate::stats::{StatsGroup, StatsQuery};
 use crate::{Ledger, LedgerError};
-use nuncio_config::ChannelSettings;
 use nuncio_domain::evidence::receipt::FailureCause;
 use nuncio_domain::health::balance::{CLOSED_ON_PURPOSE, ChannelOutcomes, FinalGroup};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::NotSent;
 use nuncio_domain::stats::period::floor;
 use nuncio_domain::stats::{Dimension, Totals};
+use nuncio_settings::channel::ChannelSettings;
 
 /// The history of at most this many unconfirmed notifications of a channel is read: two bulk decisions. If there are
 /// more, all count as lost.

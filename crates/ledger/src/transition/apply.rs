@@ -2,8 +2,6 @@
 //! cheaper path in [`crate::claim::batch`].
 
 use std::collections::HashSet;
-use std::fmt::Debug;
-use std::sync::Arc;
 
 use sqlx::Connection;
 use uuid::Uuid;
@@ -14,12 +12,6 @@ use crate::operator::bulk_action::BulkAction;
 use crate::request::LockedRequests;
 use crate::{Ledger, LedgerError, count};
 use nuncio_domain::phase::Phase;
-
-/// Receives each SMS that this process records as sent, whatever the evidence.
-pub trait SegmentCounter: Debug + Send + Sync {
-    /// Counts one SMS.
-    fn count_segments(&self, channel: &Arc<str>, segments: u32);
-}
 
 /// A row that [`Ledger::change`] has moved.
 struct MovedRow {

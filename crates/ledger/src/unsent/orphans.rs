@@ -9,61 +9,13 @@ use uuid::Uuid;
 
 use crate::named_query::named_query;
 use crate::query::filter::{Filter, moment_params};
-use crate::query::row::Row;
 use crate::{Ledger, LedgerError};
-use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
 use nuncio_output::format;
+use nuncio_settings::ledger::KnownNames;
 
 /// A channel's rows are counted up to this number, because the count runs continuously.
 pub const MAX_ORPHANS: i64 = 10_000;
-
-/// What a configuration lacks for a notification.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MissingConfig {
-    /// Its channel, so it is not sent.
-    Channel,
-    /// The provider that it is in doubt about, so no lookup is possible.
-    Provider,
-}
-
-impl Row {
-    /// Explains why no process with this configuration can continue with a notification.
-    pub fn describe_missing_config(&self, names: &ConfiguredNames) -> Option<String> {
-        let (channel, provider) = (format::name(&self.channel), format::name(&self.provider));
-        Some(match self.missing_config(names)? {
-            MissingConfig::Channel => format!(
-                "Channel {channel} is not configured here. Unless another process serves it, this notification is \
-                 neither sent nor settled."
-            ),
-            MissingConfig::Provider => format!(
-                "Provider {provider} is not configured here, so nuncio cannot ask it whether this was sent."
-            ),
-        })
-    }
-
-    /// The provider for a resend, if the row's provider no longer belongs to its channel.
-    #[must_use]
-    pub fn replacement_provider<'a>(&self, names: &'a ConfiguredNames) -> Option<&'a str> {
-        let providers = names.providers_of(&self.channel);
-        let first = providers.first()?;
-        (!providers.contains(&self.provider)).then_some(first)
-    }
-
-    /// What the configuration lacks for an open notification. One that is not in doubt can use any provider of its channel.
-    #[must_use]
-    pub fn missing_config(&self, names: &ConfiguredNames) -> Option<MissingConfig> {
-        if self.phase.is_final() {
-            None
-        } else if !names.channels.contains_key(&self.channel) {
-            Some(MissingConfig::Channel)
-        } else if self.in_doubt_since().is_some() && !names.providers.contains_key(&self.provider) {
-            Some(MissingConfig::Provider)
-        } else {
-            None
-        }
-    }
-}
 
 /// Open notifications of one channel and provider, at least one of which is not configured.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -175,9 +127,10 @@ impl Ledger {
     /// rows count, because the resolver parks its other rows in doubt.
     pub async fn orphans(
         &self,
-        names: &ConfiguredNames,
+        names: impl Into<KnownNames>,
         filter: &Filter,
     ) -> Result<Vec<Orphans>, LedgerError> {
+        let names = &names.into();
         let orphans = self.orphans_of(names, filter, filter.ids.as_deref());
         let orphans = orphans.await?;
         // There are usually none, and matching the details of every open row is slow.
@@ -191,7 +144,7 @@ impl Ledger {
     /// Ignores the filter's details, and considers only `ids` if given.
     async fn orphans_of(
         &self,
-        names: &ConfiguredNames,
+        names: &KnownNames,
         filter: &Filter,
         ids: Option<&[Uuid]>,
     ) -> Result<Vec<Orphans>, LedgerError> {
@@ -200,8 +153,8 @@ impl Ledger {
         let query = named_query!(
             "count orphans" as Orphans,
             {
-                "known_channels": "text[]" = &names.channel_names(),
-                "known_providers": "text[]" = &names.provider_names(),
+                "known_channels": "text[]" = &names.channels,
+                "known_providers": "text[]" = &names.providers,
                 "max_per_channel": "bigint" = MAX_ORPHANS,
                 "only_channel": "text" = filter.channel,
                 "only_provider": "text" = filter.provider,

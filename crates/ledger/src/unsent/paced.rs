@@ -4,9 +4,9 @@ use super::waiting::MAX_WAITING;
 use crate::availability::rate_limits::channel_limit_name;
 use crate::claim::content::read_segments;
 use crate::{Ledger, LedgerError};
-use nuncio_config::ChannelSettings;
 use nuncio_domain::health::paced::PacedBacklog;
 use nuncio_domain::message::notification::Kind;
+use nuncio_settings::channel::ChannelSettings;
 
 /// The texts whose segments are counted. The texts of a campaign are alike.
 const SAMPLED_TEXTS: i64 = 100;

@@ -24,7 +24,6 @@ use chrono::{DateTime, Utc};
 
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError};
-use nuncio_config::ChannelSettings;
 use nuncio_domain::health::balance::{FinalClass, classify_suppressed};
 use nuncio_domain::health::failing_channel::{
     MAX_WAIT, MIN_DURATION, PERIOD_SECONDS, Reason, Setback, Stage, WINDOW,
@@ -32,6 +31,7 @@ use nuncio_domain::health::failing_channel::{
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::NotSent;
 use nuncio_domain::stored_text::response_code;
+use nuncio_settings::channel::ChannelSettings;
 
 /// Each source yields at most this many messages for a half-minute, so a flood costs little and hides no period.
 const MAX_PER_PERIOD: i64 = 100;

@@ -19,7 +19,6 @@ use super::suppress::blocks;
 use super::unsearched::Unsearched;
 use crate::requests::{RequestJson, RequestList};
 use nuncio_config::ConfiguredNames;
-use nuncio_config::visibility::ContentSource;
 use nuncio_domain::evidence::gap::Gap;
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::sanitize::sanitize;
@@ -32,6 +31,7 @@ use nuncio_ledger::suppression::replies::Reply;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_output::format;
 use nuncio_output::rich_text::RichText;
+use nuncio_settings::visibility::ContentSource;
 
 /// The length of one SMS.
 const MAX_SUMMARY_CHARS: usize = 160;

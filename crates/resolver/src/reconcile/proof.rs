@@ -14,7 +14,6 @@ use super::proof_listing::ListingCoverage;
 use super::scope::Scope;
 use super::verdict::{LogVerdict, severity};
 use super::{LogPager, refusals, relay};
-use nuncio_config::visibility::ContentSource;
 use nuncio_domain::evidence::absence_hold::HoldReason;
 use nuncio_domain::evidence::matching::{MAX_CLOCK_SKEW, Period, stable_recipient};
 use nuncio_domain::evidence::reconciliation::LimitationReason;
@@ -27,6 +26,7 @@ use nuncio_import::proof::{
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::reconcile::pages::{ComparedRow, StagedPage, StagedRecord};
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_settings::visibility::ContentSource;
 
 /// Notifications read per statement.
 const ROW_BATCH: usize = 2000;

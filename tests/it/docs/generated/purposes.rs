@@ -1,6 +1,6 @@
 //! The tables of docs/reference/purposes.md.
 
-use nuncio::config::purpose::{Preset, Purpose};
+use nuncio::config::purpose::{Preset, Purpose, values_of};
 
 use super::{assert_current, row, table_header};
 
@@ -10,7 +10,7 @@ fn the_purposes_page_is_current() {
     for (name, purpose) in Purpose::NAMES {
         page += &format!("\n### {name}\n");
         page += &table_header(&["setting", "value", "only if"]);
-        for it in purpose.values() {
+        for it in values_of(*purpose) {
             let value = match it.preset {
                 Preset::Text(text) => format!("`{text:?}`"),
                 Preset::List(items) => format!("`{items:?}`"),

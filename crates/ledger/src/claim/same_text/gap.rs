@@ -21,9 +21,9 @@ use crate::claim::content::{hash, read_content};
 use crate::named_query::named_query;
 use crate::retention::tombstone::Tombstone;
 use crate::{Ledger, LedgerError, seconds};
-use nuncio_config::ChannelSettings;
 use nuncio_domain::gate::same_text::repeats_across_gap;
 use nuncio_domain::message::notification::Notification;
+use nuncio_settings::channel::ChannelSettings;
 
 /// How many of a recipient's messages are searched on each side of a gap's end.
 const MAX_SEARCHED: i64 = 1000;

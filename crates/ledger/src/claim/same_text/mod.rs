@@ -23,11 +23,11 @@ use uuid::Uuid;
 use super::content::{hash, hash_with_ids};
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, seconds};
-use nuncio_config::ChannelSettings;
 use nuncio_domain::gate::same_text::{Original, RepeatAction, reservation_applies};
 use nuncio_domain::message::notification::Notification;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::stored_text::REPLACE_EVENT;
+use nuncio_settings::channel::ChannelSettings;
 
 /// How long a waiting repeat remembers its original. After a longer pause it is sent like a new message.
 const AWAITED_FOR: Duration = Duration::from_hours(30 * 24);

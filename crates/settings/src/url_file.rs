@@ -62,7 +62,7 @@ struct LoginTests {
 
 impl UrlFile {
     /// The file that the section's `url` names, if any. Call this before the key is consumed.
-    pub(super) fn read(section: &Section<'_, '_>, name: &str) -> Option<Arc<Self>> {
+    pub fn read(section: &Section<'_, '_>, name: &str) -> Option<Arc<Self>> {
         let path = secret_file::path(section.peek("url")?.as_str()?)?.to_owned();
         let url = section.context.files.read(&path).ok()?;
         let (_, login) = split_login(url.expose_secret())?;

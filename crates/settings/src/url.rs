@@ -41,7 +41,7 @@ pub struct PostgresUrl {
     pub options: PgConnectOptions,
     address: Option<String>,
     /// The names of the parameters that have no effect.
-    pub(super) ignored: Vec<String>,
+    pub ignored: Vec<String>,
 }
 
 impl PostgresUrl {
@@ -132,7 +132,7 @@ impl PostgresUrl {
     }
 
     /// Why a connection to a remote database could be intercepted.
-    pub(super) fn insecure_transport(&self) -> Option<&'static str> {
+    pub fn insecure_transport(&self) -> Option<&'static str> {
         let server = self.server();
         let is_local = server.starts_with('/')
             || server == "localhost"
@@ -195,7 +195,7 @@ pub fn parse_url(text: &str) -> Result<Url, ParseError> {
 }
 
 /// Splits `scheme://user@a,b/path` into one URL for each host. The rest is not validated.
-pub(super) fn split_hosts(url: &str) -> Result<Vec<String>, &'static str> {
+pub fn split_hosts(url: &str) -> Result<Vec<String>, &'static str> {
     let Some((scheme, rest)) = url.split_once("://") else {
         return Ok(vec![url.to_owned()]);
     };
@@ -219,7 +219,7 @@ pub(super) fn split_hosts(url: &str) -> Result<Vec<String>, &'static str> {
 
 /// Finds an unencoded character that truncates the password. The rest, including the `@`, would parse as a path, query
 /// or fragment.
-pub(super) fn password_terminator(url: &str) -> Option<char> {
+pub fn password_terminator(url: &str) -> Option<char> {
     let (_, rest) = url.split_once("://")?;
     let (end, cut) = rest.char_indices().find(|(_, c)| "/?#".contains(*c))?;
     let (before, after) = rest.split_at(end);
