@@ -1,4 +1,7 @@
-//! The layer rules that the compiler does not enforce: those between the modules of one crate, and the domain's libraries.
+//! The layer rules that the compiler does not enforce: the order of crates and of one crate's modules, and the
+//! domain's libraries.
+
+use std::collections::BTreeSet;
 
 use nuncio_test_files::{files, read};
 
@@ -21,6 +24,58 @@ fn named(line: &str) -> impl Iterator<Item = &str> {
         path.split(|c: char| c != '_' && !c.is_alphanumeric())
             .next()
     })
+}
+
+/// The crates that a crate's manifest names in any table, without the prefix `nuncio-`.
+fn dependencies(name: &str) -> Vec<&'static str> {
+    let lines = read(&format!("crates/{name}/Cargo.toml")).lines();
+    lines
+        .filter(|line| !line.starts_with('#'))
+        .flat_map(|line| line.split(|c: char| c != '-' && !c.is_alphanumeric()))
+        .filter_map(|word| word.strip_prefix("nuncio-"))
+        // The helper that reads files for tests is in no layer.
+        .filter(|used| *used != name && *used != "test-files")
+        .collect()
+}
+
+/// The crates whose edits rebuild a crate or its tests.
+fn transitive_dependencies(name: &str) -> BTreeSet<&'static str> {
+    let (mut found, mut pending) = (BTreeSet::new(), dependencies(name));
+    while let Some(next) = pending.pop() {
+        if found.insert(next) {
+            pending.extend(dependencies(next));
+        }
+    }
+    found
+}
+
+#[test]
+fn a_crate_depends_only_on_those_below_it_and_the_ledger_on_no_adapter() {
+    let rows = read("src/lib.rs").lines();
+    let order: Vec<&str> = rows
+        .filter_map(|row| row.strip_prefix("//! | `nuncio-")?.split('`').next())
+        .collect();
+    for file in files("crates") {
+        if let ["crates", name, "Cargo.toml"] = Vec::from_iter(file.split('/'))[..] {
+            assert!(order.contains(&name), "{name} is not in the table");
+        }
+    }
+    for (index, name) in order.iter().enumerate() {
+        for used in dependencies(name) {
+            assert!(order[index..].contains(&used), "{name} depends on {used}");
+        }
+    }
+    // These hold however the table is reordered.
+    for (name, forbidden) in [
+        ("ledger", "config"),
+        ("ledger", "provider"),
+        ("ledger", "health"),
+        ("engine", "health"),
+        ("config", "ledger"),
+    ] {
+        let reached = transitive_dependencies(name);
+        assert!(!reached.contains(forbidden), "{name} reaches {forbidden}");
+    }
 }
 
 #[test]

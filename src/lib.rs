@@ -67,7 +67,8 @@
 //! # Crates
 //!
 //! This crate is the program. It re-exports the others, which are in `crates/`. A crate may depend only on those below
-//! it in this table, and its `lib.rs` says where to start reading.
+//! it in this table, which a test enforces, and its `lib.rs` says where to start reading. So an edit of an adapter does
+//! not rebuild the ledger, and an edit of a finding's wording rebuilds neither the ledger nor the engine.
 //!
 //! | crate | path here | purpose |
 //! |---|---|---|

@@ -6,7 +6,8 @@
 //! Commands that only use the ledger get an [`Outline`], which needs no secret but the database's URL. It has the
 //! same [`ChannelSettings`] and provider settings as a worker, to which a [`Channel`] adds secrets and templates.
 //!
-//! It may depend on `nuncio-provider`, `nuncio-rules` and the crates below them. Start with [`Loader`].
+//! It may depend on `nuncio-provider`, and on `nuncio-settings` and the crates below it, but not on the ledger. Start
+//! with [`Loader`].
 
 mod alerts;
 mod broker;

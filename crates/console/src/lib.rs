@@ -4,7 +4,7 @@
 //! Each page is one value (`render::page`), rendered as JSON or through an HTML template. Every request passes
 //! `access::guard`. Queries and changes go through [`nuncio_ops`], as on the command line.
 //!
-//! It may depend on `nuncio-ops` and the crates below it. Start with the routes in this file, and then read `health`,
+//! It may depend on `nuncio-health` and the crates below it. Start with the routes in this file, and then read `health`,
 //! the overview page.
 
 mod access;

@@ -1,6 +1,6 @@
 //! The path of a message, from its arrival to the provider's receipt.
 //!
-//! The crate may depend on `nuncio-telemetry`, `nuncio-ledger` and the crates below them. It does not settle doubt,
+//! The crate may depend on `nuncio-telemetry` and the crates below it. It does not settle doubt,
 //! which is the job of `nuncio-resolver`.
 //!
 //! Start with [`intake::batch`], and continue with [`worker::send`].

@@ -3,7 +3,7 @@
 //! `keys`, `proof` and `recipients` each read one kind of file. They share the table reader and column picker in
 //! `sheet`, and the rule for national phone numbers in `region`. `postfix` reads a relay's log for `proof`.
 //!
-//! It may depend on `nuncio-ledger` and the crates below it. Start with `keys`, the simplest reader.
+//! It may depend on `nuncio-config` and the crates below it. Start with `keys`, the simplest reader.
 
 pub mod keys;
 pub mod memory;

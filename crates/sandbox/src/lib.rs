@@ -4,7 +4,8 @@
 //! injects their faults. It also counts what it physically sent, which no real provider reveals. docs/guides/sandbox.md
 //! is the reference of its HTTP API.
 //!
-//! It may depend on `nuncio-provider` and the crates below it. Only the program depends on it. Start with `send`.
+//! It may depend on `nuncio-provider`, and on `nuncio-toml` and the crates below it. Only the program depends on it.
+//! Start with `send`.
 //!
 //! | file | what |
 //! |---|---|

@@ -7,7 +7,7 @@
 //! The same applies to panics: the location is logged, and the message only if it is a string literal. Formatted messages
 //! can contain data; for example, slicing inside a character prints the whole string.
 //!
-//! The crate may depend on `nuncio-ledger` and the crates below it. Start with [`start`] for logs, and with [`metrics`].
+//! The crate may depend on `nuncio-config` and the crates below it. Start with [`start`] for logs, and with [`metrics`].
 
 pub mod log_throttle;
 pub mod metrics;
