@@ -20,9 +20,9 @@ use nuncio_domain::health::alert::{
     DATABASE_UNREACHABLE, HEALTH_UNKNOWN, MAX_ALERT_AGE, retry_delay,
 };
 use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingKey};
-use nuncio_domain::health::local::{LocalFindings, REPEAT_AFTER, is_posted_by_incident};
 use nuncio_health::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
 use nuncio_health::incident::cost::IncidentCost;
+use nuncio_health::lifecycle::local::{LocalFindings, REPEAT_AFTER, is_posted_by_incident};
 use nuncio_health::next_step;
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::incident::alerts::DueAlert;

@@ -182,11 +182,7 @@ impl RunningProcess {
             let backlog = backlog.map(|((count, at), now)| (count.into(), now - at.elapsed()));
             evaluation.backlogs.insert(channel.to_string(), backlog);
         }
-        ledger
-            .record_findings(&evaluation)
-            .await?
-            .iter()
-            .for_each(log_change);
+        evaluation.record(ledger).await?.iter().for_each(log_change);
         unstored.fetch_sub(evaluation.refused_requests, Ordering::Relaxed);
         if evaluation.database_failed_at.is_some() {
             self.database_failed_at.send_replace(None);

@@ -8,6 +8,7 @@ pub mod explain;
 pub mod export;
 pub mod finding_history;
 pub mod incident;
+pub mod lifecycle;
 pub mod list;
 pub mod next_step;
 pub mod overdue;

@@ -8,12 +8,14 @@ use axum::{Json, Router, routing::post};
 use chrono::Utc;
 use nuncio::domain::health::Level::{self, Critical, Warning};
 use nuncio::domain::health::alert::AlertQueue;
-use nuncio::domain::health::history::{Evaluation, FindingEvent, FindingKey, Observation};
+use nuncio::domain::health::history::{FindingEvent, FindingKey};
+use nuncio::domain::health::incident::ChannelState;
 use nuncio::domain::health::incident::cause::{Cause, CauseKind};
-use nuncio::domain::health::incident::{ChannelState, ProviderState};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::domain::send::breaker::TripCause;
 use nuncio::domain::send::outcome::Doubt;
+use nuncio::health::lifecycle::ProviderState;
+use nuncio::health::lifecycle::{Evaluation, Observation};
 use serde_json::{Value, json};
 
 use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
@@ -140,7 +142,7 @@ fn outage(level: Option<Level>) -> Evaluation {
 pub async fn record_outage(h: &Harness) {
     for level in [Some(Warning), Some(Warning), Some(Critical), None, None] {
         age(h, 10).await;
-        h.ledger.record_findings(&outage(level)).await.unwrap();
+        outage(level).record(&h.ledger).await.unwrap();
     }
 }
 
@@ -317,9 +319,8 @@ async fn simultaneous_evaluations_open_one_record() {
         .await
         .unwrap();
     let record = async || {
-        harness(&world)
-            .ledger
-            .record_findings(&outage(Some(Critical)))
+        outage(Some(Critical))
+            .record(&harness(&world).ledger)
             .await
             .unwrap()
     };

@@ -6,10 +6,9 @@ use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
 use nuncio::domain::health::gap::GapPeriod;
-use nuncio::domain::health::history::{
-    Evaluation, FindingEvent, FindingKey, FindingRecord, Observation,
-};
+use nuncio::domain::health::history::{FindingEvent, FindingKey, FindingRecord};
 use nuncio::domain::health::{FindingCode, Level};
+use nuncio::health::lifecycle::{Evaluation, Observation};
 use stateright::{Model, Property};
 use uuid::Uuid;
 
@@ -145,7 +144,7 @@ impl Monitor {
     fn evaluate(&self, state: &State) -> State {
         let (mut next, earlier) = (state.clone(), minute(0));
         let evaluation = self.evaluation(state);
-        for change in evaluation.apply(&mut next.records.0, minute(5), Uuid::nil) {
+        for change in evaluation.advance_members(&mut next.records.0, minute(5), Uuid::nil) {
             next.report(change.event);
         }
         next.records.0.retain(|it| it.ended_at.is_none());

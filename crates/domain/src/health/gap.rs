@@ -1,16 +1,8 @@
-//! How gaps in the ledger become one finding, `ledger_gap`, and when that is reported again.
-//!
-//! The finding lasts while a gap is unacknowledged or holds messages. Several workers may each record the same failover,
-//! so gaps that overlap count as one. A later gap is always reported:
-//!
-//! - If the earlier gaps are acknowledged, their finding ends at once, and the later gap begins a new one.
-//! - Otherwise the open finding is reported again, with the times of the later gap.
+//! The periods that the finding `ledger_gap` reports. Several workers may each record the same failover, so gaps that
+//! overlap count as one.
 
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
-
-use super::FindingCode;
-use super::history::{FindingEvent, FindingKey, FindingRecord};
 
 /// What a gap may have cost. It follows a sentence with the gap's times.
 pub const POSSIBLE_LOSSES: &str = "Messages, cancellations and opt-outs from that time may be lost, so a new campaign can \
@@ -45,34 +37,6 @@ impl GapPeriod {
     pub fn describe(self) -> String {
         let [since, until] = [self.since, self.until].map(|at| at.format("%F %T").to_string());
         format!("The gap lasted from {since} to {until} UTC. {POSSIBLE_LOSSES}")
-    }
-}
-
-impl FindingKey {
-    /// Whether it stands for the gaps of the whole ledger. Releases up to 0.10.0 stored a finding for each channel.
-    pub(super) fn is_ledger_gap(&self) -> bool {
-        self.code == FindingCode::LedgerGap.as_str() && self.channel.is_none()
-    }
-}
-
-impl FindingRecord {
-    /// The event that a later gap causes. `counted_since` is the start of the last gap that this record has reported.
-    pub(super) fn follow_gaps(
-        &mut self,
-        unacknowledged: &[GapPeriod],
-        now: DateTime<Utc>,
-    ) -> Option<FindingEvent> {
-        let (first, last) = (unacknowledged.first()?, unacknowledged.last()?);
-        let reported = self.tracking.counted_since;
-        if !self.key.is_ledger_gap() || Some(last.since) <= reported {
-            return None;
-        }
-        if Some(first.since) > reported {
-            self.ended_at = Some(*self.tracking.absent_since.get_or_insert(now));
-            return Some(FindingEvent::Ended);
-        }
-        self.tracking.counted_since = Some(last.since);
-        Some(FindingEvent::Began)
     }
 }
 

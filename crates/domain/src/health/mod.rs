@@ -10,10 +10,7 @@ pub mod failing_channel;
 pub mod failure_run;
 pub mod gap;
 pub mod history;
-#[cfg(test)]
-mod history_tests;
 pub mod incident;
-pub mod local;
 pub mod outbox;
 pub mod paced;
 pub mod rates;

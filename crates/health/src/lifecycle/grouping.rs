@@ -1,4 +1,11 @@
-//! Which findings belong together, and when their incidents begin and change level.
+//! Which findings belong together. The incident of a [`Fault`] has the findings that show it or that it explains. Any
+//! other finding is an incident of its own.
+//!
+//! An incident opens when its first finding is confirmed, and is dated from the first failure. The new incident for
+//! findings that outlast another is posted only if it is critical, or if more messages need a decision.
+//!
+//! The incident of a crash appears about 30 seconds after nuncio finds that the process's leases have expired. It is a
+//! warning, unless the finding `parked` is critical. Resends of undelivered messages do not count as messages in flight.
 //!
 //! A fault's incident absorbs the findings that the fault explains, unless they began before its first failure. A
 //! provider's takes those that name the provider. It also takes those that name only a channel, if the provider is that
@@ -18,13 +25,20 @@ use std::mem::discriminant;
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
-use super::attention::PendingDecisions;
-use super::fault::{Fault, FaultSign};
-use super::{Incident, IncidentFinding};
-use crate::health::FindingCode::{self, *};
-use crate::health::Level;
-use crate::health::alert::DATABASE_UNREACHABLE;
-use crate::health::history::{Evaluation, FindingEvent, FindingKey, FindingRecord};
+use super::attention::request_attention;
+use super::incidents::{
+    add_backlogs, add_gap, add_provider_state, add_sign, advance, follow_members,
+};
+use super::machine::Evidence;
+use super::members::{is_continued_by, is_ledger_gap};
+use super::signs::{covers, explains, is_shown_by};
+use super::{Evaluation, FaultSign};
+use nuncio_domain::health::FindingCode::{self, *};
+use nuncio_domain::health::Level;
+use nuncio_domain::health::alert::DATABASE_UNREACHABLE;
+use nuncio_domain::health::history::{FindingChange, FindingKey, FindingRecord};
+use nuncio_domain::health::incident::fault::Fault;
+use nuncio_domain::health::incident::{Incident, IncidentFinding, PendingDecisions};
 
 /// The findings whose `since` is their first failure. That of the others is the start of a fixed period.
 const DATED: [FindingCode; 6] = [
@@ -40,17 +54,18 @@ const DATED: [FindingCode; 6] = [
 const DOUBT_LEAD_TIME: TimeDelta = TimeDelta::minutes(1);
 
 impl Evaluation {
-    /// Updates the open `incidents` and adds new ones, after [`Evaluation::apply`] has updated the `records`.
-    pub fn group(
+    /// Updates the open `incidents` and adds new ones, after this evaluation has made its `changes` to the `records`.
+    pub(super) fn group(
         &self,
         incidents: &mut Vec<Incident>,
         records: &mut [FindingRecord],
+        changes: &[FindingChange],
         now: DateTime<Utc>,
         mut new_id: impl FnMut() -> Uuid,
     ) {
         self.add_database_outage(incidents, now, &mut new_id);
         for incident in incidents.iter_mut() {
-            self.advance_incident(incident, records, now);
+            self.end_if_over(incident, records, changes, now);
         }
         self.add_faults_without_findings(incidents, now);
         let shown = self.shown_incidents(records);
@@ -66,10 +81,10 @@ impl Evaluation {
             }
             self.refresh(incident);
             self.update_command(incident);
-            if incident.key.is_ledger_gap()
+            if is_ledger_gap(&incident.key)
                 && let Some(gap) = self.gaps.last().or(self.latest_gap.as_ref())
             {
-                incident.add_gap(*gap, now);
+                add_gap(incident, *gap, now);
             }
             let is_failing =
                 incident.failing_provider().is_some() && incident.recovered_at.is_none();
@@ -88,12 +103,12 @@ impl Evaluation {
                 }
             }
             if let Some(level) = levels.into_iter().min() {
-                incident.set_level(level, now);
+                follow_members(incident, level, now);
             }
             if self.findings.contains_key(&incident.key) && incident.changes.is_empty() {
                 let is_tolerated = self.tolerated.contains(&incident.key);
                 if std::mem::replace(&mut incident.is_tolerated, is_tolerated) && !is_tolerated {
-                    incident.record(FindingEvent::Began, now);
+                    advance(incident, Evidence::Renewed, now);
                 }
             }
             match &incident.fault {
@@ -105,7 +120,8 @@ impl Evaluation {
                         .signs
                         .iter()
                         .any(|it| it.fault == *fault && it.is_notable);
-                    incident.request_attention(self.pending_decisions(incident), is_notable, now);
+                    let pending = self.pending_decisions(incident);
+                    request_attention(incident, pending, is_notable, now);
                 }
                 Some(_) | None => {}
             }
@@ -117,7 +133,7 @@ impl Evaluation {
     #[must_use]
     pub fn preview(&self, mut incidents: Vec<Incident>, now: DateTime<Utc>) -> Vec<Incident> {
         let mut records = Vec::new();
-        self.apply(&mut records, now, Uuid::nil);
+        self.advance_members(&mut records, now, Uuid::nil);
         let shown = self.shown_incidents(&records);
         for record in &records {
             if !incidents
@@ -160,7 +176,7 @@ impl Evaluation {
             .iter()
             .filter(|it| it.finding == FindingKey::default())
         {
-            if !incidents.iter().any(|it| it.is_shown_by(sign)) {
+            if !incidents.iter().any(|it| is_shown_by(it, sign)) {
                 let began_at = sign.since.unwrap_or(now);
                 incidents.push(Incident {
                     fault: Some(sign.fault.clone()),
@@ -171,7 +187,7 @@ impl Evaluation {
     }
 
     fn pending_decisions(&self, incident: &Incident) -> Option<PendingDecisions> {
-        let signs = self.signs.iter().filter(|sign| incident.is_shown_by(sign));
+        let signs = self.signs.iter().filter(|sign| is_shown_by(incident, sign));
         signs.map(|sign| sign.decisions).sum()
     }
 
@@ -200,11 +216,11 @@ impl Evaluation {
         let open = incidents.iter().filter(|it| it.ended_at.is_none());
         let unopened = shown
             .iter()
-            .filter(|new| !open.clone().any(|it| it.covers(new)));
+            .filter(|new| !open.clone().any(|it| covers(it, new)));
         let explanation = open
             .clone()
             .chain(unopened)
-            .filter(|it| it.explains(&record.key, record.began_at))
+            .filter(|it| explains(it, &record.key, record.began_at))
             .min_by_key(|it| it.failing_provider().is_none());
         // `channel_failing` takes over a lone warning instead, because it describes the fault better.
         let related = open.filter(|it| {
@@ -245,7 +261,7 @@ impl Evaluation {
         let finding = IncidentFinding::from(record);
         if let Some(open) = incidents
             .iter_mut()
-            .find(|it| it.ended_at.is_none() && it.covers(&new))
+            .find(|it| it.ended_at.is_none() && covers(it, &new))
         {
             if !open.findings.contains(&finding) {
                 open.findings.push(finding);
@@ -262,15 +278,12 @@ impl Evaluation {
         let earlier = incidents.iter().position(|it| {
             let is_lone = it.ended_at.is_none() && !it.is_group();
             !is_crash
-                && (self.is_continued_by(it, &new)
-                    || is_lone && self.shares_failure(it, &record.key))
+                && (self.has_become(it, &new) || is_lone && self.shares_failure(it, &record.key))
         });
-        let (mut event, mut has_paged) = (FindingEvent::Began, false);
+        let (mut escalated_from, mut has_paged) = (None, false);
         if let Some(earlier) = earlier.map(|index| incidents.remove(index)) {
-            if new.level < earlier.level && !earlier.changes.is_empty() {
-                event = FindingEvent::Escalated;
-            }
             let level = new.level.min(earlier.level);
+            escalated_from = (level < earlier.level).then_some(earlier.level);
             has_paged = earlier.key.code == ChannelFailing.as_str() && !earlier.changes.is_empty();
             // The warning that a failing channel takes over may have been open for days.
             if new.key.code != ChannelFailing.as_str() {
@@ -291,7 +304,11 @@ impl Evaluation {
         let is_due = new.level == Level::Critical
             || !is_covered && !is_quiet && !self.tolerated.contains(&new.key);
         if is_due && !has_paged {
-            new.record(event, now);
+            let evidence = match escalated_from {
+                Some(from) => Evidence::Assigned(std::mem::replace(&mut new.level, from)),
+                None => Evidence::Renewed,
+            };
+            advance(&mut new, evidence, now);
         } else if is_covered {
             new.reported = self.pending_decisions(&new);
         }
@@ -327,18 +344,18 @@ impl Evaluation {
     }
 
     /// Whether `earlier` has spread to `new`, or was a symptom that appeared before its cause.
-    fn is_continued_by(&self, earlier: &Incident, new: &Incident) -> bool {
+    fn has_become(&self, earlier: &Incident, new: &Incident) -> bool {
         let key = &earlier.key;
         let has_spread = match earlier.fault {
             None => {
-                key.is_continued_by(&new.key) && !self.findings.contains_key(key)
-                    || self.signs_of(key).iter().any(|sign| new.is_shown_by(sign))
+                is_continued_by(key, &new.key) && !self.findings.contains_key(key)
+                    || self.signs_of(key).iter().any(|sign| is_shown_by(new, sign))
             }
-            Some(Fault::Route { .. }) => new.covers(earlier),
-            Some(Fault::Doubt { .. }) => new.explains(key, earlier.began_at + DOUBT_LEAD_TIME),
+            Some(Fault::Route { .. }) => covers(new, earlier),
+            Some(Fault::Doubt { .. }) => explains(new, key, earlier.began_at + DOUBT_LEAD_TIME),
             Some(_) => return false,
         };
-        earlier.ended_at.is_none() && (has_spread || new.explains(key, earlier.began_at))
+        earlier.ended_at.is_none() && (has_spread || explains(new, key, earlier.began_at))
     }
 
     /// The incident that a finding begins, without an id. With a `sign` it is that of a fault.
@@ -386,9 +403,9 @@ impl Evaluation {
             .failing_provider()
             .and_then(|name| self.providers.get(name))
         {
-            incident.update(provider);
+            add_provider_state(incident, provider);
         } else if matches!(incident.fault, Some(Fault::Database | Fault::Broker)) {
-            incident.add_backlogs(&self.backlogs);
+            add_backlogs(incident, &self.backlogs);
         } else if let Some(channel) = &incident.key.channel
             && incident.key.code == ChannelFailing.as_str()
         {
@@ -413,8 +430,8 @@ impl Evaluation {
         }
         // The most urgent finding comes first, and its cause wins.
         for sign in self.signs.iter().rev() {
-            if incident.is_shown_by(sign) {
-                incident.add_sign(sign);
+            if is_shown_by(incident, sign) {
+                add_sign(incident, sign);
             }
         }
     }

@@ -1,15 +1,18 @@
-//! Which findings are grouped, when incidents change, and what their causes and effects are.
+//! Which findings are grouped, and when incidents change.
 
-use chrono::TimeDelta;
+use chrono::{DateTime, TimeDelta, Utc};
+use uuid::Uuid;
 
-use super::effect::{AffectedMessage, Effect};
-use super::*;
-use crate::evidence::receipt::{Delivery, FailureCause};
-use crate::health::acknowledgement::Acknowledgement;
-use crate::health::failing_channel::{Reason, Stage};
-use crate::health::history::{Evaluation, Observation};
-use crate::phase::Phase;
-use crate::send::outcome::{Doubt, NotSent, Outcome};
+use super::{Evaluation, FaultSign, Observation, ProviderState};
+use nuncio_domain::health::acknowledgement::Acknowledgement;
+use nuncio_domain::health::failing_channel::{Reason, Stage};
+use nuncio_domain::health::gap::GapPeriod;
+use nuncio_domain::health::history::{FindingEvent, FindingKey};
+use nuncio_domain::health::incident::cause::{Cause, CauseKind};
+use nuncio_domain::health::incident::fault::Fault;
+use nuncio_domain::health::incident::{ChannelState, Incident, PendingDecisions};
+use nuncio_domain::health::{FindingCode, Level};
+use nuncio_ledger::incident::findings::OpenRecords;
 
 const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
@@ -131,27 +134,33 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
 /// Evaluates every minute until minute `end`. Each step holds from its minute on. Returns the incidents, and the minutes
 /// in which findings ended.
 fn play(steps: &[(i64, &str)], end: i64) -> (Vec<Incident>, Vec<i64>) {
-    let (mut records, mut open, mut ended, mut ends, mut ids) =
-        (vec![], vec![], vec![], vec![], 1..);
+    let mut open = OpenRecords::default();
+    let (mut ended, mut ends, mut ids) = (vec![], vec![], 1..);
     for minute in 0..=end {
         let now = START + TimeDelta::minutes(minute);
         let words = steps
             .iter()
             .rfind(|step| step.0 <= minute)
             .map_or("", |step| step.1);
-        let (evaluation, mut new_id) = (evaluation(words, now), || {
-            Uuid::from_u128(ids.next().unwrap())
-        });
-        evaluation.apply(&mut records, now, &mut new_id);
-        evaluation.group(&mut open, &mut records, now, new_id);
+        let new_id = || Uuid::from_u128(ids.next().unwrap());
+        for change in evaluation(words, now).advance(&mut open, now, new_id) {
+            let has_incident = open
+                .incidents
+                .iter()
+                .any(|it| it.has_finding(change.finding.id));
+            assert!(
+                has_incident || change.event != FindingEvent::Began,
+                "{change:?}"
+            );
+        }
         ends.extend(
-            records
+            open.findings
                 .extract_if(.., |it| it.ended_at.is_some())
                 .map(|_| minute),
         );
-        ended.extend(open.extract_if(.., |it| it.ended_at.is_some()));
+        ended.extend(open.incidents.extract_if(.., |it| it.ended_at.is_some()));
     }
-    ended.extend(open);
+    ended.extend(open.incidents);
     (ended, ends)
 }
 
@@ -635,6 +644,10 @@ fn an_outage_takes_over_its_doubt_and_only_later_decisions_are_posted_again() {
 #[test]
 fn a_pending_sign_opens_no_incident() {
     check(&[(1, "in_doubt/sms >sms?")], &[]);
+    check(
+        &[(1, "in_doubt/sms >sms?"), (5, "in_doubt/sms >sms")],
+        &["in_doubt from 1, with 1:"],
+    );
 }
 
 #[test]
@@ -747,166 +760,5 @@ fn the_next_alert_has_reached_the_least_level_and_is_recent() {
             expected,
             "{start} {least:?} {after}"
         );
-    }
-}
-
-#[test]
-fn a_cause_has_the_vendors_code_and_none_of_its_text() {
-    let not_sent = |cause, text: &str| Outcome::not_sent(cause, text.to_owned());
-    let unknown = |cause, text: &str| Outcome::Unknown {
-        cause,
-        check_after: None,
-        text: text.to_owned(),
-    };
-    let account = |text| not_sent(NotSent::Account, text);
-    for (outcome, expected) in [
-        (
-            unknown(Doubt::ServerError, "HTTP 502: 17 <html>"),
-            "answered 502",
-        ),
-        (unknown(Doubt::Timeout, "after 10 s"), "timed out"),
-        (
-            unknown(Doubt::Unclassified, "HTTP 200: 17 ok"),
-            "sent responses that no rule matches (200)",
-        ),
-        (
-            not_sent(NotSent::NotProcessed, "HTTP 200: 5 Internal"),
-            "been failing (5)",
-        ),
-        (
-            not_sent(NotSent::Unreachable, "port 443"),
-            "been unreachable",
-        ),
-        (
-            not_sent(NotSent::RefusalRun, "HTTP 400: 21606 @all"),
-            "refused every message (21606)",
-        ),
-        (
-            account("HTTP 401: 20003 Authenticate"),
-            "rejected the credentials (20003)",
-        ),
-        (
-            account("SMTP 535: 5.7.8 No"),
-            "rejected the credentials (5.7.8)",
-        ),
-        (
-            account("no token could be fetched: 17"),
-            "rejected the credentials",
-        ),
-        (
-            account("HTTP 401: Maximum credits exceeded"),
-            "been out of credit or quota (401)",
-        ),
-        (
-            account("HTTP 200: 9 Quota Exceeded"),
-            "been out of credit or quota (9)",
-        ),
-        (
-            account("HTTP 400: 30002 Account suspended"),
-            "been out of credit or suspended (30002)",
-        ),
-        (
-            account("HTTP 404: 491711110009"),
-            "refused the account (404)",
-        ),
-        (not_sent(NotSent::Throttled, "HTTP 429"), ""),
-        (not_sent(NotSent::Unattributed, "HTTP 400"), ""),
-        (unknown(Doubt::WorkerLost, ""), ""),
-    ] {
-        let cause = Cause::of_outcome(&outcome).map(|cause| cause.describe());
-        assert_eq!(cause.unwrap_or_default(), expected, "{outcome:?}");
-    }
-    assert_eq!(
-        Cause::of_template("a`<!here>.txt:3").describe(),
-        "failed at `a???here?.txt:3`"
-    );
-    assert_eq!(
-        serde_json::from_str::<CauseKind>("\"of_a_later_release\"").ok(),
-        Some(CauseKind::Unknown)
-    );
-}
-
-#[test]
-fn only_exhausted_attempts_and_failures_of_the_route_are_resendable() {
-    use FailureCause::{Recipient, Refused, Route, Unclear};
-    let undelivered = Some(Delivery::Undelivered);
-    for (phase, delivery, causes, is_curable, is_resend_waiting, expected) in [
-        (
-            Phase::Failed,
-            None,
-            &[][..],
-            true,
-            false,
-            Some(Effect::Failed),
-        ),
-        (
-            Phase::Failed,
-            None,
-            &[],
-            false,
-            false,
-            Some(Effect::Refused),
-        ),
-        (
-            Phase::Sent,
-            undelivered,
-            &[Route, Unclear],
-            false,
-            false,
-            Some(Effect::Undelivered),
-        ),
-        (
-            Phase::Sent,
-            undelivered,
-            &[Route, Refused],
-            false,
-            false,
-            Some(Effect::Refused),
-        ),
-        (
-            Phase::Sent,
-            undelivered,
-            &[Recipient],
-            false,
-            false,
-            Some(Effect::Refused),
-        ),
-        (
-            Phase::Sent,
-            undelivered,
-            &[],
-            false,
-            false,
-            Some(Effect::Refused),
-        ),
-        (
-            Phase::Sent,
-            None,
-            &[Route],
-            false,
-            true,
-            Some(Effect::Waiting),
-        ),
-        (
-            Phase::Sent,
-            Some(Delivery::Delivered),
-            &[Route],
-            false,
-            false,
-            None,
-        ),
-    ] {
-        let message = AffectedMessage {
-            id: Uuid::nil(),
-            channel: String::new(),
-            phase,
-            delivery,
-            causes: causes.to_vec(),
-            is_curable,
-            is_late: false,
-            is_resend_waiting,
-            has_possible_duplicates: false,
-        };
-        assert_eq!(message.effect(), expected, "{message:?}");
     }
 }

@@ -17,11 +17,10 @@ use std::collections::BTreeSet;
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
-use super::Level;
-use super::alert::{DATABASE_UNREACHABLE, HEALTH_UNKNOWN};
-use super::history::{
-    Evaluation, FindingChange, FindingEvent, FindingKey, FindingRecord, Observation,
-};
+use super::{Evaluation, Observation};
+use nuncio_domain::health::Level;
+use nuncio_domain::health::alert::{DATABASE_UNREACHABLE, HEALTH_UNKNOWN};
+use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingKey, FindingRecord};
 
 /// How long a pager's alert can stay resolved while a process is cut off.
 pub const REPEAT_AFTER: TimeDelta = TimeDelta::minutes(1);
@@ -43,7 +42,11 @@ impl LocalFindings {
     #[must_use]
     pub fn new(now: DateTime<Utc>) -> Self {
         let mut inherited = Vec::new();
-        evaluation(&[DATABASE_UNREACHABLE, HEALTH_UNKNOWN]).apply(&mut inherited, now, Uuid::nil);
+        evaluation(&[DATABASE_UNREACHABLE, HEALTH_UNKNOWN]).advance_members(
+            &mut inherited,
+            now,
+            Uuid::nil,
+        );
         for record in &mut inherited {
             record.tracking.is_confirmed = true;
         }
@@ -68,8 +71,8 @@ impl LocalFindings {
             let continues = code.is_some_and(|it| it == HEALTH_UNKNOWN || it == record.key.code);
             record.ended_at.is_none() && (record.tracking.is_confirmed || continues)
         });
-        let for_all = evaluation.apply(&mut self.open, now, new_id);
-        let mut for_pagers = evaluation.apply(&mut self.inherited, now, Uuid::nil);
+        let for_all = evaluation.advance_members(&mut self.open, now, new_id);
+        let mut for_pagers = evaluation.advance_members(&mut self.inherited, now, Uuid::nil);
         self.inherited.retain(|record| {
             let is_replaced = for_all
                 .iter()
@@ -159,7 +162,7 @@ mod tests {
             (HEALTH_UNKNOWN, FindingEvent::Ended, false),
         ] {
             let (mut records, at) = (Vec::new(), DateTime::UNIX_EPOCH);
-            evaluation(&[code]).apply(&mut records, at, Uuid::nil);
+            evaluation(&[code]).advance_members(&mut records, at, Uuid::nil);
             let finding = records.remove(0);
             let change = FindingChange { event, at, finding };
             assert_eq!(is_posted_by_incident(&change), expected);

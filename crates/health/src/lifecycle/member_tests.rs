@@ -3,8 +3,9 @@
 use chrono::{DateTime, TimeDelta};
 use uuid::Uuid;
 
-use super::Level::{Critical, Warning};
-use super::history::{Evaluation, FindingChange, FindingEvent, FindingKey, Observation};
+use super::{Evaluation, Observation};
+use nuncio_domain::health::Level::{Critical, Warning};
+use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingKey};
 
 /// `C` is critical, `W` a warning and `N` no finding. In lower case, the evaluation has not read the finding's source.
 fn evaluation(letter: char) -> Evaluation {
@@ -40,7 +41,11 @@ fn play(steps: &str) -> Vec<FindingChange> {
     let (mut records, mut changes) = (Vec::new(), Vec::new());
     for step in steps.split(' ') {
         let now = DateTime::UNIX_EPOCH + TimeDelta::seconds(step[1..].parse().unwrap());
-        changes.extend(evaluation(step.as_bytes()[0].into()).apply(&mut records, now, Uuid::nil));
+        changes.extend(evaluation(step.as_bytes()[0].into()).advance_members(
+            &mut records,
+            now,
+            Uuid::nil,
+        ));
         records.retain(|record| record.ended_at.is_none());
     }
     changes
@@ -101,7 +106,7 @@ fn a_finding_does_not_end_because_it_has_spread() {
         records[0].key.channel = channel.map(str::to_owned);
         records[0].key.country = country.map(str::to_owned);
         for minutes in [1, 10] {
-            evaluation('C').apply(
+            evaluation('C').advance_members(
                 &mut records,
                 change.at + TimeDelta::minutes(minutes),
                 Uuid::nil,
@@ -117,7 +122,7 @@ fn a_second_record_of_one_finding_is_discarded() {
     let mut records = vec![change.finding; 2];
     assert!(
         evaluation('C')
-            .apply(&mut records, change.at, Uuid::nil)
+            .advance_members(&mut records, change.at, Uuid::nil)
             .is_empty()
     );
     assert_eq!(records.len(), 1);

@@ -1,11 +1,14 @@
-//! When incidents end.
+//! The evidence that an incident is over. A fault needs a proof of recovery, and any other incident follows its finding.
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::Incident;
-use super::fault::{Fault, ROUTE_CODES};
-use crate::health::FindingCode;
-use crate::health::history::{CLEAR_AFTER, EXPIRE_AFTER, Evaluation, FindingEvent, FindingRecord};
+use super::Evaluation;
+use super::incidents::advance;
+use super::machine::Evidence;
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingRecord};
+use nuncio_domain::health::incident::Incident;
+use nuncio_domain::health::incident::fault::{Fault, ROUTE_CODES};
 
 /// A finding that disappears this soon after an acknowledgement has not shown a recovery. It spans two evaluations.
 const ACKNOWLEDGEMENT_DELAY: TimeDelta = TimeDelta::minutes(2);
@@ -19,36 +22,39 @@ enum Recovery {
     Unproven,
     /// Requests fail again, though too few for a finding.
     Relapsed,
-    /// The incident ends with this event, and without a proof.
-    Waived(FindingEvent),
+    /// The incident ends on this evidence, without a proof.
+    Waived(Evidence),
 }
 
 impl Evaluation {
-    /// Ends an incident if its time has come.
-    pub(super) fn advance_incident(
+    /// Ends an incident if its time has come. `changes` are those that this evaluation has made to the `records`.
+    pub(super) fn end_if_over(
         &self,
         incident: &mut Incident,
         records: &[FindingRecord],
+        changes: &[FindingChange],
         now: DateTime<Utc>,
     ) {
         let own = records.iter().find(|record| record.key == incident.key);
-        let expired_at = own.and_then(|it| {
-            it.ended_at
-                .filter(|_| it.ended_at != it.tracking.absent_since)
-        });
-        let end = match (expired_at, incident.fault.clone(), own) {
-            (Some(at), _, _) => Some((FindingEvent::Expired, at)),
-            (None, Some(fault), _) => self.advance_fault(incident, &fault, records, now),
-            (None, None, Some(record)) => record.ended_at.map(|at| (FindingEvent::Ended, at)),
+        let expired_at = changes
+            .iter()
+            .find(|it| it.event == FindingEvent::Expired && it.finding.key == incident.key)
+            .and_then(|it| it.finding.ended_at);
+        let evidence = match (expired_at, incident.fault.clone(), own) {
+            (Some(since), _, _) => Some(Evidence::Unchecked { since }),
+            (None, Some(fault), _) => self.track_fault(incident, &fault, records, now),
+            (None, None, Some(record)) => record.ended_at.map(|at| Evidence::Closed { at }),
             // The records omit unknown codes.
             (None, None, None) => {
-                FindingCode::from_name(&incident.key.code).map(|_| (FindingEvent::Ended, now))
+                FindingCode::from_name(&incident.key.code).map(|_| Evidence::Closed { at: now })
             }
         };
-        let Some((event, at)) = end else {
+        if let Some(evidence) = evidence {
+            advance(incident, evidence, now);
+        }
+        if incident.ended_at.is_none() {
             return;
-        };
-        incident.ended_at = Some(at);
+        }
         let is_database = incident.fault == Some(Fault::Database);
         // A gap has its own incident, but the end of the outage that left it must not read as if all were well.
         let remaining = records
@@ -59,20 +65,16 @@ impl Evaluation {
             })
             .filter(|it| self.findings.contains_key(&it.key));
         incident.remaining = remaining.map(|record| record.key.clone()).collect();
-        // The processes have posted the beginning of a database outage by themselves.
-        if !incident.changes.is_empty() || is_database {
-            incident.record(event, now);
-        }
     }
 
-    /// Returns the fault's end, if it has come.
-    fn advance_fault(
+    /// Tracks the fault's recovery. `None` while the fault may be present.
+    fn track_fault(
         &self,
         incident: &mut Incident,
         fault: &Fault,
         records: &[FindingRecord],
         now: DateTime<Utc>,
-    ) -> Option<(FindingEvent, DateTime<Utc>)> {
+    ) -> Option<Evidence> {
         let mut present = records
             .iter()
             .filter(|it| it.ended_at.is_none() && it.tracking.absent_since.is_none());
@@ -98,15 +100,14 @@ impl Evaluation {
             Recovery::Proven => incident.recovered_at = incident.recovered_at.or(Some(now)),
             Recovery::Unproven => {}
             Recovery::Relapsed => incident.recovered_at = None,
-            Recovery::Waived(event) => {
-                return (now - absent_since >= CLEAR_AFTER).then_some((event, absent_since));
-            }
+            Recovery::Waived(evidence) => return Some(evidence),
         }
-        match incident.recovered_at {
-            Some(at) => (now - at >= CLEAR_AFTER).then_some((FindingEvent::Ended, at)),
-            None => (now - absent_since >= EXPIRE_AFTER)
-                .then_some((FindingEvent::Expired, absent_since)),
-        }
+        Some(match incident.recovered_at {
+            Some(since) => Evidence::Cleared { since },
+            None => Evidence::Unchecked {
+                since: absent_since,
+            },
+        })
     }
 
     fn recovery(
@@ -134,13 +135,17 @@ impl Evaluation {
                 }
                 Some(_) | None => Recovery::Unproven,
             },
-            Fault::Route { .. } if is_acknowledged => Recovery::Waived(FindingEvent::Ended),
+            Fault::Route { .. } if is_acknowledged => Recovery::Waived(Evidence::Cleared {
+                since: absent_since,
+            }),
             Fault::Route { .. }
                 if incident
                     .failed_at
                     .is_some_and(|at| absent_since - at >= FORGOTTEN_AFTER) =>
             {
-                Recovery::Waived(FindingEvent::Expired)
+                Recovery::Waived(Evidence::Forgotten {
+                    since: absent_since,
+                })
             }
             // The findings that show these last until their own test of recovery passes.
             Fault::Route { .. }

@@ -10,12 +10,15 @@
 
 use chrono::{DateTime, Utc};
 
-use super::Incident;
-use super::cause::{Cause, CauseKind};
-use super::fault::Fault;
-use crate::health::failing_channel::{Stage, WINDOW};
-use crate::health::history::{CLEAR_AFTER, Evaluation, FindingEvent};
-use crate::health::{FindingCode, Level};
+use super::Evaluation;
+use super::incidents::advance;
+use super::machine::{CLEAR_AFTER, Evidence};
+use nuncio_domain::health::failing_channel::{Stage, WINDOW};
+use nuncio_domain::health::history::FindingEvent;
+use nuncio_domain::health::incident::Incident;
+use nuncio_domain::health::incident::cause::{Cause, CauseKind};
+use nuncio_domain::health::incident::fault::Fault;
+use nuncio_domain::health::{FindingCode, Level};
 
 impl Evaluation {
     /// Withdraws the changes of this evaluation that another incident's post covers, and makes up for those that are no
@@ -24,13 +27,13 @@ impl Evaluation {
         // Of several new incidents, the first keeps its post.
         for index in (0..incidents.len()).rev() {
             let incident = &incidents[index];
-            let is_new = incident.has_new_alarm(now);
-            if !is_new && !incident.has_withheld_alarm() {
+            let is_new = has_new_alarm(incident, now);
+            if !is_new && !has_withheld_alarm(incident) {
                 continue;
             }
             let covering = incidents
                 .iter()
-                .position(|it| it.has_posted_for(incident, now));
+                .position(|it| has_posted_for(it, incident, now));
             let is_present = incident.is_ongoing()
                 && (incident.is_group() || self.findings.contains_key(&incident.key));
             let key = &incident.key;
@@ -43,82 +46,82 @@ impl Evaluation {
                 incident.changes.pop_if(|_| is_new);
                 incident.is_withheld = true;
             } else if is_new || is_present {
-                incident.record(FindingEvent::Began, now);
+                advance(incident, Evidence::Renewed, now);
                 incident.is_withheld = false;
             }
         }
     }
 }
 
-impl Incident {
-    /// Whether this evaluation would post it for the first time, or at a higher level.
-    fn has_new_alarm(&self, now: DateTime<Utc>) -> bool {
-        self.can_share_post()
-            && self.changes.last().is_some_and(|last| {
-                last.at == now
-                    && (last.event != FindingEvent::Downgraded || self.changes.len() == 1)
-            })
-    }
-
-    /// A critical incident needs no `is_withheld`, which it loses when it continues another incident.
-    fn has_withheld_alarm(&self) -> bool {
-        self.can_share_post()
-            && (self.is_withheld || self.level == Level::Critical)
-            && self
-                .changes
-                .last()
-                .is_none_or(|last| last.level > self.level)
-    }
-
-    /// Doubt and outages of the database or the broker have their own rules for posts.
-    fn can_share_post(&self) -> bool {
-        self.ended_at.is_none()
-            && self
-                .fault
-                .as_ref()
-                .is_none_or(|it| it.provider().is_some() || matches!(it, Fault::Intake { .. }))
-    }
-
-    /// Whether it has the same cause as `other`, and a current post that is at least as urgent.
-    fn has_posted_for(&self, other: &Self, now: DateTime<Utc>) -> bool {
-        self.id != other.id
-            && self.can_share_post()
-            && self.absent_since.is_none_or(|at| now - at < CLEAR_AFTER)
-            && self
-                .changes
-                .last()
-                .is_some_and(|last| last.level <= other.level)
-            && (self.shares_account_fault(other) || self.shares_reason(other))
-    }
-
-    fn shares_account_fault(&self, other: &Self) -> bool {
-        self.account.is_some()
-            && self.account == other.account
-            && self.account_fault().is_some()
-            && self.account_fault() == other.account_fault()
-    }
-
-    /// Why its provider fails as a whole. The test of idle credentials records no code.
-    fn account_fault(&self) -> Option<Cause> {
-        let rejected = Cause::new(CauseKind::Credentials);
-        if self.key.code == FindingCode::CredentialsRejected.as_str() {
-            return Some(rejected);
-        }
-        let cause = self.failing_provider().and(self.cause.clone())?;
-        Some(if cause.kind == rejected.kind {
-            rejected
-        } else {
-            cause
+/// Whether this evaluation would post it for the first time, or at a higher level.
+fn has_new_alarm(incident: &Incident, now: DateTime<Utc>) -> bool {
+    can_share_post(incident)
+        && incident.changes.last().is_some_and(|last| {
+            last.at == now
+                && (last.event != FindingEvent::Downgraded || incident.changes.len() == 1)
         })
-    }
+}
 
-    /// An idle channel's old incident must not hide a new one. Messages wait for many different reasons.
-    fn shares_reason(&self, other: &Self) -> bool {
-        self.failure_reason == other.failure_reason
-            && self
-                .failure_reason
-                .as_ref()
-                .is_some_and(|it| it.stage != Stage::Waiting)
-            && (self.began_at - other.began_at).abs() <= WINDOW
+/// A critical incident needs no `is_withheld`, which it loses when it continues another incident.
+fn has_withheld_alarm(incident: &Incident) -> bool {
+    can_share_post(incident)
+        && (incident.is_withheld || incident.level == Level::Critical)
+        && incident
+            .changes
+            .last()
+            .is_none_or(|last| last.level > incident.level)
+}
+
+/// Doubt and outages of the database or the broker have their own rules for posts.
+fn can_share_post(incident: &Incident) -> bool {
+    incident.ended_at.is_none()
+        && incident
+            .fault
+            .as_ref()
+            .is_none_or(|it| it.provider().is_some() || matches!(it, Fault::Intake { .. }))
+}
+
+/// Whether it has the same cause as `other`, and a current post that is at least as urgent.
+fn has_posted_for(incident: &Incident, other: &Incident, now: DateTime<Utc>) -> bool {
+    incident.id != other.id
+        && can_share_post(incident)
+        && incident
+            .absent_since
+            .is_none_or(|at| now - at < CLEAR_AFTER)
+        && incident
+            .changes
+            .last()
+            .is_some_and(|last| last.level <= other.level)
+        && (shares_account_fault(incident, other) || shares_reason(incident, other))
+}
+
+fn shares_account_fault(incident: &Incident, other: &Incident) -> bool {
+    incident.account.is_some()
+        && incident.account == other.account
+        && account_fault(incident).is_some()
+        && account_fault(incident) == account_fault(other)
+}
+
+/// Why its provider fails as a whole. The test of idle credentials records no code.
+fn account_fault(incident: &Incident) -> Option<Cause> {
+    let rejected = Cause::new(CauseKind::Credentials);
+    if incident.key.code == FindingCode::CredentialsRejected.as_str() {
+        return Some(rejected);
     }
+    let cause = incident.failing_provider().and(incident.cause.clone())?;
+    Some(if cause.kind == rejected.kind {
+        rejected
+    } else {
+        cause
+    })
+}
+
+/// An idle channel's old incident must not hide a new one. Messages wait for many different reasons.
+fn shares_reason(incident: &Incident, other: &Incident) -> bool {
+    incident.failure_reason == other.failure_reason
+        && incident
+            .failure_reason
+            .as_ref()
+            .is_some_and(|it| it.stage != Stage::Waiting)
+        && (incident.began_at - other.began_at).abs() <= WINDOW
 }

@@ -4,12 +4,14 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::findings::HealthFinding;
 use super::{OVERDUE_AFTER, StatusSnapshot};
+use crate::lifecycle::FaultSign;
+use crate::lifecycle::QUIET_PERIOD;
 use crate::next_step::needing_operator;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::history::{CONFIRM_AFTER, FindingKey};
-use nuncio_domain::health::incident::attention::{PendingDecisions, QUIET_PERIOD};
+use nuncio_domain::health::incident::PendingDecisions;
 use nuncio_domain::health::incident::cause::{Cause, CauseKind};
-use nuncio_domain::health::incident::fault::{Fault, FaultSign};
+use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_ledger::incident::faults::{Crash, DoubtGroup};
 use nuncio_ledger::{Ledger, LedgerError};

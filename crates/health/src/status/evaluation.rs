@@ -5,11 +5,12 @@
 
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
+use crate::lifecycle::{Evaluation, Observation, Source};
 use crate::next_step::posted_command;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode as Code;
 use nuncio_domain::health::catalogue::Input;
-use nuncio_domain::health::history::{Evaluation, FindingKey, Observation, Source};
+use nuncio_domain::health::history::FindingKey;
 use nuncio_domain::health::runs::STATS_STALE_AFTER;
 
 impl StatusSnapshot {

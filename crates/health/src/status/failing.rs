@@ -17,9 +17,10 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
+use crate::lifecycle::ProviderState;
 use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::incident::ChannelState;
 use nuncio_domain::health::incident::cause::Cause;
-use nuncio_domain::health::incident::{ChannelState, ProviderState};
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_ledger::availability::failure_runs::RUN_MESSAGES;
 use nuncio_ops::outages::{INTERMITTENT_FOR, MIN_RUN_SPAN};

@@ -1,4 +1,4 @@
-//! The finding `ledger_gap`, for the whole ledger. [`nuncio_domain::health::gap`] says when it is reported.
+//! The finding `ledger_gap`, for the whole ledger. The [lifecycle](crate::lifecycle) says when it is reported.
 //!
 //! A count of 10,000 or more may be too low.
 

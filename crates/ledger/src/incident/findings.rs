@@ -1,4 +1,4 @@
-//! The history of findings. [`nuncio_domain::health::history`] has the rules.
+//! The history of findings. `nuncio-health` has the rules.
 
 use std::time::Duration;
 
@@ -11,34 +11,44 @@ use super::incidents;
 use crate::advisory_locks::{self, begin_locked};
 use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::health::history::{
-    Evaluation, FindingChange, FindingEvent, FindingKey, FindingRecord, Tracking,
+    FindingChange, FindingEvent, FindingKey, FindingRecord, Tracking,
 };
+use nuncio_domain::health::incident::Incident;
 use nuncio_domain::health::{FindingCode, Level};
 
+/// The open incidents, and the open findings, which are their members once they are confirmed. Both are oldest first.
+#[derive(Debug, Default)]
+pub struct OpenRecords {
+    pub incidents: Vec<Incident>,
+    pub findings: Vec<FindingRecord>,
+}
+
 impl Ledger {
-    /// Applies an evaluation to the open findings and incidents. Each change is returned to only one process.
-    pub async fn record_findings(
+    /// Whether any incident or finding is open.
+    pub async fn has_open_records(&self) -> Result<bool, LedgerError> {
+        let query = sqlx::query_scalar!(
+            r#"select exists (select from finding where ended_at is null)
+                or exists (select from incident where ended_at is null) as "is_open!""#
+        );
+        self.fetch_one(query).await
+    }
+
+    /// Locks and loads the open records, and stores what `update` makes of them, all in one transaction. `update` gets
+    /// the database's time, and returns the changes of the findings.
+    pub async fn update_open_records(
         &self,
-        evaluation: &Evaluation,
+        update: impl Fn(&mut OpenRecords, DateTime<Utc>) -> Vec<FindingChange> + Sync,
     ) -> Result<Vec<FindingChange>, LedgerError> {
         self.run(async |connection| {
-            let is_healthy = evaluation.findings.is_empty()
-                && evaluation.signs.is_empty()
-                && evaluation.database_failed_at.is_none();
-            if is_healthy
-                && open_ids(connection).await?.is_empty()
-                && incidents::read_open(connection).await?.is_empty()
-            {
-                return Ok(Vec::new());
-            }
             let (mut transaction, now) = begin_locked(connection, advisory_locks::FINDINGS).await?;
             let ids = open_ids(&mut transaction).await?;
-            let mut records = read(&mut transaction, &ids).await?;
-            let changes = evaluation.apply(&mut records, now, Uuid::new_v4);
-            let mut open = incidents::read_open(&mut transaction).await?;
-            evaluation.group(&mut open, &mut records, now, Uuid::new_v4);
-            replace(&mut transaction, &ids, &records, &changes).await?;
-            incidents::write(&mut transaction, &open).await?;
+            let mut open = OpenRecords {
+                findings: read(&mut transaction, &ids).await?,
+                incidents: incidents::read_open(&mut transaction).await?,
+            };
+            let changes = update(&mut open, now);
+            replace(&mut transaction, &ids, &open.findings, &changes).await?;
+            incidents::write(&mut transaction, &open.incidents).await?;
             transaction.commit().await?;
             Ok(changes)
         })

@@ -1,4 +1,4 @@
-//! The history of incidents. [`nuncio_domain::health::incident`] has the rules.
+//! The history of incidents. `nuncio-health` has the rules.
 
 use chrono::{DateTime, Utc};
 use serde_json::json;

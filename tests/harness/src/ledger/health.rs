@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::health::Level;
-use nuncio::domain::health::history::{Evaluation, FindingKey, Observation};
-use nuncio::domain::health::incident::{ChannelState, ProviderState};
+use nuncio::domain::health::history::FindingKey;
+use nuncio::domain::health::incident::ChannelState;
+use nuncio::health::lifecycle::ProviderState;
+use nuncio::health::lifecycle::{Evaluation, Observation};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -87,7 +89,7 @@ pub async fn record_outage(h: &Harness) -> Uuid {
             .execute(&h.pool)
             .await
             .unwrap();
-        h.ledger.record_findings(&evaluation).await.unwrap();
+        evaluation.record(&h.ledger).await.unwrap();
     }
     h.ledger.open_incidents().await.unwrap()[0].id
 }

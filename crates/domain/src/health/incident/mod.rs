@@ -1,40 +1,24 @@
-//! Groups findings by their cause. The incident of a [`Fault`] has the findings that show it or that it explains, counts
-//! its messages, and ends with a recovery. Any other finding is an incident of its own. [`grouping`] has the rules.
-//!
-//! An incident opens when its first finding is recorded, and is dated from the first failure. The new incident for
-//! findings that outlast another is posted only if it is critical, or if more messages need a decision.
-//!
-//! The incident of a crash appears about 30 seconds after nuncio finds that the process's leases have expired. It is a
-//! warning, unless the finding `parked` is critical. Resends of undelivered messages do not count as messages in
-//! flight.
+//! The stored record of an incident: findings with one cause. `nuncio-health` has the rules that write it.
 
-pub mod attention;
 pub mod cause;
 pub mod effect;
 pub mod fault;
-pub mod grouping;
-mod recovery;
-mod shared_cause;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::attention::PendingDecisions;
 use self::cause::{Cause, CauseKind};
-use self::fault::{Fault, FaultSign};
+use self::fault::Fault;
 use super::alert::plain_name;
 use super::failing_channel::Reason;
 use super::gap::GapPeriod;
 use super::history::{FindingEvent, FindingKey, FindingRecord};
 use super::{FindingCode, Level};
-
-/// A consumer has subscribed again this long after the database or the broker is back.
-const RESUBSCRIBED_WITHIN: TimeDelta = TimeDelta::minutes(1);
 
 /// The record of a channel's doubt names at most this many messages, because each evaluation rewrites it.
 pub const MAX_NAMED_MESSAGES: usize = 1000;
@@ -53,7 +37,7 @@ pub struct Incident {
     pub cause: Option<Cause>,
     /// The commonest reason of its finding `channel_failing`, or the latest of its failing intake.
     pub failure_reason: Option<Reason>,
-    /// See [`Evaluation::accounts`](super::history::Evaluation::accounts).
+    /// The first provider that has the same credentials as its own.
     pub account: Option<String>,
     /// Its post is withheld, because that of another incident has the same cause.
     #[serde(default)]
@@ -86,7 +70,7 @@ pub struct Incident {
     pub command: Option<String>,
     /// The findings that outlasted it.
     pub remaining: Vec<FindingKey>,
-    /// What is posted. Empty if another post has covered the incident, or if it needs no [`attention`].
+    /// What is posted. Empty if another post has covered the incident, or if it needs no attention.
     pub changes: Vec<IncidentChange>,
     /// The decisions that were pending at the last post about its messages.
     pub reported: Option<PendingDecisions>,
@@ -134,19 +118,21 @@ pub struct ChannelState {
     pub in_queue: Option<QueueBacklog>,
 }
 
-/// What an evaluation knows about a provider.
-#[derive(Clone, Debug, Default)]
-pub struct ProviderState {
-    /// The channels that use it first, or have no healthy provider.
-    pub channels: BTreeMap<String, ChannelState>,
-    /// The first failure, if it has not recovered since.
-    pub failing_since: Option<DateTime<Utc>>,
-    /// That of its latest failure.
-    pub cause: Option<Cause>,
-    pub is_intermittent: bool,
-    pub accepted_at: Option<DateTime<Utc>>,
-    /// When a receipt last blamed the account, if nothing sent later was delivered.
-    pub refused_at: Option<DateTime<Utc>>,
+/// The messages that only an operator can settle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingDecisions {
+    pub count: u64,
+    /// Their latest request. This reveals new messages even if an operator has settled as many old ones.
+    pub requested_at: Option<DateTime<Utc>>,
+}
+
+impl std::iter::Sum for PendingDecisions {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        parts.fold(Self::default(), |sum, part| Self {
+            count: sum.count + part.count,
+            requested_at: sum.requested_at.max(part.requested_at),
+        })
+    }
 }
 
 impl Incident {
@@ -273,43 +259,6 @@ impl Incident {
         matches!(self.fault, Some(Fault::Doubt { .. }))
     }
 
-    fn is_shown_by(&self, sign: &FaultSign) -> bool {
-        self.fault
-            .as_ref()
-            .is_some_and(|fault| fault.covers(&sign.fault))
-    }
-
-    /// Whether it makes the other incident unnecessary.
-    fn covers(&self, other: &Self) -> bool {
-        match (&self.fault, &other.fault) {
-            (Some(fault), Some(other)) => fault.covers(other),
-            (fault, other_fault) => fault == other_fault && self.key == other.key,
-        }
-    }
-
-    /// Whether a finding that appeared at this time is one of its symptoms.
-    fn explains(&self, key: &FindingKey, appeared_at: DateTime<Utc>) -> bool {
-        let Some(fault) = &self.fault else {
-            return false;
-        };
-        let overlaps =
-            |a: &Option<String>, b: &Option<String>| a.is_none() || b.is_none() || a == b;
-        let is_in_scope = match (fault.provider(), &key.provider) {
-            (Some(own), Some(named)) => own == named && overlaps(&self.key.country, &key.country),
-            (Some(_), None) => key
-                .channel
-                .as_ref()
-                .is_some_and(|name| self.channels.contains_key(name)),
-            (None, _) => overlaps(&self.key.channel, &key.channel),
-        };
-        is_in_scope
-            && appeared_at >= self.began_at
-            && fault
-                .symptoms()
-                .iter()
-                .any(|code| code.as_str() == key.code)
-    }
-
     #[must_use]
     pub fn has_finding(&self, id: Uuid) -> bool {
         self.findings.iter().any(|finding| finding.id == id)
@@ -325,92 +274,5 @@ impl Incident {
     ) -> Option<(usize, IncidentChange)> {
         let mut changes = self.changes.iter().copied().enumerate().skip(start);
         changes.find(|(_, change)| change.highest_level <= least && change.at > after)
-    }
-
-    /// Changes at one moment are one change.
-    fn record(&mut self, event: FindingEvent, at: DateTime<Utc>) {
-        let event = self
-            .changes
-            .pop_if(|last| last.at == at)
-            .map_or(event, |last| last.event);
-        self.changes.push(IncidentChange {
-            event,
-            at,
-            level: self.level,
-            highest_level: self.highest_level,
-        });
-    }
-
-    /// A fault keeps its highest level: its backlog comes and goes, and must not page each time. A channel's doubt can
-    /// last for weeks, so it falls back to a warning, from which it can page again.
-    fn set_level(&mut self, level: Level, now: DateTime<Utc>) {
-        // The most urgent level sorts first.
-        let event = if level < self.level && self.changes.is_empty() {
-            FindingEvent::Began
-        } else if level < self.level {
-            FindingEvent::Escalated
-        } else if level > self.level && (!self.is_group() || self.is_channel_doubt()) {
-            FindingEvent::Downgraded
-        } else {
-            return;
-        };
-        (self.level, self.highest_level) = (level, level.min(self.highest_level));
-        self.record(event, now);
-    }
-
-    /// A later gap is posted, and a gap that has only grown is not.
-    fn add_gap(&mut self, gap: GapPeriod, now: DateTime<Utc>) {
-        if self.gap.is_some_and(|known| gap.since > known.until) {
-            self.record(FindingEvent::Began, now);
-        }
-        // A process may have read the gaps before another process recorded a later one.
-        self.gap = self
-            .gap
-            .filter(|known| known.until > gap.until)
-            .or(Some(gap));
-    }
-
-    fn add_sign(&mut self, sign: &FaultSign) {
-        self.cause = sign.cause.clone().or(self.cause.take());
-        self.failure_reason = sign.reason.clone().or(self.failure_reason.take());
-        self.count = self.count.max(sign.count);
-        self.failed_at = self.failed_at.max(sign.failed_at);
-        for id in &sign.messages {
-            if self.messages.len() < MAX_NAMED_MESSAGES {
-                self.messages.insert(*id);
-            }
-        }
-        for name in &sign.channels {
-            self.channels.entry(name.clone()).or_default();
-        }
-    }
-
-    /// Keeps the longest queue that a consumer found after this outage.
-    fn add_backlogs(&mut self, backlogs: &BTreeMap<String, Option<QueueBacklog>>) {
-        // The claims that waited for the database are stored before the queue is measured, and are in it too.
-        let start = (self.fault == Some(Fault::Database)).then_some(self.began_at);
-        for (name, backlog) in backlogs {
-            let backlog = backlog.filter(|(_, at)| {
-                *at >= self.began_at
-                    && self
-                        .recovered_at
-                        .is_none_or(|end| *at <= end + RESUBSCRIBED_WITHIN)
-            });
-            let known = &mut self.channels.entry(name.clone()).or_default().in_queue;
-            if backlog.map(|(count, _)| count) > known.map(|(count, _)| count) {
-                *known = backlog.map(|(count, at)| (count, start.unwrap_or(at)));
-            }
-        }
-    }
-
-    fn update(&mut self, provider: &ProviderState) {
-        if provider.failing_since.is_some() && provider.cause.is_some() {
-            self.cause.clone_from(&provider.cause);
-            self.is_intermittent = provider.is_intermittent;
-        }
-        for (name, new) in &provider.channels {
-            let old = self.channels.entry(name.clone()).or_default();
-            (old.is_stopped, old.in_queue) = (new.is_stopped, new.in_queue.or(old.in_queue));
-        }
     }
 }
