@@ -20,6 +20,7 @@ use nuncio_domain::health::alert::{
     DATABASE_UNREACHABLE, HEALTH_UNKNOWN, MAX_ALERT_AGE, retry_delay,
 };
 use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingKey};
+use nuncio_health::alerts::wording::title;
 use nuncio_health::alerts::{POST_TIMEOUT, Post, deployment_key, finding_body, send};
 use nuncio_health::incident::cost::IncidentCost;
 use nuncio_health::lifecycle::local::{LocalFindings, REPEAT_AFTER, is_posted_by_incident};
