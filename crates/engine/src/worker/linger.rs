@@ -3,6 +3,9 @@
 //! Waiting delays no request, but keeps slots occupied, so it is limited to a fraction of the provider's response time.
 //! Slots that are released together are claimed together, which makes claims larger too. Their responses then tend to
 //! arrive together, and need no wait.
+//!
+//! If the provider responds before the next message arrives, no request is in flight to wait for, and each outcome would
+//! take a commit of its own. [`pace`] therefore spaces small batches, for as long as their slots are not needed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -26,6 +29,12 @@ const MAX_SATURATED_LINGER: Duration = Duration::from_millis(5);
 
 /// With fewer requests in flight, a longer wait would rarely add an outcome.
 const MIN_IN_FLIGHT: usize = 8;
+
+/// The shortest time between the starts of two small batches. Each commit competes with the claims for the WAL.
+pub(super) const SMALL_BATCH_INTERVAL: Duration = MAX_SATURATED_LINGER;
+
+/// This many outcomes are worth a commit at any time.
+const LARGE_BATCH: usize = 16;
 
 /// The requests in flight of all channels.
 pub struct ExpectedOutcomes {
@@ -105,6 +114,27 @@ impl Drop for ExpectedOutcome<'_> {
     }
 }
 
+/// Adds outcomes to a small batch, at most `until` then. `spare_slots` is the number of free slots of an outcome's channel,
+/// or zero if something waits for the outcome. The wait ends before the batch holds as many slots as are free.
+pub(super) async fn pace<T>(
+    inbox: &mut mpsc::Receiver<T>,
+    batch: &mut Vec<T>,
+    max: usize,
+    until: Instant,
+    spare_slots: impl Fn(&T) -> usize,
+) {
+    while Instant::now() < until
+        && batch.len() < LARGE_BATCH.min(max)
+        && batch.iter().all(|it| spare_slots(it) > batch.len())
+    {
+        let capacity = max - batch.len();
+        let received = timeout_at(until, inbox.recv_many(batch, capacity)).await;
+        if !matches!(received, Ok(1..)) {
+            break;
+        }
+    }
+}
+
 /// How long a batch of `gathered` outcomes may wait for more. A quarter of all requests is large enough.
 fn max_wait(
     gathered: usize,
@@ -127,6 +157,7 @@ fn max_wait(
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use futures_util::future::join;
     use tokio::time::sleep;
 
@@ -172,6 +203,26 @@ mod tests {
         let linger = expected.linger(&mut inbox, &mut batch, 64, |it| *it == "saturated");
         join(linger, later).await;
         assert_eq!(batch, ["idle", "saturated"]);
+    }
+
+    #[tokio::test]
+    async fn a_small_batch_waits_for_its_turn_only_while_its_channels_have_spare_slots() {
+        let hour = Duration::from_hours(1);
+        // Each outcome is the number of its channel's spare slots.
+        for (mut batch, turn_in, waits) in [
+            (vec![63], hour, true),
+            (vec![63], Duration::ZERO, false),
+            (vec![63, 0], hour, false),
+            (vec![3; 2], hour, true),
+            (vec![3; 3], hour, false),
+            (vec![63; LARGE_BATCH - 1], hour, true),
+            (vec![63; LARGE_BATCH], hour, false),
+        ] {
+            let (_outcomes, mut inbox) = mpsc::channel::<usize>(1);
+            let until = Instant::now() + turn_in;
+            let ended = pace(&mut inbox, &mut batch, 64, until, |it| *it).now_or_never();
+            assert_eq!(ended.is_none(), waits, "{batch:?}, {turn_in:?}");
+        }
     }
 
     #[test]

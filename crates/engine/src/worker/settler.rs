@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
 use crate::receipts::record::ReceiptRecorder;
-use crate::worker::linger::{ExpectedOutcome, ExpectedOutcomes};
+use crate::worker::linger::{ExpectedOutcome, ExpectedOutcomes, SMALL_BATCH_INTERVAL, pace};
 use crate::worker::streams::StreamGuard;
 use nuncio_domain::message::notification::Kind;
 use nuncio_ledger::receipt::IncomingReceipt;
@@ -59,6 +59,15 @@ impl Settled {
     /// Whether all slots of its channel are taken.
     fn is_saturated(&self) -> bool {
         self.slot.semaphore().available_permits() == 0
+    }
+
+    /// The free slots of its channel. Zero if a retry, a suppression or the next message of a stream may wait for it.
+    fn spare_slots(&self) -> usize {
+        if self.change.is_plain_acceptance() && self.stream.is_none() && self.written.is_none() {
+            self.slot.semaphore().available_permits()
+        } else {
+            0
+        }
     }
 }
 
@@ -149,6 +158,7 @@ impl OutcomeWriter {
         let mut batch = Vec::with_capacity(MAX_BATCH);
         let mut retries = interval(DEFERRED_INTERVAL);
         retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut next_turn = Instant::now();
         loop {
             tokio::select! {
                 received = inbox.recv_many(&mut batch, MAX_BATCH) => match received {
@@ -160,6 +170,15 @@ impl OutcomeWriter {
                     batch.extend(self.deferred.drain(..count));
                 }
             }
+            pace(
+                &mut inbox,
+                &mut batch,
+                MAX_BATCH,
+                next_turn,
+                Settled::spare_slots,
+            )
+            .await;
+            next_turn = Instant::now() + SMALL_BATCH_INTERVAL;
             // The few moves with history entries would slow the statement for all the others.
             let (plain, other): (Vec<Settled>, Vec<Settled>) = batch
                 .drain(..)
