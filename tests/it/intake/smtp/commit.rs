@@ -29,6 +29,22 @@ async fn an_email_that_got_a_451_is_not_stored_when_the_ledger_returns() {
 }
 
 #[tokio::test]
+async fn an_email_that_is_withdrawn_during_its_first_read_is_not_stored() {
+    let (world, mut worker) = start_intake().await;
+    let mut client = connect(&mut worker).await;
+    let mut session = world.database.session().await;
+    let lock = sqlx::raw_sql("begin; lock table message_copy");
+    lock.execute(&mut session).await.unwrap();
+    let reply = client.send(FROM, &[ANN], &email("k", "Hi")).await.unwrap();
+    assert!(reply.text.contains("nothing was stored"), "{reply:?}");
+
+    sqlx::raw_sql("commit").execute(&mut session).await.unwrap();
+    // Shutdown waits for every claim.
+    worker.stop().await;
+    assert!(world.rows().await.is_empty());
+}
+
+#[tokio::test]
 async fn a_write_that_fails_before_its_commit_is_abandoned_with_a_451() {
     let (world, mut worker) = start_intake().await;
     let mut client = connect(&mut worker).await;
