@@ -16,13 +16,16 @@ use nuncio_domain::phase::Phase;
 
 /// Why rows are inserted without a claim.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Deferral {
+pub(super) enum Deferral<'a> {
     /// Rows are queued, and those with a stream wait in line.
     Strict,
     /// Rows that are due go to the resolver, and with `latest` advance their streams.
     InDoubt { latest: bool },
     /// Rows are queued, unless they may have been sent in a gap. Those that are due advance their streams.
-    Copies,
+    ///
+    /// The statement first locks the `messages` against a cancellation. Only a later statement of its transaction sees
+    /// one for which it has waited.
+    Copies { messages: &'a [Uuid] },
 }
 
 impl Ledger {
@@ -81,7 +84,7 @@ impl Ledger {
         terms: &ClaimTerms,
         batch: &[NewClaim],
         new: &ClaimColumns<'_>,
-        deferral: Deferral,
+        deferral: Deferral<'_>,
         token: Uuid,
     ) -> Result<Vec<Uuid>, LedgerError> {
         let known = self.identified().await?;
@@ -102,7 +105,7 @@ impl Ledger {
         batch: &[NewClaim],
         new: &ClaimColumns<'_>,
         recipients: &RecipientColumns,
-        deferral: Deferral,
+        deferral: Deferral<'_>,
         token: Uuid,
     ) -> impl Rows<Uuid> + use<> {
         let (since, sends_end) = known.when_sent(batch);
@@ -113,6 +116,10 @@ impl Ledger {
         let since = listed.chain(since).min();
         let is_strict = deferral == Deferral::Strict;
         let is_in_doubt = matches!(deferral, Deferral::InDoubt { .. });
+        let messages = match deferral {
+            Deferral::Copies { messages } => Some(messages),
+            Deferral::Strict | Deferral::InDoubt { .. } => None,
+        };
         let in_gap = batch
             .iter()
             .filter(|c| is_in_doubt && !self.awaits_listing(c) || self.may_have_lost(c));
@@ -128,7 +135,8 @@ impl Ledger {
                 "occurrence_times": "timestamptz[]" = &new.occurrence_times as _,
                 "is_strict": "bool" = is_strict,
                 "advances_streams": "bool" = deferral == Deferral::InDoubt { latest: true },
-                "are_copies": "bool" = deferral == Deferral::Copies,
+                // Null unless the rows are copies.
+                "message_ids": "uuid[]" = messages as _,
                 "ids_in_gap": "uuid[]" = &in_gap,
                 "sends_start": "timestamptz" = since,
                 "sends_end": "timestamptz" = sends_end,
@@ -164,7 +172,9 @@ impl Ledger {
                             as to_resolver) state
                 where (u.occurred_at is null or u.occurred_at > greatest(
                         now() - make_interval(secs => arg.retention), (select before from forgotten where one_row)))
-                    and coalesce((select clock_timestamp()) < arg.deadline, true)
+                    -- Runs once, before the first row. The deadline applies after any wait for the locks.
+                    and (select case when arg.message_ids is null or lock_messages(arg.message_ids, false)::text = ''
+                        then coalesce(clock_timestamp() < arg.deadline, true) end from arg)
                     and (select require_ledger(arg.ledger))
                 on conflict (id) do nothing
                 returning id, stream, seq, attempt, send_at, waits_since, doubt_since
@@ -188,7 +198,8 @@ impl Ledger {
                 select distinct on (stream) arg.channel, stream, seq, id
                 from arg, inserted
                 where stream is not null
-                    and (arg.advances_streams and attempt > 0 or arg.are_copies and coalesce(send_at <= now(), true))
+                    and (arg.advances_streams and attempt > 0
+                        or arg.message_ids is not null and coalesce(send_at <= now(), true))
                 order by stream, seq desc, id
                 on conflict (name, channel) do update set
                     seq = greatest(s.seq, excluded.seq),

@@ -4,6 +4,25 @@ use super::*;
 use crate::harness::{Flow, Proxy, wait_until};
 
 #[tokio::test]
+async fn an_email_takes_five_round_trips() {
+    let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
+    let proxy = Proxy::for_postgres(&world.database.url).await;
+    let config = config(&world, &relay, LOCAL).database_via(proxy.address);
+    let mut worker = world.start_with_roles(&config, "intake").await;
+    let mut client = connect(&mut worker).await;
+    let mut keys = 0_u32..;
+    // Background tasks run statements too.
+    wait_until("five statements are all that was sent", async || {
+        let email = email(&keys.next()?.to_string(), "Hi");
+        proxy.take_statements();
+        assert_eq!(client.send(FROM, &[ANN], &email).await.unwrap().code, 250);
+        (proxy.take_statements().len() == 5).then_some(())
+    })
+    .await;
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn an_email_that_got_a_451_is_not_stored_when_the_ledger_returns() {
     let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
     let proxy = Proxy::for_postgres(&world.database.url).await;

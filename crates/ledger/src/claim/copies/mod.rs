@@ -291,7 +291,9 @@ impl Ledger {
             &new.claims,
             &columns,
             &recipients,
-            Deferral::Copies,
+            Deferral::Copies {
+                messages: &new.message_ids,
+            },
             token,
         );
         let streams = Vec::from_iter(
@@ -302,7 +304,6 @@ impl Ledger {
                 .map(|name| (*name).to_owned()),
         );
         drop(columns);
-        let lock = sqlx::query!("select lock_messages($1, false)::text", &new.message_ids);
         let record = sqlx::query_scalar!(
             r#"
             with u as (
@@ -335,7 +336,6 @@ impl Ledger {
         let expected = new.claims.len();
         self.run(async |connection| {
             let mut transaction = connection.begin().await?;
-            lock.fetch_one(&mut *transaction).await?;
             let mut inserted = Vec::new();
             insert.fetch_into(&mut transaction, &mut inserted).await?;
             let is_whole =
