@@ -3,9 +3,9 @@
 //! Most clients retry with a new Message-ID, so a 451 for an email that is stored after all causes a duplicate. An email
 //! is therefore withdrawn before a 451, and once its write has begun, the reply waits for the outcome.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
@@ -17,6 +17,7 @@ use nuncio_engine::intake::batch::Ingested;
 use nuncio_engine::intake::copies::max_smtp_recipients;
 use nuncio_engine::intake::decode::Rejection;
 use nuncio_engine::intake::submit::SubmitError::{self, LedgerUnavailable};
+use nuncio_engine::worker::attachments::run_blocking;
 use nuncio_ledger::claim::Claim;
 use nuncio_ledger::claim::copies::ticket::Ticket;
 
@@ -87,12 +88,14 @@ impl SmtpServer {
         let retention = submissions.retention;
         let max_recipients = max_smtp_recipients(data.len());
         let is_size_understated = transaction.recipients.len() > max_recipients;
-        let reading = spawn_blocking(move || {
+        let size = data.len();
+        let read = move || {
             unstuff(&mut data);
             message::read(&data, &transaction)
-        });
+        };
         let panicked = |_| Rejection::new("fault_of_nuncio", "the email could not be parsed");
-        let mut message = reading.await.map_err(panicked)??;
+        let mut message =
+            run_blocking(size, || catch_unwind(AssertUnwindSafe(read))).map_err(panicked)??;
 
         let ticket = Ticket::default();
         message.ticket = Some(ticket.clone());
