@@ -9,6 +9,7 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
 use nuncio_domain::health::incident::cause::CauseKind;
+use nuncio_health::causes::{self, Tense};
 use nuncio_health::finding_history::{self, FindingHistory, PastFinding};
 use nuncio_health::incident::IncidentView;
 use nuncio_health::incident::cost::IncidentCost;
@@ -138,7 +139,10 @@ fn render_incident(incident: &IncidentView<PastFinding>) -> String {
         .as_ref()
         .filter(|it| it.kind == CauseKind::Template)
     {
-        messages += &format!("  A template has {}.\n", cause.describe());
+        messages += &format!(
+            "  A template has {}.\n",
+            causes::predicate(cause, Tense::Perfect)
+        );
     }
     match &incident.next_step {
         Some(step) => messages += &render_step(step),

@@ -4,6 +4,7 @@
 
 pub mod ack;
 pub mod alerts;
+pub mod causes;
 pub mod explain;
 pub mod export;
 pub mod finding_history;

@@ -6,8 +6,6 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 
 use super::FindingCode::{self, *};
-use super::alert::plain_name;
-use super::incident::cause::plain_code;
 
 /// Older setbacks do not count, so that a quiet channel's mistyped numbers do not add up.
 pub const WINDOW: TimeDelta = TimeDelta::hours(1);
@@ -148,29 +146,6 @@ impl Reason {
             error_code: None,
         }
     }
-
-    /// "twilio refused the messages (21211)".
-    #[must_use]
-    pub fn describe(&self) -> String {
-        let provider = plain_name(self.provider.as_deref().unwrap_or_default());
-        let (name, code) = (
-            plain_code(&self.name),
-            self.error_code.as_deref().map(plain_code),
-        );
-        let details = code
-            .iter()
-            .fold(name.clone(), |name, code| format!("{name}, {code}"));
-        match self.stage {
-            Stage::RefusedAtIntake => format!("nuncio refused the messages at intake ({name})"),
-            Stage::Quarantined => format!("nuncio quarantined the messages ({name})"),
-            Stage::Suppressed => format!("nuncio suppressed the messages ({name})"),
-            Stage::Waiting => "the messages wait, and no request is made".to_owned(),
-            Stage::Expired => "the messages expired before a request was made".to_owned(),
-            Stage::RequestFailed => format!("requests to {provider} failed ({details})"),
-            Stage::InDoubt => format!("requests to {provider} ended in doubt ({details})"),
-            Stage::Refused => format!("{provider} refused the messages ({})", code.unwrap_or(name)),
-        }
-    }
 }
 
 impl Stage {
@@ -273,21 +248,5 @@ mod tests {
                 (expected, Some(example))
             );
         }
-    }
-
-    #[test]
-    fn a_reason_names_the_provider_and_its_code_without_markup() {
-        let reason = |stage, name: &str, code: &str| Reason {
-            provider: Some("twilio".into()),
-            error_code: Some(code.into()),
-            ..Reason::without_request(stage, name)
-        };
-        let refused = reason(Stage::Refused, "refused", "<@all>");
-        assert_eq!(refused.describe(), "twilio refused the messages (??all?)");
-        let throttled = reason(Stage::RequestFailed, "throttled", "20429");
-        assert_eq!(
-            throttled.describe(),
-            "requests to twilio failed (throttled, 20429)"
-        );
     }
 }

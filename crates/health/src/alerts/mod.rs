@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use self::post::Post;
+use crate::causes;
 use nuncio_config::AlertsConfig;
 use nuncio_domain::health::history::FindingChange;
 use nuncio_domain::health::incident::Incident;
@@ -26,7 +27,7 @@ pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Valu
         .and_then(|it| it.gap)
         .filter(|_| change.finding.ended_at.is_none());
     let sentence = incident
-        .and_then(Incident::describe_cause)
+        .and_then(causes::describe)
         .map(|cause| format!(" Cause: {cause}."))
         .or_else(|| gap.map(|it| format!(" {}", it.describe())));
     // Receivers of this format may match the released text.

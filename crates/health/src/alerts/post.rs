@@ -5,6 +5,7 @@
 
 use url::Url;
 
+use crate::causes;
 use crate::incident::cost::IncidentCost;
 use crate::incident::{describe_end, describe_fault};
 use crate::next_step::{NextStep, StepKind};
@@ -54,7 +55,7 @@ impl Post {
         } else {
             describe_fault(incident, change.at)
         };
-        let mut parts = vec![match (sentence, incident.describe_cause()) {
+        let mut parts = vec![match (sentence, causes::describe(incident)) {
             (Some(sentence), _) => format!("{}: {sentence}.", as_finding.label()),
             (None, Some(cause)) => format!("{} Cause: {cause}.", as_finding.summary()),
             (None, None) => as_finding.summary(),

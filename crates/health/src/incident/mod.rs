@@ -17,6 +17,7 @@ use super::next_step::example::Example;
 use super::next_step::{self, NextStep, StepKind};
 use super::status::StatusSnapshot;
 use super::status::findings::HealthFinding;
+use crate::causes::{self, Tense};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::history::{FindingEvent, FindingKey};
 use nuncio_domain::health::incident::Incident;
@@ -256,15 +257,15 @@ fn title(incident: &Incident, now: DateTime<Utc>) -> String {
     match (describe_fault(incident, now), incident.recovered_at) {
         (None, _) => incident.key.title_at(incident.highest_level).to_owned(),
         (Some(_), Some(_)) if incident.is_channel_doubt() => {
-            format!("messages on {} were in doubt", incident.subject())
+            format!("messages on {} were in doubt", causes::subject(incident))
         }
         (Some(text), None) if incident.is_channel_doubt() => text,
         (Some(_), _) if is_crash || incident.ended_at.is_some() => {
-            incident.describe_cause().unwrap_or_default()
+            causes::describe(incident).unwrap_or_default()
         }
         (Some(_), Some(at)) => format!(
             "{} has been back since {}",
-            incident.subject(),
+            causes::subject(incident),
             minute(at, now)
         ),
         (Some(text), None) => text,
@@ -276,7 +277,10 @@ pub(super) fn describe_fault(incident: &Incident, now: DateTime<Utc>) -> Option<
     let began = minute(incident.began_at, now);
     match incident.fault.as_ref()? {
         Fault::Provider { .. } | Fault::Route { .. } => {
-            let cause = incident.cause.clone().unwrap_or(Cause::UNKNOWN).describe();
+            let cause = causes::predicate(
+                &incident.cause.clone().unwrap_or(Cause::UNKNOWN),
+                Tense::Perfect,
+            );
             let how = if incident.is_intermittent {
                 "intermittently "
             } else {
@@ -284,13 +288,13 @@ pub(super) fn describe_fault(incident: &Incident, now: DateTime<Utc>) -> Option<
             };
             Some(format!(
                 "{} has {how}{cause} since {began}",
-                incident.subject()
+                causes::subject(incident)
             ))
         }
-        Fault::Crash { .. } => Some(format!("{} at {began}", incident.describe_cause()?)),
+        Fault::Crash { .. } => Some(format!("{} at {began}", causes::describe(incident)?)),
         Fault::Doubt { .. } => Some(format!(
             "messages on {} have been in doubt since {began}",
-            incident.subject()
+            causes::subject(incident)
         )),
         Fault::Intake { .. } | Fault::Database | Fault::Broker => None,
     }
@@ -299,7 +303,7 @@ pub(super) fn describe_fault(incident: &Incident, now: DateTime<Utc>) -> Option<
 /// How a fault ended. `None` as above.
 pub(super) fn describe_end(incident: &Incident, event: FindingEvent) -> Option<String> {
     let (subject, span) = (
-        incident.subject(),
+        causes::subject(incident),
         format::span(incident.ended_at? - incident.began_at),
     );
     Some(match (incident.fault.as_ref()?, event) {
@@ -311,7 +315,10 @@ pub(super) fn describe_end(incident: &Incident, event: FindingEvent) -> Option<S
             format!("messages on {subject} were in doubt for {span}, and none is left to settle")
         }
         (Fault::Crash { .. }, _) => {
-            format!("{}, and none is left to settle", incident.describe_cause()?)
+            format!(
+                "{}, and none is left to settle",
+                causes::describe(incident)?
+            )
         }
         (Fault::Route { .. }, _) if incident.recovered_at.is_none() => {
             format!("the failure of {subject} was acknowledged after {span}")

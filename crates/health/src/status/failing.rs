@@ -17,6 +17,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
+use crate::causes::{self, Tense};
 use crate::lifecycle::ProviderState;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::incident::ChannelState;
@@ -50,7 +51,7 @@ impl StatusSnapshot {
         let findings = runs.map(|run| {
             let (name, cause) = (&run.provider, run.cause.clone().unwrap_or(Cause::UNKNOWN));
             let details = text![
-                format!("Provider {name} has {} since ", cause.describe()),
+                format!("Provider {name} has {} since ", causes::predicate(&cause, Tense::Perfect)),
                 RichText::since(run.since.unwrap_or(run.now), run.now),
                 ", and has confirmed no request. Its circuit breaker has not tripped, so requests continue.",
             ];
@@ -74,7 +75,7 @@ impl StatusSnapshot {
             self.intermittent_failures(names, name)?,
             self.outages.recent_run(name)?,
         );
-        let cause = run.cause.clone().unwrap_or(Cause::UNKNOWN).describe();
+        let cause = causes::predicate(&run.cause.clone().unwrap_or(Cause::UNKNOWN), Tense::Perfect);
         let details = text![
             format!("Provider {name} has intermittently {cause} since "),
             RichText::since(failures.since, run.now),

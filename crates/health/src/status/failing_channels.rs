@@ -11,6 +11,7 @@ use chrono::TimeDelta;
 
 use super::StatusSnapshot;
 use super::findings::HealthFinding;
+use crate::causes;
 use crate::next_step::example::explain_command;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
@@ -41,7 +42,10 @@ impl StatusSnapshot {
         let details = text![
             "It has sent nothing since their messages began to fail at ",
             RichText::since(failure.since, counts.now),
-            format!(". The commonest reason: {}.", failure.reason.describe()),
+            format!(
+                ". The commonest reason: {}.",
+                causes::describe_reason(&failure.reason)
+            ),
         ];
         let headline = format!(
             "{} people get no messages on {channel}",

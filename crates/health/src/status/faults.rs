@@ -267,8 +267,8 @@ mod tests {
             assert_eq!(
                 format!(
                     "{} {}",
-                    sign.fault.subject(),
-                    sign.cause.unwrap().describe()
+                    crate::causes::fault_subject(&sign.fault),
+                    crate::causes::predicate(&sign.cause.unwrap(), crate::causes::Tense::Perfect)
                 ),
                 expected
             );

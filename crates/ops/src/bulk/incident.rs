@@ -13,6 +13,7 @@ use nuncio_domain::health::incident::effect::{AffectedMessage, Effect};
 use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::health::incident::{ChannelState, Incident};
 use nuncio_domain::phase::Phase;
+use nuncio_domain::recipient::destination::describe_route;
 use nuncio_ledger::Ledger;
 
 const RESENDABLE: [Phase; 2] = [Phase::Failed, Phase::Sent];
@@ -203,6 +204,9 @@ async fn route_warning(ledger: &Ledger, incident: &Incident) -> Result<Option<St
         .filter(|it| to.is_none_or(|to| to == it.destination))
         .take_while(|it| it.failure.is_none())
         .any(|it| it.disproves(&incident.key.code));
-    let subject = incident.subject().replace('`', "");
+    let subject = match to.filter(|_| incident.fault.is_some()) {
+        Some(to) => format!("{provider}'s route to {}", describe_route(to)),
+        None => provider.to_owned(),
+    };
     Ok((!is_back).then(|| format!("Warning: {subject} has delivered nothing since its last failure, so these may fail again.")))
 }

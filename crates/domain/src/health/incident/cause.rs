@@ -195,37 +195,11 @@ impl Cause {
             code: error_code.map(plain_code),
         }
     }
-
-    /// What follows "twilio has", or "a template has".
-    #[must_use]
-    pub fn describe(&self) -> String {
-        let phrase = match (self.kind, &self.code) {
-            (CauseKind::Status, Some(status)) => return format!("answered {status}"),
-            (CauseKind::Template, Some(location)) => return format!("failed at `{location}`"),
-            (CauseKind::Unreachable, _) => "been unreachable",
-            (CauseKind::Timeout, _) => "timed out",
-            (CauseKind::ConnectionLost, _) => "dropped connections",
-            (CauseKind::Unclassified, _) => "sent responses that no rule matches",
-            (CauseKind::Throttled, _) => "been rate limiting",
-            (CauseKind::Credentials, _) => "rejected the credentials",
-            (CauseKind::Credit, _) => "been out of credit or quota",
-            (CauseKind::Suspended, _) => "been out of credit or suspended",
-            (CauseKind::Account, _) => "refused the account",
-            (CauseKind::Refusals, _) => "refused every message",
-            (CauseKind::Undelivered, _) => "failed to deliver",
-            (CauseKind::Refused, _) => "refused messages",
-            (CauseKind::Deferred, _) => "deferred emails",
-            (CauseKind::Crash, _) => "died",
-            (CauseKind::Status | CauseKind::Template | CauseKind::Unknown, _) => "been failing",
-        };
-        self.code
-            .as_ref()
-            .map_or_else(|| phrase.to_owned(), |code| format!("{phrase} ({code})"))
-    }
 }
 
 /// Characters that could mention or mark up anything in a chat become `?`.
-pub(crate) fn plain_code(code: &str) -> String {
+#[must_use]
+pub fn plain_code(code: &str) -> String {
     code.replace(
         |c: char| !c.is_ascii_alphanumeric() && !" ._-:/,".contains(c),
         "?",

@@ -3,9 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::health::FindingCode::{self, *};
-use crate::health::alert::{DATABASE_UNREACHABLE, plain_name};
+use crate::health::alert::DATABASE_UNREACHABLE;
 use crate::health::history::FindingKey;
-use crate::recipient::destination::OTHER;
 
 /// The findings that show a failing route.
 pub const ROUTE_CODES: [FindingCode; 3] = [Undelivered, Refusals, Deferred];
@@ -89,29 +88,6 @@ impl Fault {
                 Self::Route { .. },
             ) => self.provider() == other.provider(),
             (_, _) => self == other,
-        }
-    }
-
-    /// The subject of a sentence about it. A destination is a code span, because chats link what looks like a domain.
-    #[must_use]
-    pub fn subject(&self) -> String {
-        match self {
-            Self::Route {
-                provider,
-                destination: Some(to),
-            } if to == OTHER => {
-                format!("{}'s route to other destinations", plain_name(provider))
-            }
-            Self::Route {
-                provider,
-                destination: Some(to),
-            } => format!("{}'s route to `{to}`", plain_name(provider)),
-            Self::Provider { provider } | Self::Route { provider, .. } => plain_name(provider),
-            Self::Crash { .. } => "a worker".to_owned(),
-            Self::Doubt { channel } => plain_name(channel),
-            Self::Intake { .. } => "a template".to_owned(),
-            Self::Database => "the database".to_owned(),
-            Self::Broker => "RabbitMQ".to_owned(),
         }
     }
 }

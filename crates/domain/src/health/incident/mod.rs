@@ -12,9 +12,8 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::cause::{Cause, CauseKind};
+use self::cause::Cause;
 use self::fault::Fault;
-use super::alert::plain_name;
 use super::failing_channel::Reason;
 use super::gap::GapPeriod;
 use super::history::{FindingEvent, FindingKey, FindingRecord};
@@ -182,38 +181,6 @@ impl Incident {
             Some(_) => None,
             None => Some((self.key.provider.as_deref()?, self.key.country.as_deref())),
         }
-    }
-
-    /// What has failed, as the subject of a sentence.
-    #[must_use]
-    pub fn subject(&self) -> String {
-        match (&self.fault, &self.key.provider) {
-            (Some(fault), _) => fault.subject(),
-            (None, Some(provider)) => plain_name(provider),
-            (None, None) => "a template".to_owned(),
-        }
-    }
-
-    /// "twilio answered 502", or "a worker died with 32 messages in flight".
-    #[must_use]
-    pub fn describe_cause(&self) -> Option<String> {
-        let Some(cause) = self
-            .cause
-            .clone()
-            .or(self.failing_provider().map(|_| Cause::UNKNOWN))
-        else {
-            return self.failure_reason.as_ref().map(Reason::describe);
-        };
-        let text = format!(
-            "{} {}",
-            self.subject(),
-            cause.describe().replacen("been ", "was ", 1)
-        );
-        Some(match (cause.kind, self.count) {
-            (CauseKind::Crash, 1) => format!("{text} with 1 message in flight"),
-            (CauseKind::Crash, count) => format!("{text} with {count} messages in flight"),
-            (_, _) => text,
-        })
     }
 
     /// The provider, if this is its outage.
