@@ -2,7 +2,7 @@
 
 use super::{CheckReport, former_names, time_zones, upgrade};
 use nuncio_config::Config;
-use nuncio_health::status::database::findings;
+use nuncio_health::findings::database::findings;
 use nuncio_ledger::schema::gate::Upgrade;
 use nuncio_ledger::schema::sequences::SequenceScope;
 use nuncio_ledger::{Ledger, LedgerError, LedgerSettings};

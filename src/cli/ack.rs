@@ -11,7 +11,7 @@ use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::acknowledgement::Acknowledgement;
 use nuncio_domain::sanitize::sanitize;
 use nuncio_health::ack::{AckRequest, acknowledge_incident};
-use nuncio_health::status::findings::HealthFinding;
+use nuncio_health::findings::HealthFinding;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::offers::OFFER_CODE;
 use nuncio_ops::{OpsError, names, offers, operator};

@@ -10,7 +10,7 @@ use crate::cli::OperatorArg;
 use crate::cli::exit::{DONE, NOT_CHANGED};
 use crate::cli::terminal::{Confirmation, Terminal};
 use nuncio_config::{ConfigErrors, ConfiguredNames};
-use nuncio_health::status::EXPIRY_HORIZON;
+use nuncio_health::findings::backlog::progress::EXPIRY_HORIZON;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 use nuncio_ledger::unsent::waiting::capped;

@@ -6,7 +6,7 @@ use comfy_table::ContentArrangement;
 use serde::Serialize;
 
 use nuncio_config::{ConfiguredNames, Outline};
-use nuncio_health::status::findings::HealthFinding;
+use nuncio_health::findings::HealthFinding;
 use nuncio_ledger::Ledger;
 use nuncio_ops::outages::Outages;
 use nuncio_output::table::table;
@@ -39,7 +39,7 @@ pub(super) async fn run(json: bool, outline: Option<Result<Outline, ConfigErrors
         anyhow::Ok(render(
             json,
             &outline.names,
-            Some(&nuncio_health::status::avoided::findings(
+            Some(&nuncio_health::findings::providers::avoided::findings(
                 &outages,
                 &outline.names,
             )),

@@ -3,9 +3,9 @@
 use clap::Args;
 
 use nuncio_domain::health::Level;
+use nuncio_health::findings::HealthFinding;
 use nuncio_health::incident::{IncidentView, for_display};
 use nuncio_health::list::Listing;
-use nuncio_health::status::findings::HealthFinding;
 use nuncio_output::format::number;
 
 /// Show whether all is well, or what is wrong and what to do next.

@@ -18,6 +18,7 @@ use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
 use nuncio_domain::stats::GroupKey;
 use nuncio_health::finding_history::{self, PastFinding};
+use nuncio_health::findings::definition;
 use nuncio_health::incident::{IncidentView, current};
 use nuncio_health::next_step;
 use nuncio_ledger::LedgerError;
@@ -58,9 +59,7 @@ pub(super) async fn show(
         }
     };
     let runbook = match FindingCode::from_name(&incident.key.code) {
-        Some(code) if incident.ended_at.is_none() || !incident.is_group => {
-            code.definition().runbook
-        }
+        Some(code) if incident.ended_at.is_none() || !incident.is_group => definition(code).runbook,
         Some(_) | None => "runbook.md#task-after-an-outage",
     };
     let runbook = incident.next_step.as_ref().map_or(runbook, |it| it.runbook);

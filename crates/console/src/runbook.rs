@@ -8,6 +8,7 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 use serde_json::json;
 
 use super::render::page::{ConsoleError, ConsolePage, accepts, wants_json};
+use nuncio_health::findings::definition;
 
 const RUNBOOK: &str = include_str!("../../../runbook.md");
 
@@ -104,7 +105,7 @@ mod tests {
     #[test]
     fn every_task_that_a_finding_or_the_runbook_links_to_is_served_alone() {
         let of_findings =
-            FindingCode::ALL.map(|it| it.definition().runbook.trim_start_matches("runbook.md#"));
+            FindingCode::ALL.map(|it| definition(it).runbook.trim_start_matches("runbook.md#"));
         let of_links = RUNBOOK
             .split("](#")
             .skip(1)

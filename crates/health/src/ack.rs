@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::incident::resend;
 use super::status::{StatusSection, StatusSnapshot};
+use crate::findings::definition;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::acknowledgement::Acknowledgement;
@@ -115,7 +116,7 @@ impl AckRequest<'_> {
 
     fn parse_code(&self) -> Result<FindingCode, OpsError> {
         let problem = match FindingCode::from_name(self.code) {
-            Some(code) if code.definition().is_acknowledgeable => return Ok(code),
+            Some(code) if definition(code).is_acknowledgeable => return Ok(code),
             Some(code) => {
                 format!("{code} describes a present state, and ends when its cause is fixed")
             }
@@ -123,7 +124,7 @@ impl AckRequest<'_> {
         };
         let codes = FindingCode::ALL
             .into_iter()
-            .filter(|code| code.definition().is_acknowledgeable);
+            .filter(|code| definition(code).is_acknowledgeable);
         let codes = Vec::from_iter(codes.map(FindingCode::as_str)).join(", ");
         Err(OpsError::Usage(format!(
             "{problem}; these can be acknowledged: {codes}"

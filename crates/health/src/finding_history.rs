@@ -9,9 +9,9 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::findings::finding::timestamp;
 use super::incident::IncidentView;
 use super::incident::cost::IncidentCost;
-use super::status::findings::timestamp;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::Level;
 use nuncio_domain::health::history::FindingRecord;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::findings::HealthFinding;
+use super::findings::backlog::paced::PacedChannel;
 use super::incident::{self, IncidentView};
 use super::overdue::{CauseGroup, Overdue, OverdueCause, OverdueRow};
 use super::status::balance::Balance;
-use super::status::campaigns::PacedChannel;
-use super::status::findings::HealthFinding;
 use super::status::{StatusSection, StatusSnapshot};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
@@ -122,7 +122,7 @@ pub async fn read(
     status.resend_offers.retain(|it| has_provider(&it.channel));
     let acknowledgements = &mut status.health.acknowledgements;
     acknowledgements.retain(|one| concerns(&one.channel, &one.provider, names, &filter));
-    status.events.retain(|backlog| backlog.is_late());
+    status.events.retain(crate::findings::events::is_late);
     status.backlogs.retain(|backlog| {
         (status.stuck.iter()).any(|one| one.provider == backlog.provider && one.past_lease > 0)
     });

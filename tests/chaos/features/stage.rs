@@ -25,6 +25,7 @@ use super::workload::{LIST_KEY, Workload};
 use crate::fleet::Fleet;
 use crate::harness::{Config, Deadline, Proxy, World};
 use crate::tally::Tally;
+use nuncio::health::findings::definition;
 
 /// After this long without progress, the remaining rows wait for a lease or a receipt.
 const IDLE: Millis = 7000;
@@ -224,7 +225,7 @@ impl<'a> Stage<'a> {
                     return None;
                 }
                 let code = FindingCode::from_name(one["code"].as_str()?)
-                    .filter(|code| code.definition().is_acknowledgeable)?;
+                    .filter(|code| definition(code).is_acknowledgeable)?;
                 let flags = ["channel", "provider"]
                     .map(|flag| Some(format!(" --{flag} {}", one[flag].as_str()?)));
                 let flags = String::from_iter(flags.into_iter().flatten());

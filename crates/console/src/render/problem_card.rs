@@ -5,8 +5,8 @@ use serde::Serialize;
 use super::links;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_domain::send::breaker::TripCause;
-use nuncio_health::status::findings::HealthFinding;
-use nuncio_health::status::overdue::IN_QUEUE;
+use nuncio_health::findings::HealthFinding;
+use nuncio_health::findings::backlog::overdue::IN_QUEUE;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_output::rich_text::RichText;
 

@@ -1,11 +1,9 @@
-//! Delivery health rules. `nuncio status`, the console and the metrics all report the findings of these rules,
-//! so they cannot disagree. Each finding's task in `runbook.md` states its threshold.
+//! The codes and levels of findings, and what is stored about them. The rules are in `nuncio-health`.
 
 pub mod acknowledgement;
 pub mod alert;
-pub mod backlog;
 pub mod balance;
-pub mod catalogue;
+mod code;
 pub mod failing_channel;
 pub mod failure_run;
 pub mod gap;
@@ -17,19 +15,21 @@ pub mod rates;
 #[cfg(test)]
 mod rates_tests;
 pub mod receipts;
-pub mod remedy;
 pub mod route;
 pub mod runs;
 pub mod selection;
 pub mod silence;
 pub mod uptime;
-pub mod urgency;
 #[cfg(test)]
 mod weeks_tests;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-pub use self::catalogue::FindingCode;
+pub use self::code::FindingCode;
+
+/// A crash leaves at most a channel's concurrency in doubt, which is this by default. So few parked, dead or
+/// unrenderable messages can wait for days, and would mask the next outage if they were critical.
+pub const MAX_SET_ASIDE: u64 = 64;
 
 /// How urgent a finding is. The most urgent sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]

@@ -14,9 +14,6 @@ const MISSED_RUNS: u64 = 3;
 /// Allows for a deployment and a slow listing when the interval is short.
 const MIN_STALE: TimeDelta = TimeDelta::minutes(15);
 
-/// Statistics are normally seconds old. Older ones make the rate rules blind.
-pub const STATS_STALE_AFTER: TimeDelta = TimeDelta::minutes(5);
-
 /// One provider's reconciliations.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReconciliationHistory<'a> {

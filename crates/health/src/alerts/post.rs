@@ -96,7 +96,7 @@ impl Post {
     pub fn of_local(change: &FindingChange, deployment: &str, host: &str) -> Self {
         let remedy = match change.finding.ended_at {
             Some(_) => String::new(),
-            None => change.finding.key.remedy() + " ",
+            None => crate::remedy::of_finding(&change.finding.key) + " ",
         };
         Self {
             key: format!("{}-{deployment}", change.finding.key.code),

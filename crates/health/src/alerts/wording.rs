@@ -62,7 +62,7 @@ pub fn title(key: &FindingKey) -> &str {
     match key.code.as_str() {
         DATABASE_UNREACHABLE => "A process cannot write to the database",
         HEALTH_UNKNOWN => "A process cannot evaluate or record delivery health",
-        code => FindingCode::from_name(code).map_or(code, |code| code.definition().title),
+        code => FindingCode::from_name(code).map_or(code, |code| crate::findings::definition(code).title),
     }
 }
 

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use self::delays::{budget_delay, is_overtaken, resolver_delay, worker_delay};
 use super::next_step::{self, NextStep, StepKind};
-use crate::status::findings::age;
+use crate::findings::finding::age;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::notification::{Content, Kind, RenderedBy};
 use nuncio_domain::message::simplify::Simplification;

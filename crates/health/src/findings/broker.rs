@@ -2,8 +2,11 @@
 
 use chrono::{DateTime, Utc};
 
-use super::StatusSnapshot;
-use super::findings::HealthFinding;
+use crate::findings::definition::{Input, define};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_engine::broker::queue_depth::QueueDepth;
 use nuncio_ledger::incident::broker_incidents::BrokerIncident;
@@ -12,38 +15,98 @@ use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
 use nuncio_output::terminal::shell_quote;
 
-impl StatusSnapshot {
-    pub(super) fn broker_findings(&self) -> Vec<HealthFinding> {
-        let mut all = Vec::from_iter(self.queues.error.as_deref().map(broker_unreachable));
-        all.extend(self.queues.dead_letters().map(dead_letters));
-        let missing = self.queues.queues.iter().filter(|queue| queue.is_missing);
-        all.extend(missing.map(|queue| missing_queue(&queue.own)));
-        let (incidents, now) = (
-            &self.health.broker_incidents,
-            self.health.now.unwrap_or_default(),
-        );
-        all.extend(incidents.iter().map(|(one, at)| match &one.channel {
-            Some(channel) if one.code == FindingCode::QueueBlocked => {
-                let waiting = self.queues.waiting(channel).unwrap_or_default();
-                blocked_queue(channel, &one.detail).on_channel(channel, waiting.into())
-            }
-            _ => incident(one, *at, now),
-        }));
-        for foreign in &self.health.foreign_consumers {
-            let (code, channel) = (FindingCode::ForeignConsumers, foreign.channel.as_str());
-            if self.health.acknowledged_at(code, Some(channel), None) < Some(foreign.since) {
-                all.push(foreign_consumers(foreign, now));
-            }
-        }
-        all
-    }
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::BrokerUnreachable,
+            Urgency::Critical,
+            "RabbitMQ is unreachable",
+            "runbook.md#task-the-broker-is-unreachable",
+        )
+        .reads(&[Input::Queues])
+        .remedy("Start RabbitMQ, or correct `broker.url` or the network in between."),
+        define(
+            FindingCode::BrokerBlocked,
+            Urgency::Critical,
+            "RabbitMQ blocks publishing",
+            "runbook.md#task-the-broker-blocks-publishing",
+        )
+        .reads(&[Input::Queues])
+        .alert("NuncioBrokerBlocked", 2)
+        .remedy("Free memory or disk space on the RabbitMQ node that has the alarm."),
+        define(
+            FindingCode::TopologyBroken,
+            Urgency::Critical,
+            "A queue or exchange is unusable",
+            "runbook.md#task-a-queue-or-exchange-is-missing",
+        )
+        .reads(&[Input::Queues])
+        .alert("NuncioTopologyBroken", 2)
+        .remedy("Create the queue or exchange that the check names, or change nuncio's configuration to match the existing one."),
+        define(
+            FindingCode::TopologyRecreated,
+            Urgency::Warning,
+            "A queue or exchange was recreated",
+            "runbook.md#task-a-queue-or-exchange-is-missing",
+        )
+        .acknowledgeable()
+        .alert("NuncioTopologyRecreated", 0)
+        .remedy("Publish the lost messages again under the same keys, and remove what deleted the queue or exchange."),
+        define(
+            FindingCode::ForeignConsumers,
+            Urgency::Warning,
+            "Another program reads a queue",
+            "runbook.md#task-another-program-reads-a-queue",
+        )
+        .reads(&[Input::Queues])
+        .acknowledgeable()
+        .alert("NuncioForeignConsumers", 0)
+        .remedy("Stop the other consumer of the queue of {channel}, or give it a queue of its own."),
+        define(
+            FindingCode::QueueBlocked,
+            Urgency::Critical,
+            "An unreadable message blocks a queue",
+            "runbook.md#task-a-worker-is-not-ready",
+        )
+        .reads(&[Input::Queues, Input::Sending])
+        .alert("NuncioQueueBlocked", 5)
+        .remedy("Give the queue of {channel} a RabbitMQ policy with a `delivery-limit`, and make its producers write properties such as `correlation_id` in UTF-8."),
+        define(
+            FindingCode::DeadLetters,
+            Urgency::ByCount,
+            "Messages are dead-lettered",
+            "runbook.md#task-messages-in-a-dead-letter-queue",
+        )
+        .reads(&[Input::DeadLetterQueue])
+        .alert("NuncioDeadLetters", 5)
+        .remedy("Remove the limit or the fault that dead-lettered the messages, and then move them back."),
+    ],
+    evaluate,
+};
 
-    /// Whether an unreadable message explains why the channel's messages wait.
-    pub(super) fn is_queue_blocked(&self, channel: &str) -> bool {
-        self.health.broker_incidents.iter().any(|(one, _)| {
-            one.code == FindingCode::QueueBlocked && one.channel.as_deref() == Some(channel)
-        })
+fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
+    let mut all = Vec::from_iter(status.queues.error.as_deref().map(broker_unreachable));
+    all.extend(status.queues.dead_letters().map(dead_letters));
+    let missing = status.queues.queues.iter().filter(|queue| queue.is_missing);
+    all.extend(missing.map(|queue| missing_queue(&queue.own)));
+    let (incidents, now) = (
+        &status.health.broker_incidents,
+        status.health.now.unwrap_or_default(),
+    );
+    all.extend(incidents.iter().map(|(one, at)| match &one.channel {
+        Some(channel) if one.code == FindingCode::QueueBlocked => {
+            let waiting = status.queues.waiting(channel).unwrap_or_default();
+            blocked_queue(channel, &one.detail).on_channel(channel, waiting.into())
+        }
+        _ => incident(one, *at, now),
+    }));
+    for foreign in &status.health.foreign_consumers {
+        let (code, channel) = (FindingCode::ForeignConsumers, foreign.channel.as_str());
+        if status.health.acknowledged_at(code, Some(channel), None) < Some(foreign.since) {
+            all.push(foreign_consumers(foreign, now));
+        }
     }
+    all
 }
 
 /// The command sets an operator policy, which adds to the queue's own policy instead of replacing it.
@@ -144,4 +207,11 @@ fn dead_letters(dead: &QueueDepth) -> HealthFinding {
     ];
     HealthFinding::new(FindingCode::DeadLetters, text)
         .on_channel(&dead.channel, dead.messages.into())
+}
+
+/// Whether an unreadable message explains why the channel's messages wait.
+pub(super) fn is_queue_blocked(status: &StatusSnapshot, channel: &str) -> bool {
+    status.health.broker_incidents.iter().any(|(one, _)| {
+        one.code == FindingCode::QueueBlocked && one.channel.as_deref() == Some(channel)
+    })
 }

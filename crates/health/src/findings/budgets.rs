@@ -1,81 +1,46 @@
-//! Findings about messages that cannot be sent in time: backlogs that will expire, and budgets.
+//! The finding about a channel that has used most or all of its budget.
 
 use chrono::{DateTime, Utc};
 
-use super::StatusSnapshot;
-use super::findings::{HealthFinding, percent};
-use super::stalls::notifications;
+use crate::findings::definition::define;
+use crate::findings::finding::{notifications, percent};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::gate::quota::Quota;
-use nuncio_domain::health::backlog::Progress;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_ledger::claim::quota::BudgetUsage;
 use nuncio_output::format::{self, number};
 
-impl StatusSnapshot {
-    pub(super) fn backlog(
-        &self,
-        names: &ConfiguredNames,
-        channel: &str,
-        now: DateTime<Utc>,
-    ) -> Option<HealthFinding> {
-        let progress = self.progress(names, channel, now)?;
-        let waiting = self.waiting_messages(channel);
-        let (level, count) = waiting.expiring(progress)?;
-        let in_ledger: u64 = waiting.in_ledger.iter().map(|(_, count)| count).sum();
-        let mut parts = Vec::new();
-        if let Some(first) = waiting.in_ledger.iter().map(|(left, _)| *left).min() {
-            let (count, first) = (number(in_ledger), format::span(first));
-            parts.push(format!(
-                "{count} wait in the ledger, and the first expires in {first}."
-            ));
-        }
-        if let Some(left) = (waiting.queue_lifetime(progress)).filter(|_| waiting.in_queue > 0) {
-            let (count, left) = (number(waiting.in_queue), format::span(left));
-            parts.push(format!(
-                "{count} wait in RabbitMQ, and may have only {left} left."
-            ));
-        }
-        let stop = self.outages.stop_of(names, channel);
-        let (cause, command) = match (progress, stop.map(|stop| stop.pause)) {
-            (_, None) if self.health.exhausted_budget(channel).is_some() => {
-                ("Its budget is exhausted.".into(), usage_command(channel))
-            }
-            (Progress::Sending(rate), _) => (
-                format!("The channel sends {} a minute.", number(rate)),
-                format!("nuncio stats --since 15m --channel {channel} --by provider"),
-            ),
-            (_, Some(Some(pause))) => (
-                format!("The {} is paused.", pause.part.as_str()),
-                format!("nuncio resume --{} {}", pause.part.as_str(), pause.name),
-            ),
-            (
-                Progress::Stopped {
-                    remaining: Some(_), ..
-                },
-                None,
-            ) => (
-                "Its providers are rate limiting requests.".into(),
-                format!("nuncio list --channel {channel}"),
-            ),
-            (_, Some(None)) => ("No provider is available.".into(), "nuncio check".into()),
-            (_, None) => (
-                "No worker consumes the queue.".into(),
-                "nuncio workers".into(),
-            ),
-        };
-        parts.push(cause);
-        let headline = format!("Up to {} will expire on {channel}", number(count));
-        let text = [headline, parts.join(" "), command];
-        Some(HealthFinding {
-            channel: Some(channel.to_owned()),
-            count,
-            total: in_ledger + waiting.in_queue,
-            ..HealthFinding::new(FindingCode::BacklogExpiring, text).rated(level)
-        })
-    }
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::Budget,
+            Urgency::ByRule,
+            "A budget is running out",
+            "runbook.md#task-a-budget-is-running-out",
+        )
+        .alert("NuncioBudget", 1)
+        .remedy("Check that the traffic on {channel} is real, and then raise its `budget` and restart the workers."),
+    ],
+    evaluate,
+};
 
-    pub(super) fn budget(
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    let Some(now) = status.health.now else {
+        return Vec::new();
+    };
+    status
+        .health
+        .budgets
+        .iter()
+        .filter_map(|(channel, quota, usage)| status.budget(names, channel, *quota, *usage, now))
+        .collect()
+}
+
+impl StatusSnapshot {
+    pub(crate) fn budget(
         &self,
         names: &ConfiguredNames,
         channel: &str,
@@ -130,6 +95,6 @@ impl StatusSnapshot {
     }
 }
 
-fn usage_command(channel: &str) -> String {
+pub(super) fn usage_command(channel: &str) -> String {
     format!("nuncio stats --since 24h --channel {channel} --by country")
 }

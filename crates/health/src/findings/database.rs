@@ -1,8 +1,62 @@
 //! Findings about the database itself. `nuncio check` fails on them too.
 
-use super::findings::HealthFinding;
+use crate::findings::definition::{Input, define};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_ledger::schema::database::DatabaseStatus;
+
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::DatabaseReadOnly,
+            Urgency::Critical,
+            "The database is read-only",
+            "runbook.md#task-the-database-is-misconfigured",
+        )
+        .remedy("Free disk space on the database server, or point `database.url` at the primary."),
+        define(
+            FindingCode::SecondLedger,
+            Urgency::Critical,
+            "There is more than one ledger",
+            "runbook.md#task-there-are-two-ledgers",
+        )
+        .alert("NuncioDatabaseMisconfigured", 5)
+        .remedy("Stop all processes, and set the database role's `search_path` to the one ledger that you keep."),
+        define(
+            FindingCode::CommitsNotDurable,
+            Urgency::Critical,
+            "Commits are not durable",
+            "runbook.md#task-the-database-is-misconfigured",
+        )
+        .alert("NuncioDatabaseMisconfigured", 5)
+        .remedy("Raise `synchronous_commit` for nuncio's database role, and make the pooler reconnect."),
+        define(
+            FindingCode::SequencesBehind,
+            Urgency::Critical,
+            "Sequences are behind their tables",
+            "runbook.md#task-the-database-is-misconfigured",
+        )
+        .alert("NuncioDatabaseMisconfigured", 5)
+        .remedy("Migrate the database as the schema's owner, which advances the sequences."),
+        define(
+            FindingCode::EventsNotRecorded,
+            Urgency::Critical,
+            "Events are not recorded",
+            "runbook.md#task-the-database-is-misconfigured",
+        )
+        .reads(&[Input::Events])
+        .alert("NuncioDatabaseMisconfigured", 5)
+        .remedy("Migrate the database as the schema's owner, with the configuration that has the events."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
+    status.database.iter().flat_map(findings).collect()
+}
 
 pub fn findings(status: &DatabaseStatus) -> Vec<HealthFinding> {
     let mut all = Vec::new();

@@ -9,10 +9,12 @@
 
 use chrono::TimeDelta;
 
-use super::StatusSnapshot;
-use super::findings::HealthFinding;
 use crate::causes;
+use crate::findings::definition::{Input, define};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
 use crate::next_step::example::explain_command;
+use crate::status::StatusSnapshot;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::failing_channel::{self, ChannelFailure, Stage, StoppedQueue};
@@ -26,8 +28,31 @@ use nuncio_output::rich_text::{RichText, text};
 /// Retries are at most five minutes apart by default, so a request that still fails has failed in each half of this.
 const FAILING_AFTER: TimeDelta = TimeDelta::minutes(10);
 
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::ChannelFailing,
+            Urgency::Critical,
+            "Messages keep failing",
+            "runbook.md#task-a-channel-sends-nothing",
+        )
+        .reads(&[Input::Queues, Input::Sending, Input::Statistics])
+        .acknowledgeable()
+        .remedy("Correct what stops the messages of {channel}, in your application, nuncio's configuration or the provider's account."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    status
+        .channels
+        .iter()
+        .filter_map(|it| status.failing_channel(names, it))
+        .collect()
+}
+
 impl StatusSnapshot {
-    pub(super) fn failing_channel(
+    pub(crate) fn failing_channel(
         &self,
         names: &ConfiguredNames,
         counts: &ChannelCounts,
@@ -68,7 +93,7 @@ impl StatusSnapshot {
     }
 
     /// Applies the rule of [`failing_channel`], unless an operator has paused the channel.
-    pub(super) fn channel_failure(
+    pub(crate) fn channel_failure(
         &self,
         names: &ConfiguredNames,
         channel: &str,

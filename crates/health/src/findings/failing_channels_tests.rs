@@ -1,19 +1,17 @@
-//! The thresholds of failing channels and long pauses.
+//! The thresholds of failing channels.
 
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::StatusSnapshot;
+use crate::status::StatusSnapshot;
 use nuncio_config::ConfiguredNames;
-use nuncio_domain::health::FindingCode::{self, ChannelFailing, LongPause};
+use nuncio_domain::health::FindingCode::{self, ChannelFailing};
 use nuncio_domain::send::breaker::TripCause;
-use nuncio_engine::broker::queue_depth::QueueDepth;
 use nuncio_ledger::availability::breakers::UnavailableProvider;
 use nuncio_ledger::availability::failed_requests::FailedRequests;
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
-use nuncio_ops::queues::ChannelQueues;
 
 fn ago(minutes: i64) -> DateTime<Utc> {
     DateTime::UNIX_EPOCH - TimeDelta::minutes(minutes)
@@ -44,7 +42,7 @@ fn status(pause: Option<(PauseTarget, i64)>) -> StatusSnapshot {
 
 fn has(status: &StatusSnapshot, code: FindingCode) -> bool {
     let names = ConfiguredNames::of_sms(&[("sms", &["sms"], "")]);
-    status.stalls(&names).iter().any(|one| one.code == code)
+    status.findings(&names).iter().any(|one| one.code == code)
 }
 
 #[test]
@@ -103,39 +101,5 @@ fn a_tripped_breaker_neither_delays_nor_ends_the_finding() {
             expected,
             "{first} {last} {cause:?}"
         );
-    }
-}
-
-#[test]
-fn a_pause_is_long_once_it_has_held_messages_for_an_hour() {
-    for part in [PauseTarget::Channel, PauseTarget::Provider] {
-        for (paused, due, in_queue, expected) in [
-            (600, None, 0, false),
-            (600, Some(59), 0, false),
-            (59, Some(600), 1, false),
-            (60, Some(60), 0, true),
-            (60, None, 1, true),
-        ] {
-            let mut status = status(Some((part, paused)));
-            status.channels[0].waiting = due.is_some().into();
-            status.channels[0].waiting_since = due.map(ago);
-            status.queues.queues.push(ChannelQueues {
-                own: QueueDepth {
-                    channel: "sms".into(),
-                    queue: "nuncio.sms".into(),
-                    messages: in_queue,
-                    consumers: 0,
-                },
-                is_missing: false,
-                dead: None,
-                skip_dead_until: None,
-                expires_after: None,
-            });
-            assert_eq!(
-                has(&status, LongPause),
-                expected,
-                "{paused} {due:?} {in_queue}"
-            );
-        }
     }
 }

@@ -4,23 +4,51 @@
 
 use chrono::{DateTime, Utc};
 
-use super::findings::HealthFinding;
+use super::definition;
+use crate::findings::definition::define;
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use crate::status::gaps::GapStatus;
+use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
-use nuncio_domain::health::gap::{GapPeriod, POSSIBLE_LOSSES};
-use nuncio_ledger::restore::gaps::ByChannel;
+use nuncio_domain::health::gap::POSSIBLE_LOSSES;
 use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
-use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_ops::restored::SEND_REST;
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
 
 /// The finding's cause while a gap awaits an acknowledgement. After that, only its messages keep the finding open.
-pub(super) const UNACKNOWLEDGED: &str = "unacknowledged";
+pub(crate) const UNACKNOWLEDGED: &str = "unacknowledged";
 
 const HOW_TO_DECIDE: &str = "Workers mark as sent what a provider's log has. An at-least-once channel sends the rest as \
     possible duplicates, and an at-most-once channel waits for you. Once you have repeated the gap's cancellations and \
     opt-outs, send the rest with `nuncio restored --send-rest`. If no producer uses `reschedule` in the gap or the hour \
     after it, first release the scheduled messages with `nuncio restored --nothing-rescheduled`.";
+
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::LedgerGap,
+            Urgency::Warning,
+            "The ledger has a gap",
+            "runbook.md#task-the-ledger-was-restored",
+        )
+        .acknowledgeable()
+        .alert("NuncioHeldByGap", 5)
+        .remedy("Repeat the gap's opt-outs and cancellations, publish its messages again, send the rest, and then acknowledge it."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
+    Vec::from_iter(
+        status
+            .health
+            .now
+            .and_then(|now| status.health.gaps.finding(now)),
+    )
+}
 
 /// The next step if the finding is about acknowledged gaps.
 pub(crate) fn remedy(finding: &HealthFinding) -> Option<String> {
@@ -28,64 +56,13 @@ pub(crate) fn remedy(finding: &HealthFinding) -> Option<String> {
         .then(|| "Send the rest of the messages that the gap holds.".to_owned())
 }
 
-/// What the ledger's gaps still need from an operator.
-#[derive(Default)]
-pub(crate) struct GapStatus {
-    /// Oldest first, and without overlaps.
-    pub unacknowledged: Vec<GapPeriod>,
-    /// The undecided messages of all gaps.
-    held: ByChannel,
-    /// The last gap, even if it is acknowledged.
-    pub latest: Option<GapPeriod>,
-    /// The providers whose last listing for a gap has failed.
-    unlisted: Vec<String>,
-}
-
 impl GapStatus {
-    pub(super) async fn read(
-        ledger: &Ledger,
-        channels: &[String],
-        providers: &[String],
-    ) -> Result<Self, LedgerError> {
-        let mut gaps = ledger.gaps().await?;
-        gaps.retain(|it| !it.nothing_lost);
-        if gaps.is_empty() {
-            return Ok(Self::default());
-        }
-        let [unacknowledged, mut all] = [false, true].map(|with_acknowledged| {
-            let periods = gaps
-                .iter()
-                .filter(|it| with_acknowledged || !it.is_acknowledged)
-                .map(|it| GapPeriod {
-                    since: it.gap.since,
-                    until: it.gap.until,
-                });
-            GapPeriod::merge(periods.collect())
-        });
-        let mut status = Self {
-            unacknowledged,
-            held: ledger.count_held_by_gaps(channels).await?,
-            latest: all.pop(),
-            unlisted: Vec::new(),
-        };
-        if status.unacknowledged.is_empty() && status.held.is_empty() {
-            return Ok(status);
-        }
-        for provider in providers {
-            let recent = ledger.recent_gaps(provider).await?;
-            if recent.is_some_and(|it| it.tried_at > it.listed_at) {
-                status.unlisted.push(provider.clone());
-            }
-        }
-        Ok(status)
-    }
-
-    pub(super) fn finding(&self, now: DateTime<Utc>) -> Option<HealthFinding> {
+    fn finding(&self, now: DateTime<Utc>) -> Option<HealthFinding> {
         let latest = self.unacknowledged.last();
         let count: usize = self.held.values().sum();
         let headline = match (count, latest) {
             (0, None) => return None,
-            (0, Some(_)) => FindingCode::LedgerGap.definition().title.to_owned(),
+            (0, Some(_)) => definition(FindingCode::LedgerGap).title.to_owned(),
             (_, _) => format!("{} held by a gap in the ledger", format_count(count)),
         };
         let details = text![
@@ -166,6 +143,7 @@ mod tests {
     use chrono::TimeDelta;
 
     use super::*;
+    use nuncio_domain::health::gap::GapPeriod;
 
     const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
 

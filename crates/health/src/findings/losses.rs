@@ -2,8 +2,13 @@
 
 use chrono::{DateTime, Utc};
 
-use super::findings::{HealthFinding, percent, timestamp};
-use super::health::HealthData;
+use crate::findings::definition::{Input, define};
+use crate::findings::finding::{percent, timestamp};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use crate::status::health::HealthData;
+use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::{Dropped, Unsent};
 use nuncio_domain::health::balance::{ChannelOutcomes, FinalClass, FinalGroup};
 use nuncio_domain::phase::Phase;
@@ -14,7 +19,42 @@ use nuncio_output::format::{self, number};
 /// The causes that a finding names.
 const MAX_CAUSES: usize = 3;
 
-pub(super) fn findings(health: &HealthData, day: &ChannelOutcomes) -> Vec<HealthFinding> {
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            Dropped,
+            Urgency::Warning,
+            "A limit or block dropped messages",
+            "runbook.md#task-a-limit-drops-messages",
+        )
+        .reads(&[Input::Statistics])
+        .acknowledgeable()
+        .alert("NuncioDropped", 0)
+        .remedy("Relax the limit or block on {channel} if the messages were wanted, and then resend them."),
+        define(
+            Unsent,
+            Urgency::Warning,
+            "Messages ended unsent",
+            "runbook.md#task-messages-are-retried-or-end-unsent",
+        )
+        .reads(&[Input::Statistics])
+        .acknowledgeable()
+        .alert("NuncioUnsent", 15)
+        .remedy("Fix what lost the messages on {channel}, then resend the failed ones, and publish the expired ones under new keys."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
+    status
+        .health
+        .outcomes
+        .iter()
+        .flat_map(|it| findings(&status.health, it))
+        .collect()
+}
+
+pub(crate) fn findings(health: &HealthData, day: &ChannelOutcomes) -> Vec<HealthFinding> {
     let counted_by = |code| {
         let mut newer = health.newer_outcomes.iter();
         match newer.find(|(of, one, _)| *of == code && one.channel == day.channel) {
@@ -106,7 +146,7 @@ fn unsent(outcomes: &ChannelOutcomes, since: DateTime<Utc>, period: &str) -> Opt
 }
 
 /// "12 expired", "3 refused with 21211".
-pub(super) fn describe(group: &FinalGroup) -> String {
+pub(crate) fn describe(group: &FinalGroup) -> String {
     let (count, cause) = (number(group.count), format::name(&group.cause));
     match (group.phase, group.cause.as_str()) {
         (Phase::Failed, ATTEMPTS_EXHAUSTED) => format!("{count} ran out of attempts"),

@@ -2,7 +2,11 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::findings::HealthFinding;
+use crate::findings::definition::{Input, define};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_domain::recipient::country;
 use nuncio_ledger::traffic::ranges::DenseRange;
@@ -11,7 +15,33 @@ use nuncio_output::format::{self, number};
 /// An attack that has been quiet for this long can wait until the next working day.
 const QUIET_AFTER: TimeDelta = TimeDelta::hours(1);
 
-pub(super) fn finding(range: &DenseRange, now: DateTime<Utc>) -> HealthFinding {
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[define(
+        FindingCode::Pumping,
+        Urgency::ByRule,
+        "SMS pumping is likely",
+        "runbook.md#task-sms-pumping",
+    )
+    .reads(&[Input::Statistics])
+    .acknowledgeable()
+    .alert("NuncioSmsPumping", 0)
+    .remedy("Block the range of numbers, unless they belong to your users.")],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
+    let Some(now) = status.health.now else {
+        return Vec::new();
+    };
+    status
+        .health
+        .dense_ranges
+        .iter()
+        .map(|it| finding(it, now))
+        .collect()
+}
+
+pub(crate) fn finding(range: &DenseRange, now: DateTime<Utc>) -> HealthFinding {
     let (channel, prefix) = (&range.channel, &range.prefix);
     let count = range.numbers.unsigned_abs();
     let level = match now - range.last_at < QUIET_AFTER {

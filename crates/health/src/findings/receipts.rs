@@ -1,18 +1,75 @@
-//! Findings about receipts, logs and credentials that no longer work.
+//! Findings about receipts that no longer arrive.
 
 use chrono::{DateTime, Utc};
 
-use super::OVERDUE_AFTER;
-use super::findings::{HealthFinding, age};
-use super::health::HealthData;
+use super::rates::by_rule;
+use crate::findings::definition::{Input, define};
+use crate::findings::finding::age;
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use crate::status::health::HealthData;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::evidence::capability::ReceiptSupport;
 use nuncio_domain::health::FindingCode;
 use nuncio_ledger::doubt::evidence::EvidenceStatus;
-use nuncio_ledger::doubt::log_controls::MissingControl;
 use nuncio_output::format::{self, number};
 use nuncio_output::plural;
 
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::ReceiptsRejected,
+            Urgency::Warning,
+            "Receipts are rejected",
+            "runbook.md#task-receipts-are-missing",
+        )
+        .reads(&[Input::Statistics])
+        .acknowledgeable()
+        .alert("NuncioReceiptsRejected", 5)
+        .remedy("Give nuncio the receipt secret and URL that are set at {provider}, and restart it."),
+        define(
+            FindingCode::LostCallbacks,
+            Urgency::Warning,
+            "Callbacks use an old provider name",
+            "runbook.md#task-rename-a-channel-or-provider",
+        )
+        .acknowledgeable()
+        .alert("NuncioReceiptsRejected", 5)
+        .remedy("Change the callback URLs of {provider} to its new name, or restore the old name, and then import its opt-outs."),
+        define(
+            FindingCode::ReceiptsStopped,
+            Urgency::Warning,
+            "Receipts are missing",
+            "runbook.md#task-receipts-were-lost",
+        )
+        .reads(&[Input::Statistics])
+        .acknowledgeable()
+        .alert("NuncioReceiptsStopped", 5)
+        .remedy("Correct the receipt URL in the settings of {provider}, or the proxy in front of nuncio."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    let Some(now) = status.health.now else {
+        return Vec::new();
+    };
+    let health = &status.health;
+    let mut all = by_rule(status, names, now);
+    all.retain(|it| it.code == FindingCode::ReceiptsStopped);
+    let expected = health
+        .evidence
+        .iter()
+        .filter(|it| posts_receipts(names, &it.provider));
+    all.extend(expected.filter_map(|it| missing_receipts(it, health, now)));
+    all.extend(lost_callbacks(health, now));
+    add_rests(&mut all, health, now);
+    all
+}
+
 /// A warning even if receipts are rejected, because anyone can cause rejections.
-pub(super) fn missing_receipts(
+pub(crate) fn missing_receipts(
     status: &EvidenceStatus,
     health: &HealthData,
     now: DateTime<Utc>,
@@ -62,7 +119,7 @@ pub(super) fn missing_receipts(
 }
 
 /// Also reported once the name is configured again, because the opt-outs among them are still missing.
-pub(super) fn lost_callbacks(health: &HealthData, now: DateTime<Utc>) -> Vec<HealthFinding> {
+pub(crate) fn lost_callbacks(health: &HealthData, now: DateTime<Utc>) -> Vec<HealthFinding> {
     let code = FindingCode::LostCallbacks;
     let mut findings = Vec::new();
     for lost in &health.lost_callbacks {
@@ -89,67 +146,39 @@ pub(super) fn lost_callbacks(health: &HealthData, now: DateTime<Utc>) -> Vec<Hea
     findings
 }
 
-pub(super) fn failing_lookups(status: &EvidenceStatus) -> Option<HealthFinding> {
-    let (provider, time) = (&status.provider, status.log_failing_for?);
-    let text = [
-        format!("The log of {provider} cannot be searched"),
-        format!(
-            "Lookups have been failing for {}. After `resolve_within`, the policy decides about notifications in doubt.",
-            format::duration(time)
-        ),
-        "nuncio check".to_owned(),
-    ];
-    (time.as_secs_f64() >= OVERDUE_AFTER.as_seconds_f64()).then(|| HealthFinding {
-        provider: Some(provider.clone()),
-        ..HealthFinding::new(FindingCode::LookupsFailing, text)
-    })
-}
-
-pub(super) fn rejected_credentials(status: &EvidenceStatus) -> Option<HealthFinding> {
-    let (provider, since) = (&status.provider, status.credentials_rejected_since?);
-    let text = [
-        format!("{provider} rejects its credentials"),
-        "It has accepted no message for an hour, and failed two tests. It cannot send when it is needed: replace its key.".to_owned(),
-        "nuncio check".to_owned(),
-    ];
-    Some(HealthFinding {
-        provider: Some(provider.clone()),
-        since: Some(since),
-        ..HealthFinding::new(FindingCode::CredentialsRejected, text)
-    })
-}
-
-/// An acknowledgement lasts until the restriction changes, since staging may use a sandbox.
-pub(super) fn restricted_account(
-    status: &EvidenceStatus,
-    health: &HealthData,
-) -> Option<HealthFinding> {
-    let (provider, (why, since)) = (&status.provider, status.restriction.as_ref()?);
-    let code = FindingCode::AccountRestricted;
-    let text = [
-        format!("The account of {provider} is restricted"),
-        format!("It reaches no customer, because {why}."),
-        "nuncio check".to_owned(),
-    ];
-    (health.acknowledged_at(code, None, Some(provider)) < Some(*since)).then(|| HealthFinding {
-        provider: Some(provider.clone()),
-        since: Some(*since),
-        ..HealthFinding::new(code, text)
-    })
-}
-
-pub(super) fn unreliable_log(MissingControl { provider, since }: &MissingControl) -> HealthFinding {
-    let text = [
-        format!("The log of {provider} does not show messages that it accepted"),
-        "Notifications in doubt cannot be proved unsent, so after `resolve_within` their policy decides. Likely causes: \
-         the lookup reads another account, stream or domain; the provider changed its filter; the log lags by more than \
-         `settle`; or it keeps records for less than `retention`."
-            .to_owned(),
-        format!("nuncio check --provider {provider} --send-to ADDRESS"),
-    ];
-    HealthFinding {
-        provider: Some(provider.clone()),
-        since: Some(*since),
-        ..HealthFinding::new(FindingCode::LogUnreliable, text)
+/// Reports each rest as `receipts_stopped`, as part of the provider's finding if it has one already.
+pub(crate) fn add_rests(all: &mut Vec<HealthFinding>, health: &HealthData, now: DateTime<Utc>) {
+    let code = FindingCode::ReceiptsStopped;
+    for rest in &health.timer_rests {
+        let (provider, spare) = (&rest.provider, &rest.spare);
+        let effect = format!(
+            "No receipt has come from {provider} or {spare} since {}, not even for {} resends. `resend.undelivered_after` rests until the next one.",
+            format::since(rest.since, now),
+            number(rest.count)
+        );
+        let is_own =
+            |it: &&mut HealthFinding| it.code == code && it.provider.as_ref() == Some(provider);
+        if let Some(finding) = all.iter_mut().find(is_own) {
+            finding.details = finding.details.clone().then(format!(" {effect}"));
+        } else if health.acknowledged_at(code, None, Some(provider)) < Some(rest.since) {
+            let text = [
+                format!("Receipts from {provider} have stopped"),
+                format!("{effect} Check the proxy in front of nuncio."),
+                "nuncio check".to_owned(),
+            ];
+            all.push(HealthFinding {
+                provider: Some(provider.clone()),
+                count: rest.count,
+                total: rest.count,
+                since: Some(rest.since),
+                ..HealthFinding::new(code, text)
+            });
+        }
     }
+}
+
+pub(super) fn posts_receipts(names: &ConfiguredNames, provider: &str) -> bool {
+    names
+        .capability_of(provider)
+        .is_none_or(|of| of.receipts != ReceiptSupport::None)
 }

@@ -2,15 +2,46 @@
 
 use chrono::{DateTime, Utc};
 
-use super::findings::HealthFinding;
-use super::health::HealthData;
-use nuncio_domain::health::FindingCode::RepeatedMessages;
+use crate::findings::definition::define;
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use crate::status::health::HealthData;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::FindingCode::{self, RepeatedMessages};
 use nuncio_ledger::traffic::repeats::{REPEAT_WINDOW, RepeatedMessage};
 use nuncio_output::format::number;
 use nuncio_output::rich_text::{RichText, text};
 
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[define(
+        FindingCode::RepeatedMessages,
+        Urgency::Warning,
+        "One person keeps getting the same message",
+        "runbook.md#task-a-producer-repeats-a-message",
+    )
+    .acknowledgeable()
+    .alert("NuncioRepeatedMessages", 0)
+    .remedy(
+        "Stop the producer that repeats the message, and make it derive each key from its event.",
+    )],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
+    let Some(now) = status.health.now else {
+        return Vec::new();
+    };
+    status
+        .health
+        .repeated_messages
+        .iter()
+        .filter_map(|it| finding(it, &status.health, now))
+        .collect()
+}
+
 /// `None` if the last copy was sent before an acknowledgement.
-pub(super) fn finding(
+pub(crate) fn finding(
     repeated: &RepeatedMessage,
     health: &HealthData,
     now: DateTime<Utc>,

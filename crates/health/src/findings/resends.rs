@@ -1,17 +1,46 @@
-//! Findings about delivery resends: those that wait, and a timer that rests.
+//! The finding about delivery resends that wait.
 
 use chrono::{DateTime, Utc};
 
-use super::findings::HealthFinding;
-use super::health::HealthData;
+use crate::findings::definition::define;
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_domain::request::resend_wait::{ResendWait, SPARE_WAIT};
 use nuncio_ledger::request::waiting::WaitingResends;
-use nuncio_output::format::{self, number};
+use nuncio_output::format::number;
 use nuncio_output::rich_text::{RichText, text};
 
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::ResendsWaiting,
+            Urgency::ByRule,
+            "Undelivered messages wait to be resent",
+            "runbook.md#task-resends-are-waiting",
+        )
+        .alert("NuncioResendsWaiting", 2)
+        .remedy("End what the resends on {channel} wait for: add credit, resume the channel, raise its limit or start a worker."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
+    let Some(now) = status.health.now else {
+        return Vec::new();
+    };
+    status
+        .health
+        .waiting_resends
+        .iter()
+        .filter_map(|it| waiting(it, now))
+        .collect()
+}
+
 /// Only an operator can end the wait for an account. Any other is reported once it is longer than that for a spare.
-pub(super) fn waiting(resends: &WaitingResends, now: DateTime<Utc>) -> Option<HealthFinding> {
+pub(crate) fn waiting(resends: &WaitingResends, now: DateTime<Utc>) -> Option<HealthFinding> {
     let level = match resends.wait {
         Some(ResendWait::Credit) => Level::Critical,
         Some(ResendWait::Spare | ResendWait::Receipt) => return None,
@@ -46,37 +75,6 @@ pub(super) fn waiting(resends: &WaitingResends, now: DateTime<Utc>) -> Option<He
             .rated(level)
             .on_channel(channel, resends.count)
     })
-}
-
-/// Reports each rest as `receipts_stopped`, as part of the provider's finding if it has one already.
-pub(super) fn add_rests(all: &mut Vec<HealthFinding>, health: &HealthData, now: DateTime<Utc>) {
-    let code = FindingCode::ReceiptsStopped;
-    for rest in &health.timer_rests {
-        let (provider, spare) = (&rest.provider, &rest.spare);
-        let effect = format!(
-            "No receipt has come from {provider} or {spare} since {}, not even for {} resends. `resend.undelivered_after` rests until the next one.",
-            format::since(rest.since, now),
-            number(rest.count)
-        );
-        let is_own =
-            |it: &&mut HealthFinding| it.code == code && it.provider.as_ref() == Some(provider);
-        if let Some(finding) = all.iter_mut().find(is_own) {
-            finding.details = finding.details.clone().then(format!(" {effect}"));
-        } else if health.acknowledged_at(code, None, Some(provider)) < Some(rest.since) {
-            let text = [
-                format!("Receipts from {provider} have stopped"),
-                format!("{effect} Check the proxy in front of nuncio."),
-                "nuncio check".to_owned(),
-            ];
-            all.push(HealthFinding {
-                provider: Some(provider.clone()),
-                count: rest.count,
-                total: rest.count,
-                since: Some(rest.since),
-                ..HealthFinding::new(code, text)
-            });
-        }
-    }
 }
 
 #[cfg(test)]

@@ -2,9 +2,11 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::StatusSnapshot;
-use super::findings::HealthFinding;
 use super::losses::describe;
+use crate::findings::definition::{Input, define};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::balance::{ChannelOutcomes, FinalClass};
@@ -12,8 +14,36 @@ use nuncio_domain::phase::Phase;
 use nuncio_output::format::number;
 use nuncio_output::rich_text::{RichText, text};
 
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::Silent,
+            Urgency::Warning,
+            "A channel is silent",
+            "runbook.md#task-a-channel-is-silent",
+        )
+        .reads(&[Input::Statistics])
+        .acknowledgeable()
+        .alert("NuncioSilent", 5)
+        .remedy("Repair the application or the setting that keeps {channel} from sending, or acknowledge the silence if you expect it."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    let Some(now) = status.health.now else {
+        return Vec::new();
+    };
+    status
+        .health
+        .outcomes
+        .iter()
+        .filter_map(|it| status.silent(names, it, now))
+        .collect()
+}
+
 impl StatusSnapshot {
-    pub(super) fn silent(
+    pub(crate) fn silent(
         &self,
         names: &ConfiguredNames,
         outcomes: &ChannelOutcomes,

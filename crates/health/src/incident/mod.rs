@@ -13,10 +13,10 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::cost::{IncidentCost, RemainingWork};
+use super::findings::HealthFinding;
 use super::next_step::example::Example;
 use super::next_step::{self, NextStep, StepKind};
 use super::status::StatusSnapshot;
-use super::status::findings::HealthFinding;
 use crate::causes::{self, Tense};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::history::{FindingEvent, FindingKey};

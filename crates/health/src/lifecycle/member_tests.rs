@@ -1,4 +1,4 @@
-//! When findings begin, change level and end, and what their alerts say.
+//! When findings begin, change level and end.
 
 use chrono::{DateTime, TimeDelta};
 use uuid::Uuid;
@@ -126,41 +126,4 @@ fn a_second_record_of_one_finding_is_discarded() {
             .is_empty()
     );
     assert_eq!(records.len(), 1);
-}
-
-#[test]
-fn no_name_becomes_a_mention_a_link_or_markup() {
-    let mut change = play("C0 C30").remove(0);
-    assert_eq!(
-        change.summary(),
-        "nuncio CRITICAL: Messages are undelivered (channel `sms`). Count: 20 of 30. Since 1970-01-01 00:00 UTC."
-    );
-    change.finding.key.channel = Some("`<!here> @all [a](http://b.co) &\n".into());
-    assert!(
-        change
-            .summary()
-            .contains("`???here???all??a??http???b?co????`"),
-        "{}",
-        change.summary()
-    );
-}
-
-#[test]
-fn a_resolved_finding_says_that_it_has_ended_and_how_long_it_lasted() {
-    let mut change = play("C0 C30").remove(0);
-    change.event = FindingEvent::Ended;
-    change.finding.ended_at = Some(change.finding.began_at + TimeDelta::minutes(20));
-    assert_eq!(
-        change.summary(),
-        "nuncio RESOLVED: \"Messages are undelivered\" (channel `sms`) has ended after 20 min. Count: 20 of 30."
-    );
-}
-
-#[test]
-fn an_exhausted_budget_says_that_the_channel_has_stopped() {
-    for (steps, expected) in [("W0 W30", "is running out"), ("C0 C30", "has stopped")] {
-        let mut change = play(steps).remove(0);
-        change.finding.key.code = "budget".into();
-        assert!(change.summary().contains(expected), "{}", change.summary());
-    }
 }

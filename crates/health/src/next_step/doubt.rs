@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::outlooks::{GapLogs, RowOutlook};
 use super::{NextStep, StepKind};
+use crate::findings::definition;
 use nuncio_domain::evidence::outlook::Outlook;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::alert::plain_name;
@@ -52,7 +53,7 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
         Outlook::UnknownChannel => (
             StepKind::Review,
             list,
-            FindingCode::NotConfigured.definition().runbook,
+            definition(FindingCode::NotConfigured).runbook,
         ),
         Outlook::Unclassified => (
             StepKind::Review,

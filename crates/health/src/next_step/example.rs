@@ -4,8 +4,8 @@
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::findings::HealthFinding;
 use crate::status::StatusSnapshot;
-use crate::status::findings::HealthFinding;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;

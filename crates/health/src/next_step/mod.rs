@@ -14,11 +14,12 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::example::Example;
+use super::findings::HealthFinding;
+use super::findings::gaps;
+use super::findings::rates::campaigns::PAUSE_COMMAND;
 use super::incident::cost::RemainingWork;
 use super::incident::resend;
-use super::status::campaigns::PAUSE_COMMAND;
-use super::status::findings::HealthFinding;
-use super::status::gaps;
+use crate::findings::definition;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::history::FindingKey;
@@ -92,7 +93,7 @@ impl NextStep {
     /// The sentence for the cause, or else the catalogue's, followed by the finding's command.
     fn remedy(key: &FindingKey, for_cause: Option<String>, command: Option<&String>) -> Self {
         let code = FindingCode::from_name(&key.code);
-        let mut text = for_cause.unwrap_or_else(|| key.remedy());
+        let mut text = for_cause.unwrap_or_else(|| crate::remedy::of_finding(key));
         if command.is_some_and(|it| it.starts_with(PAUSE_COMMAND)) {
             let pause = "Pause the campaign, because more of it is waiting";
             text = if matches!(code, Some(FindingCode::Bounces | FindingCode::Complaints)) {
@@ -101,7 +102,7 @@ impl NextStep {
                 format!("{pause}. {text}")
             };
         }
-        let runbook = code.map_or(AFTER_OUTAGE, |it| it.definition().runbook);
+        let runbook = code.map_or(AFTER_OUTAGE, |it| definition(it).runbook);
         Self {
             // No command lists what the intake has refused or dropped, because it was not stored.
             command: command
@@ -225,7 +226,7 @@ async fn repair(
         .filter(|_| !has_provider)
         .map_or_else(|| incident.key.clone(), HealthFinding::key);
     let command = leading.map_or(incident.command.as_ref(), |it| Some(&it.command));
-    let for_cause = incident.remedy().or_else(|| leading.and_then(gaps::remedy));
+    let for_cause = crate::remedy::of_incident(incident).or_else(|| leading.and_then(gaps::remedy));
     let mut step = NextStep::remedy(&key, for_cause, command);
     if let Some(provider) = incident.failing_provider()
         && holds_resends(ledger, provider).await?
@@ -286,7 +287,7 @@ fn is_about_doubt(key: &FindingKey) -> bool {
 
 /// The step for periodic work that is overdue because no process runs.
 pub(crate) fn start_process() -> NextStep {
-    let runbook = FindingCode::NoWorker.definition().runbook;
+    let runbook = definition(FindingCode::NoWorker).runbook;
     NextStep {
         command: Some("nuncio run".to_owned()),
         ..NextStep::new(

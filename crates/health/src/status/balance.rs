@@ -13,8 +13,8 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use super::StatusSnapshot;
-use super::findings::HealthFinding;
-use super::overdue::IN_QUEUE;
+use crate::findings::HealthFinding;
+use crate::findings::backlog::overdue::IN_QUEUE;
 use crate::overdue::OverdueCause;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::{self, InDoubt, NoWorker, Overdue, ResolverStalled};
@@ -223,7 +223,7 @@ impl StatusSnapshot {
     }
 
     /// Whether a pause, an outage or a budget stops the channel. Each has a finding that says what waits.
-    pub(super) fn is_held(&self, names: &ConfiguredNames, channel: &str) -> bool {
+    pub(crate) fn is_held(&self, names: &ConfiguredNames, channel: &str) -> bool {
         self.hold(names, channel).is_some()
     }
 

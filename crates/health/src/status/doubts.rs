@@ -2,8 +2,8 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::findings::HealthFinding;
 use super::{OVERDUE_AFTER, StatusSnapshot};
+use crate::findings::HealthFinding;
 use crate::lifecycle::FaultSign;
 use crate::lifecycle::QUIET_PERIOD;
 use crate::next_step::needing_operator;

@@ -4,14 +4,15 @@
 //! posted if any process has evaluated that channel within the last 3 minutes.
 
 use super::StatusSnapshot;
-use super::findings::HealthFinding;
+use crate::findings::HealthFinding;
+use crate::findings::definition;
+use crate::findings::definition::Input;
+use crate::findings::maintenance::STATS_STALE_AFTER;
 use crate::lifecycle::{Evaluation, Observation, Source};
 use crate::next_step::posted_command;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode as Code;
-use nuncio_domain::health::catalogue::Input;
 use nuncio_domain::health::history::FindingKey;
-use nuncio_domain::health::runs::STATS_STALE_AFTER;
 
 impl StatusSnapshot {
     /// The sources that this snapshot has read.
@@ -119,7 +120,7 @@ impl HealthFinding {
 
 /// A name that is not configured is no source: if this process sees the finding without it, every process does.
 fn sources_of<'a>(finding: &'a HealthFinding, names: &'a ConfiguredNames) -> Vec<Source<'a>> {
-    let inputs = finding.code.definition().inputs;
+    let inputs = definition(finding.code).inputs;
     let channels =
         names
             .channels

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::StatusSnapshot;
 use super::doubts::Doubts;
-use super::findings::HealthFinding;
+use crate::findings::HealthFinding;
 use crate::lifecycle::FaultSign;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::failing_channel::{Reason, Stage};

@@ -1,17 +1,14 @@
 //! The data on which the delivery health rules decide.
 
-use std::time::Duration;
+use chrono::{DateTime, Utc};
 
-use chrono::{DateTime, TimeDelta, Utc};
-
-use super::StatusSnapshot;
 use super::gaps::GapStatus;
+use crate::findings::maintenance::PRUNE_GRACE;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::reconciliation::Reconciliation;
 use nuncio_domain::gate::quota::Quota;
 use nuncio_domain::health::FindingCode::{self, Dropped, IntakeRefused, Silent, Unsent};
 use nuncio_domain::health::acknowledgement::{Acknowledgement, acknowledged_at};
-use nuncio_domain::health::backlog::{EXPIRY_HORIZON, Progress, WaitingMessages};
 use nuncio_domain::health::balance::ChannelOutcomes;
 use nuncio_domain::health::failure_run::LOOKBACK;
 use nuncio_domain::health::outbox::OutboxStatus;
@@ -39,11 +36,7 @@ use nuncio_ledger::unsent::expiry::ChannelExpiry;
 use nuncio_ledger::unsent::former_names::LostCallbacks;
 use nuncio_ledger::unsent::setbacks::IdleChannel;
 use nuncio_ledger::{Ledger, LedgerError};
-use nuncio_ops::outages::Outages;
-use nuncio_ops::outages::TRIPPED_FAILING_FOR;
-
-/// How long prunable rows may outlast `retention.keep`: enough for a weekly job.
-const PRUNE_GRACE: Duration = Duration::from_hours(7 * 24);
+use nuncio_ops::outages::{Outages, TRIPPED_FAILING_FOR};
 
 /// Recent outcomes and reconciliations of the configured channels and providers.
 #[derive(Default)]
@@ -251,7 +244,7 @@ impl HealthData {
         acknowledged_at(&self.acknowledgements, code, channel, provider)
     }
 
-    pub(super) fn silence(&self, channel: &str) -> Option<Silence> {
+    pub(crate) fn silence(&self, channel: &str) -> Option<Silence> {
         let (_, history) = self
             .send_histories
             .iter()
@@ -265,7 +258,7 @@ impl HealthData {
         usage.is_exhausted.then_some(usage.resets_at)
     }
 
-    pub(super) fn history_of(
+    pub(crate) fn history_of(
         &self,
         names: &ConfiguredNames,
         provider: &str,
@@ -294,63 +287,4 @@ pub(super) async fn read_expiries(
         (channel.as_str(), stop.map(|stop| stop.since))
     });
     ledger.channel_expiries(&channels.collect::<Vec<_>>()).await
-}
-
-impl StatusSnapshot {
-    /// How a channel's backlog is being sent, if that is known.
-    pub(super) fn progress(
-        &self,
-        names: &ConfiguredNames,
-        channel: &str,
-        now: DateTime<Utc>,
-    ) -> Option<Progress> {
-        if let Some(stop) = self.outages.stop_of(names, channel) {
-            return Some(Progress::Stopped {
-                elapsed: now - stop.since,
-                remaining: stop.until.map(|until| until - now),
-                is_pause: stop.pause.is_some(),
-            });
-        }
-        if let Some(resets_at) = self.health.exhausted_budget(channel) {
-            return Some(Progress::Stopped {
-                elapsed: TimeDelta::zero(),
-                remaining: Some(resets_at - now),
-                is_pause: false,
-            });
-        }
-        let cohorts = self.health.cohorts.iter();
-        let measured = Progress::measure(cohorts.filter(|one| one.channel == channel), now);
-        let is_unread = (self.queues.get(channel)).is_some_and(|queue| queue.own.consumers == 0);
-        // Workers also stop consuming while they wait for a provider's Retry-After.
-        let providers = names.providers_of(channel).iter();
-        let waits = providers.filter_map(|name| Some(self.outages.provider(name)?.pause_left));
-        measured.or(is_unread.then_some(Progress::Stopped {
-            elapsed: TimeDelta::zero(),
-            remaining: waits.min().and_then(|wait| TimeDelta::from_std(wait).ok()),
-            is_pause: false,
-        }))
-    }
-
-    pub(super) fn waiting_messages(&self, channel: &str) -> WaitingMessages {
-        let expiry = self.expiries.iter().find(|one| one.channel == channel);
-        let queue = self.queues.get(channel);
-        let configured = queue.and_then(|queue| queue.expires_after);
-        WaitingMessages {
-            in_ledger: expiry.map(|one| one.due.clone()).unwrap_or_default(),
-            in_queue: queue.map_or(0, |queue| queue.own.messages.into()),
-            configured_lifetime: configured.and_then(|after| TimeDelta::from_std(after).ok()),
-            observed_lifetime: expiry.and_then(|one| one.observed_lifetime),
-        }
-    }
-
-    /// How many messages in a stopped channel's queue may expire within an hour.
-    pub fn expiring_in_queue(&self, names: &ConfiguredNames, channel: &str) -> usize {
-        let now = self.outages.now();
-        let progress = now.and_then(|now| self.progress(names, channel, now));
-        let waiting = self.waiting_messages(channel);
-        match progress.and_then(|progress| waiting.queue_lifetime(progress)) {
-            Some(left) if left <= EXPIRY_HORIZON => waiting.in_queue as usize,
-            Some(_) | None => 0,
-        }
-    }
 }

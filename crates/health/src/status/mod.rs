@@ -1,49 +1,24 @@
 //! The system's status: one snapshot for `nuncio list`, the console and the metrics.
 //!
-//! Each consumer names the sections it needs, and only their queries run. `StatusSnapshot::findings` alone decides
+//! Each consumer names the sections it needs, and only their queries run. [`crate::findings`] alone decides
 //! what is wrong; the consumers render its result.
 
-pub mod avoided;
 pub mod balance;
 #[cfg(test)]
 mod balance_tests;
-mod broker;
-pub mod campaigns;
-mod capacity;
-pub mod database;
 mod doubts;
 mod evaluation;
-mod evidence;
-mod failing;
-mod failing_channels;
 mod faults;
-pub mod findings;
 pub(crate) mod gaps;
 pub(crate) mod health;
-mod intake_failures;
-mod intake_refusals;
-mod interruptions;
-mod logins;
-mod losses;
-mod outboxes;
-pub mod overdue;
-mod pumping;
-mod rejected_tokens;
-mod repeats;
-mod resends;
-mod routes;
-mod silence;
-mod stalls;
-#[cfg(test)]
-mod stalls_tests;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
 use self::faults::FaultData;
 use self::health::{HealthData, read_expiries};
+use crate::findings::backlog::progress::EXPIRY_HORIZON;
 use crate::incident::resend;
 use nuncio_config::ConfiguredNames;
-pub use nuncio_domain::health::backlog::EXPIRY_HORIZON;
 use nuncio_domain::health::incident::Incident;
 use nuncio_ledger::doubt::backlog::Backlog;
 use nuncio_ledger::event::EventBacklog as WaitingEvents;
@@ -114,14 +89,14 @@ pub struct StatusSnapshot {
     pub backlogs: Vec<Backlog>,
     pub missing_templates: Vec<MissingTemplate>,
     /// Loaded with `MissingTemplates`.
-    unsendable_runs: Vec<UnsendableRun>,
+    pub(crate) unsendable_runs: Vec<UnsendableRun>,
     pub orphans: Vec<Orphans>,
     pub processes: Vec<ProcessRecord>,
     /// What dead processes had in flight, and is not settled yet. Loaded with `Processes`.
     pub unsettled_after_crashes: i64,
     pub quarantined: Vec<HeldMessages>,
     /// The channel to which `quarantined` is limited.
-    quarantined_on: Option<String>,
+    pub(crate) quarantined_on: Option<String>,
     pub events: Vec<WaitingEvents>,
     pub health: HealthData,
     /// Loaded with `Health`. Crashes need `Stuck` or `Channels` before that.

@@ -93,14 +93,6 @@ pub struct EventBacklog {
     pub oldest: Duration,
 }
 
-impl EventBacklog {
-    /// Events are normally delivered within a second. A minute allows for a broker restart.
-    #[must_use]
-    pub const fn is_late(&self) -> bool {
-        self.oldest.as_secs() > 60
-    }
-}
-
 impl Ledger {
     /// Acquires or renews the lease to send to a destination, and returns its expiry. Returns `None` if another process
     /// holds it, or events are not recorded for the destination.

@@ -1,7 +1,7 @@
 //! The dead letters and unrenderable notifications that have failed since their channel last sent a message.
 
 use crate::{Ledger, LedgerError};
-use nuncio_domain::health::urgency::MAX_SET_ASIDE;
+use nuncio_domain::health::MAX_SET_ASIDE;
 
 /// One channel's failures since its last send.
 #[derive(Clone, Debug, Default)]

@@ -13,10 +13,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use nuncio::domain::health::FindingCode;
-use nuncio::domain::health::urgency::Urgency;
+use nuncio::health::findings::urgency::Urgency;
 use serde_json::json;
 
 use crate::docs::references::link_resolves;
+use nuncio::health::findings::definition;
 
 const ALERTS: &str = include_str!("../../../../deploy/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../../deploy/dashboard.json");
@@ -69,7 +70,7 @@ fn every_finding_has_an_alert_rule() {
 fn every_critical_finding_pages() {
     let codes = FindingCode::ALL
         .into_iter()
-        .filter(|code| code.definition().urgency != Urgency::Warning);
+        .filter(|code| definition(code).urgency != Urgency::Warning);
     // Each is an installation of its own.
     let series = codes.clone().flat_map(|code| {
         let finding = format!(r#"code="{code}",level="critical",channel="sms",provider="a""#);

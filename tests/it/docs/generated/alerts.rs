@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use nuncio::domain::health::catalogue::AlertRule;
 use nuncio::domain::health::failing_channel::Stage;
-use nuncio::domain::health::urgency::Urgency;
 use nuncio::domain::health::{FindingCode, Level};
+use nuncio::health::findings::definition::AlertRule;
+use nuncio::health::findings::urgency::Urgency;
 use regex::Captures;
 
 use super::{assert_current, capture, page, regex, row, table_header};
+use nuncio::health::findings::definition;
 
 /// The labels that say what a finding is about. Each has only some of them.
 const SCOPE: [&str; 4] = ["channel", "provider", "country", "outbox"];
@@ -44,14 +45,14 @@ fn a_failing_channel_yields_to_the_pages_that_yield_to_it() {
 
 /// Whether a finding can page for the same fault as `channel_failing`.
 fn shares_page(code: FindingCode) -> bool {
-    code.definition().urgency != Urgency::Warning
+    definition(code).urgency != Urgency::Warning
         && Stage::ALL
             .iter()
             .any(|stage| stage.related_findings().contains(&code))
 }
 
 fn finding_rules(code: FindingCode) -> impl Iterator<Item = String> {
-    let entry = code.definition();
+    let entry = definition(code);
     let alerts = [
         (entry.alert, entry.critical_alert.map(|_| Level::Warning)),
         (entry.critical_alert, Some(Level::Critical)),
@@ -65,7 +66,7 @@ fn finding_rules(code: FindingCode) -> impl Iterator<Item = String> {
 
 /// With `only`, the rule fires at that level alone.
 fn finding_rule(code: FindingCode, alert: AlertRule, only: Option<Level>) -> String {
-    let entry = code.definition();
+    let entry = definition(code);
     let severity = match (only, entry.urgency) {
         (Some(Level::Critical), _) | (None, Urgency::Critical) => "page",
         (Some(Level::Warning), _) | (None, Urgency::Warning) => "ticket",

@@ -1,9 +1,10 @@
 //! docs/reference/findings.md, from the catalogue of findings.
 
 use nuncio::domain::health::FindingCode;
-use nuncio::domain::health::urgency::Urgency;
+use nuncio::health::findings::urgency::Urgency;
 
 use super::{assert_current, page, regex, row, table_header};
+use nuncio::health::findings::definition;
 
 #[test]
 fn the_findings_reference_is_current() {
@@ -21,7 +22,7 @@ fn the_findings_reference_is_current() {
 }
 
 fn finding_row(code: FindingCode) -> String {
-    let entry = code.definition();
+    let entry = definition(code);
     let level = match entry.urgency {
         Urgency::Critical => "critical",
         Urgency::Warning => "warning",
@@ -49,7 +50,7 @@ fn handwritten_alerts(code: FindingCode) -> Vec<&'static str> {
     ));
     let rules = page("deploy/alerts.yaml").split("- alert: ").skip(1);
     let mut names: Vec<&str> = rules
-        .filter(|rule| selector.is_match(rule) && rule.contains(code.definition().runbook))
+        .filter(|rule| selector.is_match(rule) && rule.contains(definition(code).runbook))
         .filter_map(|rule| rule.lines().next())
         .collect();
     names.dedup();

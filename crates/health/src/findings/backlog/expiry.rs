@@ -8,67 +8,108 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::Level;
-use super::rates::Cohort;
+use crate::findings::backlog::progress::{EXPIRY_HORIZON, Progress};
+use crate::findings::budgets::usage_command;
+use crate::findings::definition::{Input, define};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::{FindingCode, Level};
+use nuncio_output::format::{self, number};
 
 /// Fewer expiring messages are not a backlog.
-pub const MIN_EXPIRING: u64 = 10;
-
-/// A stop without a known end is assumed to last this much longer.
-pub const EXPIRY_HORIZON: TimeDelta = TimeDelta::hours(1);
-
-/// The send rate is that of the best minute within this time.
-const RATE_WINDOW: TimeDelta = TimeDelta::minutes(5);
+const MIN_EXPIRING: u64 = 10;
 
 /// Lifetimes that differ by less are equal: AMQP timestamps have whole seconds, and claims take time.
 const LIFETIME_TOLERANCE: TimeDelta = TimeDelta::seconds(5);
 
-/// How a channel's backlog is being sent.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Progress {
-    /// At this many messages a minute.
-    Sending(u64),
-    /// Not at all.
-    Stopped {
-        /// For how long so far.
-        elapsed: TimeDelta,
-        /// For how much longer, if that is known.
-        remaining: Option<TimeDelta>,
-        /// An operator has paused it.
-        is_pause: bool,
-    },
+pub(in crate::findings) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::BacklogExpiring,
+            Urgency::ByRule,
+            "Waiting messages will expire",
+            "runbook.md#task-a-backlog-will-expire",
+        )
+        .reads(&[Input::Queues])
+        .alert("NuncioBacklogExpiring", 2)
+        .remedy("Get {channel} sending before its messages expire: resume it, repair its provider, start a worker or raise its limit."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    let Some(now) = status.health.now else {
+        return Vec::new();
+    };
+    names
+        .channels
+        .keys()
+        .filter_map(|channel| expiring_backlog(status, names, channel, now))
+        .collect()
 }
 
-impl Progress {
-    /// Measures a channel's send rate. `None` until it has sent for a whole minute, because a burst that began late in
-    /// a minute looks slow.
-    pub fn measure<'a>(
-        cohorts: impl Iterator<Item = &'a Cohort>,
-        now: DateTime<Utc>,
-    ) -> Option<Self> {
-        let mut minutes = [0; RATE_WINDOW.num_minutes() as usize];
-        for cohort in cohorts {
-            let age = usize::try_from((now - cohort.start).num_minutes()).unwrap_or_default();
-            if let Some(minute) = minutes.get_mut(age) {
-                *minute += cohort.sent + cohort.refused;
-            }
-        }
-        let is_measured = minutes[1] > 0 && minutes[2] > 0;
-        let best = minutes.into_iter().max().filter(|_| is_measured);
-        best.map(Self::Sending)
+fn expiring_backlog(
+    status: &StatusSnapshot,
+    names: &ConfiguredNames,
+    channel: &str,
+    now: DateTime<Utc>,
+) -> Option<HealthFinding> {
+    let progress = status.progress(names, channel, now)?;
+    let waiting = status.waiting_messages(channel);
+    let (level, count) = waiting.expiring(progress)?;
+    let in_ledger: u64 = waiting.in_ledger.iter().map(|(_, count)| count).sum();
+    let mut parts = Vec::new();
+    if let Some(first) = waiting.in_ledger.iter().map(|(left, _)| *left).min() {
+        let (count, first) = (number(in_ledger), format::span(first));
+        parts.push(format!(
+            "{count} wait in the ledger, and the first expires in {first}."
+        ));
     }
-
-    /// How many messages can be sent within `time`; `None` if any number can.
-    fn capacity(self, time: TimeDelta) -> Option<u64> {
-        match self {
-            Self::Sending(per_minute) => {
-                Some(per_minute * time.num_seconds().max(0).cast_unsigned() / 60)
-            }
-            Self::Stopped { remaining, .. } => {
-                (time <= remaining.unwrap_or(EXPIRY_HORIZON)).then_some(0)
-            }
-        }
+    if let Some(left) = (waiting.queue_lifetime(progress)).filter(|_| waiting.in_queue > 0) {
+        let (count, left) = (number(waiting.in_queue), format::span(left));
+        parts.push(format!(
+            "{count} wait in RabbitMQ, and may have only {left} left."
+        ));
     }
+    let stop = status.outages.stop_of(names, channel);
+    let (cause, command) = match (progress, stop.map(|stop| stop.pause)) {
+        (_, None) if status.health.exhausted_budget(channel).is_some() => {
+            ("Its budget is exhausted.".into(), usage_command(channel))
+        }
+        (Progress::Sending(rate), _) => (
+            format!("The channel sends {} a minute.", number(rate)),
+            format!("nuncio stats --since 15m --channel {channel} --by provider"),
+        ),
+        (_, Some(Some(pause))) => (
+            format!("The {} is paused.", pause.part.as_str()),
+            format!("nuncio resume --{} {}", pause.part.as_str(), pause.name),
+        ),
+        (
+            Progress::Stopped {
+                remaining: Some(_), ..
+            },
+            None,
+        ) => (
+            "Its providers are rate limiting requests.".into(),
+            format!("nuncio list --channel {channel}"),
+        ),
+        (_, Some(None)) => ("No provider is available.".into(), "nuncio check".into()),
+        (_, None) => (
+            "No worker consumes the queue.".into(),
+            "nuncio workers".into(),
+        ),
+    };
+    parts.push(cause);
+    let headline = format!("Up to {} will expire on {channel}", number(count));
+    let text = [headline, parts.join(" "), command];
+    Some(HealthFinding {
+        channel: Some(channel.to_owned()),
+        count,
+        total: in_ledger + waiting.in_queue,
+        ..HealthFinding::new(FindingCode::BacklogExpiring, text).rated(level)
+    })
 }
 
 /// One channel's waiting messages.
@@ -132,6 +173,31 @@ impl WaitingMessages {
             Some(due.saturating_sub(progress.capacity(left)?))
         });
         excess.max().unwrap_or_default()
+    }
+}
+
+impl StatusSnapshot {
+    pub(crate) fn waiting_messages(&self, channel: &str) -> WaitingMessages {
+        let expiry = self.expiries.iter().find(|one| one.channel == channel);
+        let queue = self.queues.get(channel);
+        let configured = queue.and_then(|queue| queue.expires_after);
+        WaitingMessages {
+            in_ledger: expiry.map(|one| one.due.clone()).unwrap_or_default(),
+            in_queue: queue.map_or(0, |queue| queue.own.messages.into()),
+            configured_lifetime: configured.and_then(|after| TimeDelta::from_std(after).ok()),
+            observed_lifetime: expiry.and_then(|one| one.observed_lifetime),
+        }
+    }
+
+    /// How many messages in a stopped channel's queue may expire within an hour.
+    pub fn expiring_in_queue(&self, names: &ConfiguredNames, channel: &str) -> usize {
+        let now = self.outages.now();
+        let progress = now.and_then(|now| self.progress(names, channel, now));
+        let waiting = self.waiting_messages(channel);
+        match progress.and_then(|progress| waiting.queue_lifetime(progress)) {
+            Some(left) if left <= EXPIRY_HORIZON => waiting.in_queue as usize,
+            Some(_) | None => 0,
+        }
     }
 }
 
@@ -210,18 +276,5 @@ mod tests {
             waiting(vec![(minutes(5), 9)]).expiring(pause(0, None)),
             None
         );
-    }
-
-    #[test]
-    fn the_send_rate_is_unknown_until_a_whole_minute_has_been_measured() {
-        let now = DateTime::UNIX_EPOCH + TimeDelta::seconds(30);
-        let cohorts = [(0, 30), (1, 60), (2, 3), (9, 5000)].map(|(age, sent)| Cohort {
-            start: DateTime::UNIX_EPOCH - minutes(age),
-            sent,
-            ..Cohort::default()
-        });
-        assert_eq!(Progress::measure(cohorts[..2].iter(), now), None);
-        let measured = Progress::measure(cohorts.iter(), now);
-        assert_eq!(measured, Some(Progress::Sending(60)));
     }
 }

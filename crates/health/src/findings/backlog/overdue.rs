@@ -9,14 +9,18 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::campaigns::is_marketing;
-use super::findings::HealthFinding;
-use super::stalls::notifications;
-use super::{OVERDUE_AFTER, StatusSnapshot};
+use super::no_worker;
+use crate::findings::backlog::progress::Progress;
+use crate::findings::broker::is_queue_blocked;
+use crate::findings::definition::{Input, define};
+use crate::findings::finding::notifications;
+use crate::findings::rates::campaigns::is_marketing;
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::{OVERDUE_AFTER, StatusSnapshot};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::Overdue;
 use nuncio_domain::health::Level::{Critical, Warning};
-use nuncio_domain::health::backlog::Progress;
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
@@ -33,6 +37,37 @@ const MAX_PACED_DELAY: TimeDelta = TimeDelta::hours(1);
 /// A consumer that has taken nothing for this long has stalled: the lowest `rate` is one a minute.
 const STALLED_AFTER: TimeDelta = TimeDelta::minutes(2);
 
+pub(in crate::findings) const SUBJECT: Subject = Subject {
+    definitions: &[define(
+        FindingCode::Overdue,
+        Urgency::ByRule,
+        "Messages are overdue",
+        "runbook.md#task-a-backlog-drains-slowly",
+    )
+    .reads(&[Input::Queues, Input::Sending])
+    .alert("NuncioOverdue", 5)
+    .remedy("Raise the `rate` or `concurrency` that limits {channel}, or start more workers.")],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    let mut all = Vec::new();
+    for counts in &status.channels {
+        let channel = &counts.channel;
+        // Each of these has a finding that says what waits.
+        if status.is_held(names, channel)
+            || is_queue_blocked(status, channel)
+            || no_worker(status, counts).is_some()
+        {
+            continue;
+        }
+        let pace = pace(status, names, channel, counts.now);
+        all.extend(overdue_in_ledger(counts, &pace));
+        all.extend(overdue_in_queue(status, counts, &pace));
+    }
+    all
+}
+
 /// How fast a channel sends.
 struct Pace {
     /// Zero if it is unknown.
@@ -43,128 +78,6 @@ struct Pace {
     is_saturated: bool,
     /// A sentence on what limits it.
     limit: String,
-}
-
-impl StatusSnapshot {
-    pub(super) fn overdue(
-        &self,
-        names: &ConfiguredNames,
-        counts: &ChannelCounts,
-    ) -> impl Iterator<Item = HealthFinding> {
-        let pace = self.pace(names, &counts.channel, counts.now);
-        let in_queue = self.overdue_in_queue(counts, &pace);
-        overdue_in_ledger(counts, &pace).into_iter().chain(in_queue)
-    }
-
-    fn pace(&self, names: &ConfiguredNames, channel: &str, now: DateTime<Utc>) -> Pace {
-        let sent = |progress| match progress {
-            Some(Progress::Sending(per_minute)) => per_minute,
-            Some(Progress::Stopped { .. }) | None => 0,
-        };
-        let reaches = |per_minute, rate: f64| per_minute as f64 >= rate * 60.0 * PACED_SHARE;
-        let per_minute = sent(self.progress(names, channel, now));
-        let providers = names.providers_of(channel);
-        let rate_of = |name| names.providers.get(name)?.rate;
-        let rate = providers.first().and_then(rate_of);
-        let own = self.at_own_rate(names, channel);
-        let is_paced =
-            own.is_some() || rate.is_some_and(|rate| reaches(per_minute, rate.per_second()));
-        let last_hour = self.health.cohorts.iter();
-        let last_hour =
-            last_hour.filter(|one| one.channel == channel && now - one.start <= MAX_PACED_DELAY);
-        let average = last_hour.map(|one| one.sent + one.refused).sum::<u64>()
-            / MAX_PACED_DELAY.num_minutes().unsigned_abs();
-        // Channels share a provider's rate.
-        let limit = providers.iter().find_map(|name| {
-            let cohorts = (self.health.cohorts.iter()).filter(|one| one.provider == *name);
-            let shared = sent(Progress::measure(cohorts, now));
-            if let Some(rate) = rate_of(name).filter(|rate| reaches(shared, rate.per_second())) {
-                return Some(format!("Provider {name} is at its `rate` of {rate}."));
-            }
-            let (_, rate) = self
-                .health
-                .learned_rates
-                .iter()
-                .find(|one| one.0 == *name)?;
-            Some(format!(
-                "Provider {name} throttles requests, so nuncio has slowed to {rate:.1} a second."
-            ))
-        });
-        let limit = own
-            .map(|it| {
-                format!(
-                    "The channel is at its own rate of {:.2} a second.",
-                    it.per_second
-                )
-            })
-            .or(limit);
-        Pace {
-            per_minute: own.map_or(per_minute, |it| {
-                (it.per_second * 60.0 / it.units_each).ceil() as u64
-            }),
-            is_saturated: own.is_none()
-                && rate.is_some_and(|rate| reaches(average, rate.per_second())),
-            max_wait: if own.is_some() && is_marketing(names, channel) {
-                TimeDelta::MAX
-            } else if is_paced {
-                MAX_PACED_DELAY
-            } else {
-                OVERDUE_AFTER
-            },
-            limit: limit
-                .unwrap_or_else(|| "Workers are sending, but the providers cannot keep up.".into()),
-        }
-    }
-
-    /// AMQP cannot peek at a message's age, so this estimates how long the last one will wait.
-    fn overdue_in_queue(&self, counts: &ChannelCounts, pace: &Pace) -> Option<HealthFinding> {
-        let (channel, now) = (&counts.channel, counts.now);
-        let depth = u64::from(self.queues.waiting(channel).filter(|depth| *depth > 0)?);
-        let ahead = depth + counts.waiting.unsigned_abs();
-        let details = match (ahead * 60).checked_div(pace.per_minute) {
-            Some(seconds) => {
-                let wait = TimeDelta::try_seconds(seconds.cast_signed())?;
-                if wait
-                    <= if pace.is_saturated {
-                        OVERDUE_AFTER
-                    } else {
-                        pace.max_wait
-                    }
-                {
-                    return None;
-                }
-                let (wait, rate, limit) =
-                    (format::span(wait), number(pace.per_minute), &pace.limit);
-                format!("At {rate} a minute, the last will wait about {wait}. {limit}")
-            }
-            None if counts.in_flight > 0 || self.was_active(channel, now - STALLED_AFTER) => {
-                return None;
-            }
-            None => {
-                "The queue has a consumer, but nothing has been taken or sent for 2 minutes.".into()
-            }
-        };
-        let text = [
-            format!(
-                "{} waiting too long in RabbitMQ on {channel}",
-                number(depth)
-            ),
-            details,
-            format!("nuncio stats --since 15m --channel {channel} --by provider"),
-        ];
-        Some(HealthFinding {
-            cause: Some(IN_QUEUE.to_owned()),
-            ..HealthFinding::new(Overdue, text).on_channel(channel, depth)
-        })
-    }
-
-    /// Whether the channel has accepted or sent anything since then.
-    fn was_active(&self, channel: &str, since: DateTime<Utc>) -> bool {
-        let mut cohorts = (self.health.cohorts.iter()).filter(|one| one.channel == channel);
-        let mut samples = self.expiries.iter().filter(|one| one.channel == channel);
-        cohorts.any(|one| one.start + TimeDelta::minutes(1) > since)
-            || samples.any(|one| one.last_accepted_at > Some(since))
-    }
 }
 
 fn overdue_in_ledger(counts: &ChannelCounts, pace: &Pace) -> Option<HealthFinding> {
@@ -190,4 +103,120 @@ fn overdue_in_ledger(counts: &ChannelCounts, pace: &Pace) -> Option<HealthFindin
     let command = format!("nuncio list --phase due --channel {channel}");
     let finding = HealthFinding::with_times(Overdue, headline, details, command).rated(level);
     Some(finding.on_channel(channel, counts.waiting.unsigned_abs()))
+}
+
+fn pace(
+    status: &StatusSnapshot,
+    names: &ConfiguredNames,
+    channel: &str,
+    now: DateTime<Utc>,
+) -> Pace {
+    let sent = |progress| match progress {
+        Some(Progress::Sending(per_minute)) => per_minute,
+        Some(Progress::Stopped { .. }) | None => 0,
+    };
+    let reaches = |per_minute, rate: f64| per_minute as f64 >= rate * 60.0 * PACED_SHARE;
+    let per_minute = sent(status.progress(names, channel, now));
+    let providers = names.providers_of(channel);
+    let rate_of = |name| names.providers.get(name)?.rate;
+    let rate = providers.first().and_then(rate_of);
+    let own = status.at_own_rate(names, channel);
+    let is_paced = own.is_some() || rate.is_some_and(|rate| reaches(per_minute, rate.per_second()));
+    let last_hour = status.health.cohorts.iter();
+    let last_hour =
+        last_hour.filter(|one| one.channel == channel && now - one.start <= MAX_PACED_DELAY);
+    let average = last_hour.map(|one| one.sent + one.refused).sum::<u64>()
+        / MAX_PACED_DELAY.num_minutes().unsigned_abs();
+    // Channels share a provider's rate.
+    let limit = providers.iter().find_map(|name| {
+        let cohorts = (status.health.cohorts.iter()).filter(|one| one.provider == *name);
+        let shared = sent(Progress::measure(cohorts, now));
+        if let Some(rate) = rate_of(name).filter(|rate| reaches(shared, rate.per_second())) {
+            return Some(format!("Provider {name} is at its `rate` of {rate}."));
+        }
+        let (_, rate) = status
+            .health
+            .learned_rates
+            .iter()
+            .find(|one| one.0 == *name)?;
+        Some(format!(
+            "Provider {name} throttles requests, so nuncio has slowed to {rate:.1} a second."
+        ))
+    });
+    let limit = own
+        .map(|it| {
+            format!(
+                "The channel is at its own rate of {:.2} a second.",
+                it.per_second
+            )
+        })
+        .or(limit);
+    Pace {
+        per_minute: own.map_or(per_minute, |it| {
+            (it.per_second * 60.0 / it.units_each).ceil() as u64
+        }),
+        is_saturated: own.is_none() && rate.is_some_and(|rate| reaches(average, rate.per_second())),
+        max_wait: if own.is_some() && is_marketing(names, channel) {
+            TimeDelta::MAX
+        } else if is_paced {
+            MAX_PACED_DELAY
+        } else {
+            OVERDUE_AFTER
+        },
+        limit: limit
+            .unwrap_or_else(|| "Workers are sending, but the providers cannot keep up.".into()),
+    }
+}
+
+/// AMQP cannot peek at a message's age, so this estimates how long the last one will wait.
+fn overdue_in_queue(
+    status: &StatusSnapshot,
+    counts: &ChannelCounts,
+    pace: &Pace,
+) -> Option<HealthFinding> {
+    let (channel, now) = (&counts.channel, counts.now);
+    let depth = u64::from(status.queues.waiting(channel).filter(|depth| *depth > 0)?);
+    let ahead = depth + counts.waiting.unsigned_abs();
+    let details = match (ahead * 60).checked_div(pace.per_minute) {
+        Some(seconds) => {
+            let wait = TimeDelta::try_seconds(seconds.cast_signed())?;
+            if wait
+                <= if pace.is_saturated {
+                    OVERDUE_AFTER
+                } else {
+                    pace.max_wait
+                }
+            {
+                return None;
+            }
+            let (wait, rate, limit) = (format::span(wait), number(pace.per_minute), &pace.limit);
+            format!("At {rate} a minute, the last will wait about {wait}. {limit}")
+        }
+        None if counts.in_flight > 0 || was_active(status, channel, now - STALLED_AFTER) => {
+            return None;
+        }
+        None => {
+            "The queue has a consumer, but nothing has been taken or sent for 2 minutes.".into()
+        }
+    };
+    let text = [
+        format!(
+            "{} waiting too long in RabbitMQ on {channel}",
+            number(depth)
+        ),
+        details,
+        format!("nuncio stats --since 15m --channel {channel} --by provider"),
+    ];
+    Some(HealthFinding {
+        cause: Some(IN_QUEUE.to_owned()),
+        ..HealthFinding::new(Overdue, text).on_channel(channel, depth)
+    })
+}
+
+/// Whether the channel has accepted or sent anything since then.
+fn was_active(status: &StatusSnapshot, channel: &str, since: DateTime<Utc>) -> bool {
+    let mut cohorts = (status.health.cohorts.iter()).filter(|one| one.channel == channel);
+    let mut samples = status.expiries.iter().filter(|one| one.channel == channel);
+    cohorts.any(|one| one.start + TimeDelta::minutes(1) > since)
+        || samples.any(|one| one.last_accepted_at > Some(since))
 }

@@ -1,6 +1,9 @@
 //! Findings about the providers and routes that channels avoid.
 
-use super::findings::HealthFinding;
+use crate::findings::definition::define;
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::recipient::destination::describe_route;
@@ -8,6 +11,25 @@ use nuncio_ledger::availability::routes::{AvoidedRoute, FailingProvider};
 use nuncio_ops::outages::Outages;
 use nuncio_output::format;
 use nuncio_output::rich_text::{RichText, text};
+
+pub(in crate::findings) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::ProviderAvoided,
+            Urgency::Warning,
+            "A provider is avoided",
+            "runbook.md#task-a-provider-is-unavailable",
+        )
+        // A provider that recovers at once is used again within a quarter of an hour.
+        .alert("NuncioProviderAvoided", 15)
+        .remedy("Ask {provider} to repair the fault, or register your sender for that destination, and only then use it again."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    findings(&status.outages, names)
+}
 
 /// Omits what an earlier configuration has left behind.
 pub fn findings(outages: &Outages, names: &ConfiguredNames) -> Vec<HealthFinding> {

@@ -11,27 +11,63 @@
 //! in doubt, unless the provider is only throttling. In the third case, it is critical once 3 of the failed messages
 //! have waited over a minute. Otherwise it is a warning.
 
+pub mod avoided;
+pub(super) mod credentials;
+
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::StatusSnapshot;
-use super::findings::HealthFinding;
 use crate::causes::{self, Tense};
+use crate::findings::definition::{Input, define};
+use crate::findings::pauses::blocked_by;
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
 use crate::lifecycle::ProviderState;
+use crate::status::StatusSnapshot;
 use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::health::Level::{self, Critical, Warning};
 use nuncio_domain::health::incident::ChannelState;
 use nuncio_domain::health::incident::cause::Cause;
-use nuncio_domain::health::{FindingCode, Level};
+use nuncio_ledger::availability::breakers::UnavailableProvider;
 use nuncio_ledger::availability::failure_runs::RUN_MESSAGES;
-use nuncio_ops::outages::{INTERMITTENT_FOR, MIN_RUN_SPAN};
-use nuncio_output::format::number;
+use nuncio_ledger::operator::pauses::PauseTarget;
+use nuncio_ledger::traffic::channel_stats::ChannelCounts;
+use nuncio_ops::outages::{INTERMITTENT_FOR, MIN_RUN_SPAN, describe_provider};
+use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
 
 /// A provider fails intermittently once a fifth of its messages have failed in each of this many minutes, out of 15.
 /// A fault of a few seconds touches at most two.
 const MIN_FAILING_MINUTES: usize = 4;
 const MESSAGES_PER_FAILURE: u64 = 5;
+
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::ProviderUnavailable,
+            Urgency::ByRule,
+            "A provider is unavailable",
+            "runbook.md#task-a-provider-is-unavailable",
+        )
+        .reads(&[Input::Queues])
+        .remedy("Correct your account, credentials or connection at {provider}, or add a spare provider if it has an outage."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    let mut all = Vec::from_iter(
+        status
+            .outages
+            .unavailable
+            .iter()
+            .map(|it| status.unavailable(names, it)),
+    );
+    all.extend(status.failing_providers(names));
+    all
+}
 
 /// The failures of a provider that also accepts requests, on the channels that have no other.
 struct IntermittentFailures {
@@ -42,7 +78,7 @@ struct IntermittentFailures {
 
 impl StatusSnapshot {
     /// `provider_unavailable` for the providers that fail, until their circuit breakers trip.
-    pub(super) fn failing_providers(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    pub(crate) fn failing_providers(&self, names: &ConfiguredNames) -> Vec<HealthFinding> {
         let runs = self.outages.lasting_runs();
         let runs = runs.filter(|run| {
             names.providers.contains_key(&run.provider)
@@ -160,7 +196,7 @@ impl StatusSnapshot {
         })
     }
 
-    pub(super) fn provider_states(
+    pub(crate) fn provider_states(
         &self,
         names: &ConfiguredNames,
     ) -> BTreeMap<String, ProviderState> {
@@ -228,6 +264,62 @@ impl StatusSnapshot {
             accepted_at: run.accepted_at,
             refused_at: run.refused_at,
         }
+    }
+}
+
+impl StatusSnapshot {
+    fn unavailable(
+        &self,
+        names: &ConfiguredNames,
+        provider: &UnavailableProvider,
+    ) -> HealthFinding {
+        let name = format::name(&provider.provider);
+        let command = if provider.cause.needs_probe() {
+            format!("nuncio providers try {name}")
+        } else {
+            format!("nuncio list --phase queued --provider {name}")
+        };
+        let is_critical =
+            provider.cause.needs_probe() && self.holds_messages(names, &provider.provider);
+        let level = if is_critical { Critical } else { Warning };
+        let (count, blocked) = blocked_by(self, names, PauseTarget::Provider, &provider.provider);
+        let (code, headline) = (
+            FindingCode::ProviderUnavailable,
+            format!("Provider {name} is unavailable"),
+        );
+        let details = describe_provider(provider).then(blocked);
+        HealthFinding {
+            provider: Some(provider.provider.clone()),
+            cause: Some(provider.cause.as_str().to_owned()),
+            count,
+            total: count,
+            ..HealthFinding::with_times(code, headline, details, command).rated(level)
+        }
+    }
+
+    /// Whether a channel with this provider has messages, and no healthy provider for them.
+    pub(crate) fn holds_messages(&self, names: &ConfiguredNames, provider: &String) -> bool {
+        let mut channels = names.channels.keys();
+        channels.any(|channel| {
+            self.outages.is_stopped_with(names, channel, provider) && !self.is_idle(channel)
+        })
+    }
+
+    /// Whether a channel is known to have no message waiting or in doubt.
+    fn is_idle(&self, channel: &str) -> bool {
+        let is_empty = |it: &ChannelCounts| {
+            it.waiting + it.in_line + it.in_flight + it.in_doubt + it.retrying + it.parked == 0
+        };
+        self.channels
+            .iter()
+            .any(|it| it.channel == channel && is_empty(it))
+            && !self
+                .health
+                .failed_requests
+                .iter()
+                .any(|it| it.channel == channel && it.retrying > 0)
+            && self.queues.error.is_none()
+            && self.queues.waiting(channel).unwrap_or_default() == 0
     }
 }
 
@@ -303,6 +395,57 @@ mod tests {
             });
             let level = status.failing_providers(&names).pop().map(|it| it.level);
             assert_eq!(level, expected, "{provider} {messages} {first:?} {last}");
+        }
+    }
+
+    #[test]
+    fn an_unavailable_provider_is_critical_only_while_messages_have_no_healthy_one() {
+        use nuncio_domain::send::avoidance::{ProviderEvent, ProviderRecord};
+        use nuncio_domain::send::breaker::TripCause;
+        use nuncio_ledger::availability::routes::FailingProvider;
+        use std::time::Duration;
+
+        let now = DateTime::UNIX_EPOCH;
+        let down = UnavailableProvider {
+            provider: "down".into(),
+            cause: TripCause::Failing,
+            detail: String::new(),
+            since: now,
+            times: 1,
+            pause_left: Duration::ZERO,
+            probe_left: Duration::ZERO,
+            probed_at: None,
+            now,
+        };
+        for (providers, waiting, in_doubt, broker_error, expected) in [
+            ("up down", 1, 1, None, Warning),
+            ("avoided", 1, 1, None, Warning),
+            ("avoided down", 1, 0, None, Critical),
+            ("down", 0, 1, None, Critical),
+            ("down", 0, 0, None, Warning),
+            ("down", 0, 0, Some("unreachable"), Critical),
+        ] {
+            let listed = Vec::from_iter(providers.split(' '));
+            let names = ConfiguredNames::of_sms(&[("sms", &listed, "")]);
+            let mut status = StatusSnapshot::default();
+            status.queues.error = broker_error.map(str::to_owned);
+            status.channels.push(ChannelCounts {
+                channel: "sms".into(),
+                waiting,
+                in_doubt,
+                ..ChannelCounts::default()
+            });
+            status.outages.unavailable.push(down.clone());
+            status.outages.failing.push(FailingProvider {
+                provider: "avoided".into(),
+                record: ProviderRecord::default().after(ProviderEvent::Failed(2), now),
+                now,
+            });
+            assert_eq!(
+                status.unavailable(&names, &down).level,
+                expected,
+                "{providers}"
+            );
         }
     }
 }

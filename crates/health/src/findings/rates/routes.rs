@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 
-use super::findings::{HealthFinding, percent, timestamp};
-use super::health::HealthData;
+use crate::findings::HealthFinding;
+use crate::findings::finding::{percent, timestamp};
+use crate::status::health::HealthData;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::rates::MAX_COUNTRIES;
@@ -20,7 +21,7 @@ use nuncio_domain::recipient::destination::{self, OTHER};
 use nuncio_output::format::{self, number};
 
 /// Omits what was acknowledged, on any channel.
-pub(super) fn findings(
+pub(crate) fn findings(
     health: &HealthData,
     names: &ConfiguredNames,
     now: DateTime<Utc>,
@@ -120,7 +121,7 @@ fn finding(
 
 impl HealthFinding {
     /// Attributes the finding to a route's country or domain: see [`destination::of_route`].
-    pub(super) fn at_destination(mut self, destination: &str) -> Self {
+    pub(crate) fn at_destination(mut self, destination: &str) -> Self {
         if destination.contains('.') {
             self.domain = Some(destination.to_owned());
         } else if destination != OTHER {

@@ -6,7 +6,11 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::findings::HealthFinding;
+use crate::findings::definition::{Input, define};
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::failing_channel::MIN_DURATION;
 use nuncio_ledger::traffic::intake_refusals::RejectedRequests;
@@ -19,7 +23,34 @@ const MIN_REQUESTS: i64 = 5;
 /// The finding ends 15 minutes after the end of the last minute that had a request.
 const LASTS: TimeDelta = TimeDelta::minutes(16);
 
-pub(super) fn finding(requests: &RejectedRequests, now: DateTime<Utc>) -> Option<HealthFinding> {
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::TokenRejected,
+            Urgency::Warning,
+            "An application's token is rejected",
+            "runbook.md#task-messages-are-refused-at-intake",
+        )
+        .reads(&[Input::Statistics])
+        .alert("NuncioTokenRejected", 0)
+        .remedy("Give the application that posts to {channel} a token that nuncio's configuration has, unless the requests come from a stranger."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
+    let Some(now) = status.health.now else {
+        return Vec::new();
+    };
+    status
+        .health
+        .rejected_requests
+        .iter()
+        .filter_map(|it| finding(it, now))
+        .collect()
+}
+
+fn finding(requests: &RejectedRequests, now: DateTime<Utc>) -> Option<HealthFinding> {
     if requests.count < MIN_REQUESTS
         || requests.last_minute - requests.first_minute < MIN_DURATION
         || now - requests.last_minute >= LASTS

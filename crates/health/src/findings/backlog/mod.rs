@@ -1,0 +1,115 @@
+//! Findings about messages that wait: for a worker, for a retry, for too long, or until they expire.
+
+pub(crate) mod expiry;
+pub mod overdue;
+pub mod paced;
+pub mod progress;
+
+use chrono::TimeDelta;
+
+use crate::findings::broker::is_queue_blocked;
+use crate::findings::definition::{Input, define};
+use crate::findings::finding::notifications;
+use crate::findings::urgency::Urgency;
+use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
+use nuncio_config::ConfiguredNames;
+use nuncio_domain::health::FindingCode;
+use nuncio_ledger::process::processes::ProcessRecord;
+use nuncio_ledger::traffic::channel_stats::ChannelCounts;
+use nuncio_output::format::number;
+
+/// How long a due notification waits before the lack of a worker is reported. A restart takes less.
+const UNCLAIMED_AFTER: TimeDelta = TimeDelta::seconds(30);
+
+pub(super) const SUBJECT: Subject = Subject {
+    definitions: &[
+        define(
+            FindingCode::NoWorker,
+            Urgency::Critical,
+            "Messages wait for a worker",
+            "runbook.md#task-a-worker-is-not-ready",
+        )
+        .reads(&[Input::Queues, Input::Sending])
+        .alert("NuncioOverdue", 5)
+        .remedy("Start a worker that has {channel} in its configuration, with `nuncio run`."),
+        define(
+            FindingCode::Retrying,
+            Urgency::Warning,
+            "Messages keep being retried",
+            "runbook.md#task-messages-are-retried-or-end-unsent",
+        )
+        .reads(&[Input::Sending])
+        .alert("NuncioUnsent", 15)
+        .remedy("Correct the error that the provider returns for the messages on {channel}, or add a spare provider."),
+    ],
+    evaluate,
+};
+
+fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFinding> {
+    let mut all = Vec::new();
+    for counts in status
+        .channels
+        .iter()
+        .filter(|it| !status.is_held(names, &it.channel))
+    {
+        if !is_queue_blocked(status, &counts.channel) {
+            all.extend(no_worker(status, counts));
+        }
+        all.extend(retrying(counts));
+    }
+    all
+}
+
+fn no_worker(status: &StatusSnapshot, counts: &ChannelCounts) -> Option<HealthFinding> {
+    let channel = &counts.channel;
+    let queue = status.queues.get(channel).map(|queue| &queue.own);
+    let in_queue = u64::from(queue.map_or(0, |queue| queue.messages));
+    let is_unclaimed =
+        (counts.waiting_since).is_some_and(|since| counts.now - since > UNCLAIMED_AFTER);
+    let is_unread = in_queue > 0 && queue.is_some_and(|queue| queue.consumers == 0);
+    let (applies, headline) = match status
+        .processes
+        .iter()
+        .any(ProcessRecord::is_running_worker)
+    {
+        true => (
+            is_unread && counts.in_flight == 0,
+            "No worker consumes the queue of",
+        ),
+        false => (in_queue > 0 || is_unclaimed, "No worker is running for"),
+    };
+    let details = format!(
+        "Waiting: {} in the ledger{}. They are sent when a worker starts, unless they expire first.",
+        notifications(counts.waiting),
+        status.describe_queued(in_queue)
+    );
+    let text = [
+        format!("{headline} {channel}"),
+        details,
+        "nuncio workers".to_owned(),
+    ];
+    let finding = HealthFinding::new(FindingCode::NoWorker, text);
+    applies.then(|| finding.on_channel(channel, counts.waiting.unsigned_abs() + in_queue))
+}
+
+fn retrying(counts: &ChannelCounts) -> Option<HealthFinding> {
+    let (channel, count) = (&counts.channel, counts.retrying.unsigned_abs());
+    let text = [
+        format!("{} waiting for a retry on {channel}", number(count)),
+        "They came due over 15 minutes ago, and no provider has accepted them yet.".to_owned(),
+        format!("nuncio list --phase retrying --channel {channel}"),
+    ];
+    (count > 0).then(|| HealthFinding::new(FindingCode::Retrying, text).on_channel(channel, count))
+}
+
+impl StatusSnapshot {
+    /// ", and 50 in RabbitMQ", or nothing.
+    pub(crate) fn describe_queued(&self, in_queue: u64) -> String {
+        match (in_queue, &self.queues.error) {
+            (_, Some(_)) => ", and an unknown number in RabbitMQ".to_owned(),
+            (0, None) => String::new(),
+            (_, None) => format!(", and {} in RabbitMQ", number(in_queue)),
+        }
+    }
+}
