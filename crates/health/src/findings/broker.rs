@@ -6,6 +6,7 @@ use crate::findings::definition::{Input, define};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_engine::broker::queue_depth::QueueDepth;
@@ -13,7 +14,6 @@ use nuncio_ledger::incident::broker_incidents::BrokerIncident;
 use nuncio_ledger::process::consumers::ForeignConsumers;
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
-use nuncio_output::terminal::shell_quote;
 
 pub(super) const SUBJECT: Subject = Subject {
     definitions: &[
@@ -109,27 +109,16 @@ fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> 
     all
 }
 
-/// The command sets an operator policy, which adds to the queue's own policy instead of replacing it.
 fn blocked_queue(channel: &str, queue: &str) -> HealthFinding {
-    let escape = |c: char| {
-        let is_special = r"\^$.|?*+()[]{}".contains(c);
-        is_special.then_some('\\').into_iter().chain([c])
-    };
-    let pattern = String::from_iter(queue.chars().flat_map(escape));
-    let text = [
-        format!("An unreadable message blocks the queue of {channel}"),
-        "One of its properties, such as `correlation_id`, or a header's name is not UTF-8. It closes the connection of each \
+    let headline = format!("An unreadable message blocks the queue of {channel}");
+    let details = "One of its properties, such as `correlation_id`, or a header's name is not UTF-8. It closes the connection of each \
          worker that receives it, so more workers do not help. A policy with a `delivery-limit` makes RabbitMQ dead-letter it. \
-         Add `-p VHOST` to the command for another virtual host than `/`. A classic queue has no such limit: remove its first \
-         message in RabbitMQ's management UI."
-            .to_owned(),
-        format!(
-            r#"rabbitmqctl set_operator_policy --apply-to queues {} {} '{{"delivery-limit": 20}}'"#,
-            shell_quote(queue),
-            shell_quote(&format!("^{pattern}$")),
-        ),
-    ];
-    HealthFinding::new(FindingCode::QueueBlocked, text)
+         For another virtual host than `/`, see the runbook. A classic queue has no such limit: remove its first \
+         message in RabbitMQ's management UI.";
+    let command = Step::LimitDeliveries {
+        queue: queue.to_owned(),
+    };
+    HealthFinding::new(FindingCode::QueueBlocked, headline, details, command)
 }
 
 fn incident(incident: &BrokerIncident, at: DateTime<Utc>, now: DateTime<Utc>) -> HealthFinding {
@@ -155,7 +144,7 @@ fn incident(incident: &BrokerIncident, at: DateTime<Utc>, now: DateTime<Utc>) ->
     };
     HealthFinding {
         channel: incident.channel.clone(),
-        ..HealthFinding::with_times(code, headline, details, "nuncio check".to_owned())
+        ..HealthFinding::new(code, headline, details, Step::Check)
     }
 }
 
@@ -167,9 +156,8 @@ fn foreign_consumers(foreign: &ForeignConsumers, now: DateTime<Utc>) -> HealthFi
         ". RabbitMQ gives each message to only one consumer, so some messages never reach this ledger. Look for a \
          staging system or an old consumer with `rabbitmqctl list_consumers`, and stop it or give it its own queue.",
     ];
-    let command = "nuncio workers".to_owned();
-    let finding =
-        HealthFinding::with_times(FindingCode::ForeignConsumers, headline, details, command);
+    let command = Step::Workers;
+    let finding = HealthFinding::new(FindingCode::ForeignConsumers, headline, details, command);
     HealthFinding {
         since: Some(foreign.since),
         ..finding.on_channel(&foreign.channel, 0)
@@ -177,35 +165,35 @@ fn foreign_consumers(foreign: &ForeignConsumers, now: DateTime<Utc>) -> HealthFi
 }
 
 fn missing_queue(own: &QueueDepth) -> HealthFinding {
-    let text = [
-        format!("The queue {} is missing", format::name(&own.queue)),
-        "Messages for it may be lost. `broker.declare` is false, so create and bind it, or start its node.".to_owned(),
-        "nuncio check".to_owned(),
-    ];
-    HealthFinding::new(FindingCode::TopologyBroken, text).on_channel(&own.channel, 0)
+    let headline = format!("The queue {} is missing", format::name(&own.queue));
+    let details = "Messages for it may be lost. `broker.declare` is false, so create and bind it, or start its node.";
+    HealthFinding::new(FindingCode::TopologyBroken, headline, details, Step::Check)
+        .on_channel(&own.channel, 0)
 }
 
 fn broker_unreachable(error: &str) -> HealthFinding {
-    let text = [
-        "RabbitMQ is unreachable".to_owned(),
-        format!(
-            "Queues and dead letters cannot be counted: {error}. Workers that cannot reach it either receive no new messages."
-        ),
-        "nuncio check".to_owned(),
-    ];
-    HealthFinding::new(FindingCode::BrokerUnreachable, text)
+    let headline = "RabbitMQ is unreachable";
+    let details = format!(
+        "Queues and dead letters cannot be counted: {error}. Workers that cannot reach it either receive no new messages."
+    );
+    HealthFinding::new(
+        FindingCode::BrokerUnreachable,
+        headline,
+        details,
+        Step::Check,
+    )
 }
 
 fn dead_letters(dead: &QueueDepth) -> HealthFinding {
     let (channel, queue) = (format::name(&dead.channel), format::name(&dead.queue));
-    let text = [
-        format!("{} dead-lettered on {channel}", number(dead.messages)),
-        format!(
-            "RabbitMQ moved them to {queue}, so they are not in the ledger. Its reasons are a length limit (maxlen), a TTL (expired), crashing workers (delivery_limit) and another consumer (rejected). A redrive reports which applied."
-        ),
-        format!("nuncio redrive --channel {channel}"),
-    ];
-    HealthFinding::new(FindingCode::DeadLetters, text)
+    let headline = format!("{} dead-lettered on {channel}", number(dead.messages));
+    let details = format!(
+        "RabbitMQ moved them to {queue}, so they are not in the ledger. Its reasons are a length limit (maxlen), a TTL (expired), crashing workers (delivery_limit) and another consumer (rejected). A redrive reports which applied."
+    );
+    let command = Step::Redrive {
+        channel: dead.channel.clone(),
+    };
+    HealthFinding::new(FindingCode::DeadLetters, headline, details, command)
         .on_channel(&dead.channel, dead.messages.into())
 }
 

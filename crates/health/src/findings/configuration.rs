@@ -3,11 +3,12 @@
 use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
-use crate::next_step::example::explain_command;
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::message::identity::notification_id;
+use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::unsent::missing_template::MissingTemplate;
 use nuncio_ledger::unsent::orphans::{self, OrphanSummary};
 use nuncio_output::format::{self, number};
@@ -55,8 +56,8 @@ fn unrenderable(group: &MissingTemplate) -> HealthFinding {
         )),
     ];
     let headline = format!("{} cannot be sent on {channel}", number(group.rows));
-    let command = explain_command(notification_id(&group.channel, &group.key));
-    let finding = HealthFinding::with_times(FindingCode::Unrenderable, headline, details, command);
+    let command = Step::Explain(notification_id(&group.channel, &group.key));
+    let finding = HealthFinding::new(FindingCode::Unrenderable, headline, details, command);
     HealthFinding {
         provider: Some(group.provider.clone()),
         example: Some(group.key.clone()),
@@ -69,8 +70,12 @@ fn not_configured(summary: &OrphanSummary<'_>) -> HealthFinding {
         "Missing configuration for {}",
         format::name(summary.channel)
     );
-    let text = [headline, summary.message() + ".", summary.command()];
-    let finding = HealthFinding::new(FindingCode::NotConfigured, text);
+    let command = match summary.provider {
+        Some(provider) => Step::StatusOf(PauseTarget::Provider, provider.to_owned()),
+        None => Step::StatusOf(PauseTarget::Channel, summary.channel.to_owned()),
+    };
+    let details = summary.message() + ".";
+    let finding = HealthFinding::new(FindingCode::NotConfigured, headline, details, command);
     HealthFinding {
         provider: summary.provider.map(str::to_owned),
         ..finding.on_channel(summary.channel, summary.count().unsigned_abs())

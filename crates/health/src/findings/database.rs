@@ -4,6 +4,7 @@ use crate::findings::definition::{Input, define};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_ledger::schema::database::DatabaseStatus;
@@ -60,9 +61,8 @@ fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> 
 
 pub fn findings(status: &DatabaseStatus) -> Vec<HealthFinding> {
     let mut all = Vec::new();
-    let mut report = |code, headline: &str, details: String, command: &str| {
-        let text = [headline.to_owned(), details, command.to_owned()];
-        all.push(HealthFinding::new(code, text));
+    let mut report = |code, headline: &str, details: String, command| {
+        all.push(HealthFinding::new(code, headline, details, command));
     };
     if !status.is_writable {
         report(
@@ -70,7 +70,7 @@ pub fn findings(status: &DatabaseStatus) -> Vec<HealthFinding> {
             "The database is read-only",
             "Nothing can be accepted or sent. Its disk may be full, or the URL leads to a standby."
                 .into(),
-            "nuncio check",
+            Step::Check,
         );
     }
     if let [used, others @ ..] = &status.ledger_schemas[..]
@@ -83,7 +83,7 @@ pub fn findings(status: &DatabaseStatus) -> Vec<HealthFinding> {
             format!(
                 "The one in schema {used} is in use. Notifications and opt-outs in {others} are ignored, so repeats are sent again."
             ),
-            "nuncio check",
+            Step::Check,
         );
     }
     if let Some(level) = status.required_commit_level {
@@ -94,7 +94,7 @@ pub fn findings(status: &DatabaseStatus) -> Vec<HealthFinding> {
             format!(
                 "synchronous_commit cannot be raised through a pooler. Run `alter role {role} set synchronous_commit = {level}`, and let the pooler reconnect."
             ),
-            "nuncio check",
+            Step::Check,
         );
     }
     if !status.sequences.behind.is_empty() {
@@ -111,7 +111,7 @@ pub fn findings(status: &DatabaseStatus) -> Vec<HealthFinding> {
                 "New rows of {} get ids that are taken, as after a move by logical replication. Run `nuncio migrate` as the schema's owner.",
                 tables.join(", ")
             ),
-            "nuncio migrate",
+            Step::Migrate,
         );
     }
     for destination in &status.unrecorded_events {
@@ -119,7 +119,7 @@ pub fn findings(status: &DatabaseStatus) -> Vec<HealthFinding> {
             FindingCode::EventsNotRecorded,
             &format!("Events for the {destination} are not recorded"),
             "Their triggers are missing; sending is unaffected. Run `nuncio migrate` with this configuration, as the schema's owner.".into(),
-            "nuncio migrate",
+            Step::Migrate,
         );
     }
     all

@@ -5,6 +5,7 @@ use crate::findings::finding::notifications;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::{OVERDUE_AFTER, StatusSnapshot};
+use crate::step::{Condition, PhaseFilter, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::send::outcome::{Doubt, describe_doubt};
@@ -66,12 +67,13 @@ fn parked(group: &StuckGroup) -> Option<HealthFinding> {
         format!(": {cause}."),
     ];
     let headline = format!("{} parked on {channel}", number(group.parked));
-    let command = format!(
-        "nuncio list --phase parked --channel {channel} --provider {} --cause {}",
-        format::name(&group.provider),
-        format::name(&group.cause)
-    );
-    let finding = HealthFinding::with_times(FindingCode::Parked, headline, details, command);
+    let command = Step::List(vec![
+        Condition::Phase(PhaseFilter::Parked),
+        Condition::Channel(group.channel.clone()),
+        Condition::Provider(group.provider.clone()),
+        Condition::Cause(group.cause.clone()),
+    ]);
+    let finding = HealthFinding::new(FindingCode::Parked, headline, details, command);
     (group.parked > 0).then(|| HealthFinding {
         provider: Some(group.provider.clone()),
         cause: Some(group.cause.clone()),
@@ -87,17 +89,16 @@ fn in_doubt(status: &StatusSnapshot, counts: &ChannelCounts) -> Option<HealthFin
     let (code, outlook, command) = if is_neglected {
         let outlook =
             ". They are not being checked. Is a process with the role `resolver` running?";
-        (
-            FindingCode::ResolverStalled,
-            outlook,
-            "nuncio workers".to_owned(),
-        )
+        (FindingCode::ResolverStalled, outlook, Step::Workers)
     } else if is_lasting || counts.in_doubt >= MANY_IN_DOUBT {
         let outlook = ". The resolver is checking them, and parks what it cannot settle.";
         (
             FindingCode::InDoubt,
             outlook,
-            format!("nuncio list --phase resolving --channel {channel}"),
+            Step::List(vec![
+                Condition::Phase(PhaseFilter::Resolving),
+                Condition::Channel(channel.clone()),
+            ]),
         )
     } else {
         return None;
@@ -110,5 +111,5 @@ fn in_doubt(status: &StatusSnapshot, counts: &ChannelCounts) -> Option<HealthFin
     let details = backlogs.fold(details, |text, backlog| text.then(format!(" {backlog}")));
     let count = counts.in_doubt.max(counts.neglected).unsigned_abs();
     let headline = format!("{} in doubt on {channel}", number(count));
-    Some(HealthFinding::with_times(code, headline, details, command).on_channel(channel, count))
+    Some(HealthFinding::new(code, headline, details, command).on_channel(channel, count))
 }

@@ -4,6 +4,7 @@ use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_ledger::event::EventBacklog;
@@ -43,14 +44,10 @@ fn late_events(waiting: &EventBacklog) -> HealthFinding {
         number(waiting.events),
         format::duration(waiting.oldest)
     );
-    let text = [
-        "Events are late".to_owned(),
-        details,
-        "nuncio events list".to_owned(),
-    ];
+    let headline = "Events are late";
     HealthFinding {
         count: waiting.events.unsigned_abs(),
         total: waiting.events.unsigned_abs(),
-        ..HealthFinding::new(FindingCode::EventsLate, text)
+        ..HealthFinding::new(FindingCode::EventsLate, headline, details, Step::ListEvents)
     }
 }

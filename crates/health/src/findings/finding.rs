@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::urgency::{self, Extent};
 use super::{definition, gaps};
+use crate::step::Step;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
 use nuncio_output::format::number;
@@ -45,23 +46,19 @@ pub struct HealthFinding {
     /// The start of the period that the counts cover.
     pub since: Option<DateTime<Utc>>,
     pub headline: String,
+    /// The console shows this too, so it names no command-line flag.
     pub details: RichText,
-    /// The command to run next.
-    pub command: String,
+    /// What to do next. JSON has it as a command.
+    pub command: Step,
     pub runbook: &'static str,
 }
 
 impl HealthFinding {
-    pub(crate) fn new(code: FindingCode, [headline, details, command]: [String; 3]) -> Self {
-        Self::with_times(code, headline, details.into(), command)
-    }
-
-    /// For details with times, which the console also shows in the operator's time zone.
-    pub(crate) fn with_times(
+    pub(crate) fn new(
         code: FindingCode,
-        headline: String,
-        details: RichText,
-        command: String,
+        headline: impl Into<String>,
+        details: impl Into<RichText>,
+        command: Step,
     ) -> Self {
         Self {
             code,
@@ -80,8 +77,8 @@ impl HealthFinding {
             count: 0,
             total: 0,
             since: None,
-            headline,
-            details,
+            headline: headline.into(),
+            details: details.into(),
             command,
             runbook: definition(code).runbook,
         }
@@ -145,30 +142,5 @@ pub(crate) fn notifications(count: i64) -> String {
         1 => "1 notification".to_owned(),
         many if many > MAX_COUNTED => format!("{} or more notifications", number(MAX_COUNTED)),
         many => format!("{} notifications", number(many)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::next_step::posted_command;
-
-    #[test]
-    fn a_post_takes_no_command_that_releases_messages_or_names_a_domain_or_a_number() {
-        for (command, is_posted) in [
-            (
-                "nuncio list --country FR --ended-since 2026-02-11T04:12Z",
-                true,
-            ),
-            ("nuncio list --domain ann.example", false),
-            ("nuncio list --prefix +4477009", false),
-            ("nuncio resume --channel news", false),
-        ] {
-            let finding = HealthFinding::new(
-                FindingCode::Undelivered,
-                ["", "", command].map(str::to_owned),
-            );
-            assert_eq!(posted_command(&finding).is_some(), is_posted, "{command}");
-        }
     }
 }

@@ -10,11 +10,11 @@ use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
 use crate::status::gaps::GapStatus;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::gap::POSSIBLE_LOSSES;
 use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
-use nuncio_ops::restored::SEND_REST;
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
 
@@ -23,8 +23,8 @@ pub(crate) const UNACKNOWLEDGED: &str = "unacknowledged";
 
 const HOW_TO_DECIDE: &str = "Workers mark as sent what a provider's log has. An at-least-once channel sends the rest as \
     possible duplicates, and an at-most-once channel waits for you. Once you have repeated the gap's cancellations and \
-    opt-outs, send the rest with `nuncio restored --send-rest`. If no producer uses `reschedule` in the gap or the hour \
-    after it, first release the scheduled messages with `nuncio restored --nothing-rescheduled`.";
+    opt-outs, send the rest. If no producer uses `reschedule` in the gap or the hour \
+    after it, first release the scheduled messages, as the runbook describes.";
 
 pub(super) const SUBJECT: Subject = Subject {
     definitions: &[
@@ -69,24 +69,19 @@ impl GapStatus {
             self.describe_periods(now),
             self.describe_held(),
             self.describe_unlisted(),
-            " If no write was lost at all, use `nuncio restored --nothing-lost`."
+            " If no write was lost at all, the runbook shows how to release everything instead."
         ];
         let command = if count > 0 {
-            SEND_REST
+            Step::SendRest
         } else {
-            "nuncio restored --dry-run"
+            Step::PreviewGap
         };
         Some(HealthFinding {
             cause: latest.map(|_| UNACKNOWLEDGED.to_owned()),
             count: count as u64,
             total: count as u64,
             since: latest.map(|it| it.since),
-            ..HealthFinding::with_times(
-                FindingCode::LedgerGap,
-                headline,
-                details,
-                command.to_owned(),
-            )
+            ..HealthFinding::new(FindingCode::LedgerGap, headline, details, command)
         })
     }
 

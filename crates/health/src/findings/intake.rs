@@ -23,6 +23,7 @@ use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::balance::has_too_many_refusals;
 use nuncio_domain::health::{FindingCode, Level};
@@ -104,7 +105,9 @@ fn failing(failures: &IntakeFailures) -> Option<HealthFinding> {
     }
     let (channel, count) = (&failures.channel, recent.max(in_a_row));
     let (code, verb, advice, command) = if failures.is_quarantined {
-        let command = format!("nuncio quarantine list --channel {channel}");
+        let command = Step::ListQuarantine {
+            channel: Some(channel.clone()),
+        };
         (
             FindingCode::Quarantined,
             "quarantined",
@@ -117,7 +120,7 @@ fn failing(failures: &IntakeFailures) -> Option<HealthFinding> {
             FindingCode::IntakeRefused,
             "refused at intake",
             advice,
-            "nuncio workers".to_owned(),
+            Step::Workers,
         )
     };
     let location = failures.detail.as_deref().and_then(template_location);
@@ -129,23 +132,20 @@ fn failing(failures: &IntakeFailures) -> Option<HealthFinding> {
     } else {
         String::new()
     };
-    let text = [
-        format!("{} {verb} on {channel}", number(count)),
-        format!(
-            "Within the last hour, {} different messages failed and {} were accepted.{run} The latest reason is {}{}. {advice}",
-            number(recent),
-            number(accepted),
-            format::name(&failures.reason),
-            location.map(|at| format!(", at {at}")).unwrap_or_default(),
-        ),
-        command,
-    ];
+    let headline = format!("{} {verb} on {channel}", number(count));
+    let details = format!(
+        "Within the last hour, {} different messages failed and {} were accepted.{run} The latest reason is {}{}. {advice}",
+        number(recent),
+        number(accepted),
+        format::name(&failures.reason),
+        location.map(|at| format!(", at {at}")).unwrap_or_default(),
+    );
     Some(HealthFinding {
         cause: Some(failures.reason.clone()),
         location: location.map(str::to_owned),
         since: Some(failures.since),
         total: count + accepted,
-        ..HealthFinding::new(code, text)
+        ..HealthFinding::new(code, headline, details, command)
             .rated(Level::Critical)
             .on_channel(channel, count)
     })
@@ -170,14 +170,15 @@ fn quarantined(held: &[&HeldMessages], channel: Option<&str>) -> Option<HealthFi
             ". They stay unsent until you release or drop them."
         },
     ];
-    let filter = channel.map_or_else(String::new, |name| format!(" --channel {name}"));
-    let command = format!("nuncio quarantine list{filter}");
+    let command = Step::ListQuarantine {
+        channel: channel.map(str::to_owned),
+    };
     Some(HealthFinding {
         channel: channel.map(str::to_owned),
         cause: Some(most.reason.clone()),
         count,
         total: count,
-        ..HealthFinding::with_times(FindingCode::Quarantined, headline, details, command)
+        ..HealthFinding::new(FindingCode::Quarantined, headline, details, command)
     })
 }
 
@@ -218,16 +219,13 @@ fn refused(refusals: &ChannelRefusals) -> Option<HealthFinding> {
             "\"refused at intake\" and \"dropped recipients\"",
         ),
     };
-    let text = [
-        format!("{} refused at intake on {channel}", number(count)),
-        format!(
-            "Of {} recent messages, these were {how} and not stored: {}.{caveat} Search the log of the intake processes for {log_line}.",
-            number(total),
-            reasons.join(", ")
-        ),
-        "nuncio workers".to_owned(),
-    ];
-    let finding = HealthFinding::new(FindingCode::IntakeRefused, text);
+    let headline = format!("{} refused at intake on {channel}", number(count));
+    let details = format!(
+        "Of {} recent messages, these were {how} and not stored: {}.{caveat} Search the log of the intake processes for {log_line}.",
+        number(total),
+        reasons.join(", ")
+    );
+    let finding = HealthFinding::new(FindingCode::IntakeRefused, headline, details, Step::Workers);
     Some(HealthFinding {
         cause: refusals.reasons.first().map(|(reason, _)| reason.clone()),
         since: Some(refusals.since),

@@ -8,6 +8,7 @@ use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_output::format;
@@ -61,27 +62,24 @@ fn stale_stats(counted_until: Option<DateTime<Utc>>, now: DateTime<Utc>) -> Heal
     let (details, command) = match counted_until.map(|at| format::ago(at, now)) {
         Some(at) => (
             format!("Statistics were last collected at {at}. Every running process collects them."),
-            "nuncio workers",
+            Step::Workers,
         ),
         None => (
             "No statistics are collected. Run this command as the schema's owner.".to_owned(),
-            "nuncio migrate",
+            Step::Migrate,
         ),
     };
-    let text = [
-        "Delivery health is unknown".to_owned(),
-        details,
-        command.to_owned(),
-    ];
-    HealthFinding::new(FindingCode::StatsStale, text)
+    let headline = "Delivery health is unknown";
+    HealthFinding::new(FindingCode::StatsStale, headline, details, command)
 }
 
 fn overdue_prune() -> HealthFinding {
-    let text = [
-        "Old notifications are not being deleted",
-        "Some have outlasted `retention.keep` by more than a week. Set `retention.prune_every`, or run `nuncio prune` daily. Both keep those whose events still wait.",
-        "nuncio prune --dry-run",
-    ];
-    let text = text.map(str::to_owned);
-    HealthFinding::new(FindingCode::PruneOverdue, text)
+    let headline = "Old notifications are not being deleted";
+    let details = "Some have outlasted `retention.keep` by more than a week. Set `retention.prune_every`, or run `nuncio prune` daily. Both keep those whose events still wait.";
+    HealthFinding::new(
+        FindingCode::PruneOverdue,
+        headline,
+        details,
+        Step::PreviewPrune,
+    )
 }

@@ -6,6 +6,7 @@ use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::outbox::{OutboxStatus, WaitingRows};
 use nuncio_domain::health::{FindingCode, Level};
@@ -48,12 +49,12 @@ fn finding(status: &OutboxStatus) -> Option<HealthFinding> {
         OutboxProblem::NoRelay => (
             format!("No process reads outbox {name}"),
             "Its notifications wait in the application's database. Start a process with the role `outbox`.".to_owned(),
-            "nuncio workers",
+            Step::Workers,
         ),
         OutboxProblem::Failing(error) => (
             format!("Outbox {name} cannot be read"),
             format!("Its notifications wait in the application's database: {error}"),
-            "nuncio check",
+            Step::Check,
         ),
         OutboxProblem::Delayed(rows) => (
             format!("Outbox {name} is {} behind", format::duration(rows.oldest)),
@@ -61,17 +62,17 @@ fn finding(status: &OutboxStatus) -> Option<HealthFinding> {
                 "At least {} wait in the application's database.",
                 format::number(rows.count)
             ),
-            "nuncio check",
+            Step::Check,
         ),
         OutboxProblem::PartlyFailing(error) => (
             format!("Some processes cannot read outbox {name}"),
             format!("Others still relay it. The error is: {error}"),
-            "nuncio workers",
+            Step::Workers,
         ),
         OutboxProblem::Restricted => (
             format!("Row-level security may hide rows of outbox {name}"),
             "Rows that its policies exclude are neither sent nor counted.".to_owned(),
-            "nuncio check",
+            Step::Check,
         ),
     };
     let (code, level) = problem.classify();
@@ -81,7 +82,7 @@ fn finding(status: &OutboxStatus) -> Option<HealthFinding> {
         count,
         total: count,
         since: status.failing_since,
-        ..HealthFinding::new(code, [headline, details, command.to_owned()]).rated(level)
+        ..HealthFinding::new(code, headline, details, command).rated(level)
     })
 }
 

@@ -8,6 +8,7 @@ use crate::findings::definition::{Input, define};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::{Condition, PhaseFilter, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_ledger::operator::pauses::{Pause, PauseTarget};
@@ -67,28 +68,29 @@ fn paused(status: &StatusSnapshot, names: &ConfiguredNames, pause: &Pause) -> He
     let name = format::name(&pause.name);
     let (count, blocked) = blocked_by(status, names, pause.part, &pause.name);
     if let Some(change) = &pause.category_change {
-        let text = [
-            format!("The channel {name} is held: {}", pause.reason),
-            format!(
-                "It would send to people who have opted out of {:?}. Restore that category, and restart every process.{blocked}",
-                change.old
-            ),
-            format!("nuncio list --phase queued --channel {name}"),
-        ];
-        return HealthFinding::new(FindingCode::CategoryRenamed, text)
+        let headline = format!("The channel {name} is held: {}", pause.reason);
+        let details = format!(
+            "It would send to people who have opted out of {:?}. Restore that category, and restart every process.{blocked}",
+            change.old
+        );
+        let command = Step::List(vec![
+            Condition::Phase(PhaseFilter::Queued),
+            Condition::Channel(pause.name.clone()),
+        ]);
+        return HealthFinding::new(FindingCode::CategoryRenamed, headline, details, command)
             .on_channel(&pause.name, count);
     }
     let (headline, details) = (
         format!("The {} {name} is paused", pause.part.as_str()),
         describe_pause(pause).then(blocked),
     );
-    let command = format!("nuncio resume --{} {name}", pause.part.as_str());
+    let command = Step::Resume(pause.part, pause.name.clone());
     HealthFinding {
         channel: (pause.part == PauseTarget::Channel).then(|| pause.name.clone()),
         provider: (pause.part == PauseTarget::Provider).then(|| pause.name.clone()),
         count,
         total: count,
-        ..HealthFinding::with_times(FindingCode::Paused, headline, details, command)
+        ..HealthFinding::new(FindingCode::Paused, headline, details, command)
     }
 }
 
@@ -104,12 +106,10 @@ fn long_pause(
     let oldest = counts.waiting_since.filter(|_| in_queue == 0);
     let count = (counts.waiting + counts.in_line).unsigned_abs() + in_queue;
     let held = counts.now - pause.since.max(oldest.unwrap_or(pause.since));
-    let text = [
-        format!("{} held by a long pause on {channel}", number(count)),
-        format!("It has held them for up to {}.", format::span(held)),
-        format!("nuncio resume --{} {}", pause.part.as_str(), pause.name),
-    ];
-    let finding = HealthFinding::new(FindingCode::LongPause, text);
+    let headline = format!("{} held by a long pause on {channel}", number(count));
+    let details = format!("It has held them for up to {}.", format::span(held));
+    let command = Step::Resume(pause.part, pause.name.clone());
+    let finding = HealthFinding::new(FindingCode::LongPause, headline, details, command);
     (count > 0 && held >= LONG_PAUSE && pause.category_change.is_none())
         .then(|| finding.on_channel(channel, count))
 }

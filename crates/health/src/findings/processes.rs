@@ -10,6 +10,7 @@ use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use crate::workers::starts_on_host;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
@@ -47,12 +48,14 @@ pub(super) const SUBJECT: Subject = Subject {
 fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> {
     let mut all = Vec::from_iter(failing_login(&status.processes));
     for host in crash_loops(&status.processes) {
-        let text = [
-            "A worker is crash-looping".to_owned(),
-            host.to_string(),
-            "nuncio workers".to_owned(),
-        ];
-        all.push(HealthFinding::new(FindingCode::CrashLoop, text));
+        let headline = "A worker is crash-looping";
+        let details = host.to_string();
+        all.push(HealthFinding::new(
+            FindingCode::CrashLoop,
+            headline,
+            details,
+            Step::Workers,
+        ));
     }
     all
 }
@@ -67,14 +70,16 @@ fn failing_login(processes: &[ProcessRecord]) -> Option<HealthFinding> {
     }
     let host = hosts.first()?;
     let keys = Vec::from_iter(keys).join(", ");
-    let text = [
-        "A new database login keeps failing".to_owned(),
-        format!(
-            "nuncio cannot use the login in the file of {keys}, and still uses the previous one, so do not delete that user yet. For the cause, search the log on {host} for \"the new login is refused\"."
-        ),
-        "nuncio check".to_owned(),
-    ];
-    Some(HealthFinding::new(FindingCode::LoginFailing, text))
+    let headline = "A new database login keeps failing";
+    let details = format!(
+        "nuncio cannot use the login in the file of {keys}, and still uses the previous one, so do not delete that user yet. For the cause, search the log on {host} for \"the new login is refused\"."
+    );
+    Some(HealthFinding::new(
+        FindingCode::LoginFailing,
+        headline,
+        details,
+        Step::Check,
+    ))
 }
 
 /// A host whose processes keep crashing.

@@ -10,6 +10,7 @@ use crate::findings::definition::{Input, define};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::failing_channel::MIN_DURATION;
@@ -67,10 +68,10 @@ fn finding(requests: &RejectedRequests, now: DateTime<Utc>) -> Option<HealthFind
         RichText::since(requests.first_minute, now),
         ". Their messages were not stored.",
     ];
-    let (code, command) = (FindingCode::TokenRejected, "nuncio workers".to_owned());
+    let (code, command) = (FindingCode::TokenRejected, Step::Workers);
     Some(HealthFinding {
         since: Some(requests.first_minute),
-        ..HealthFinding::with_times(code, headline, details, command).on_channel(channel, count)
+        ..HealthFinding::new(code, headline, details, command).on_channel(channel, count)
     })
 }
 

@@ -221,8 +221,8 @@ mod tests {
 
     #[test]
     fn a_finding_that_is_settled_while_the_snapshot_is_read_opens_no_incident() {
-        let finding =
-            HealthFinding::new(FindingCode::InDoubt, Default::default()).on_channel("sms", 1);
+        let finding = HealthFinding::new(FindingCode::InDoubt, "", "", crate::step::Step::Status)
+            .on_channel("sms", 1);
         assert!(doubts(&[]).signs(&[finding], at(0))[0].is_pending);
     }
 

@@ -164,7 +164,7 @@ mod tests {
         HealthFinding {
             channel: channel.map(str::to_owned),
             provider: channel.is_none().then(|| "gateway".into()),
-            ..HealthFinding::new(code, Default::default())
+            ..HealthFinding::new(code, "", "", crate::step::Step::Status)
         }
     }
 

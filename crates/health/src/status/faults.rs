@@ -261,7 +261,7 @@ mod tests {
                 provider: Some("p".into()),
                 domain: domain.map(str::to_owned),
                 since: Some(DateTime::UNIX_EPOCH),
-                ..HealthFinding::new(FindingCode::Undelivered, Default::default())
+                ..HealthFinding::new(FindingCode::Undelivered, "", "", crate::step::Step::Status)
             };
             let sign = status.route_sign(&names, &finding).unwrap();
             assert_eq!(

@@ -57,7 +57,7 @@ async fn after_a_failover_reminders_are_sent_and_counted_and_a_campaign_is_held(
 
     let stuck = world.nuncio(&config, &["list", "--stuck"]).await.stdout;
     assert!(stuck.contains("2 on campaign"), "{stuck}");
-    let steps = ["cancellations", "--nothing-rescheduled"].map(|step| stuck.find(step));
+    let steps = ["cancellations", "release the scheduled messages"].map(|step| stuck.find(step));
     assert!(steps[0].is_some() && steps[0] < steps[1], "{stuck}");
 
     make_due(&world).await;

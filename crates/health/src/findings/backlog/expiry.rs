@@ -8,12 +8,14 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
+use super::recent_sends;
 use crate::findings::backlog::progress::{EXPIRY_HORIZON, Progress};
 use crate::findings::budgets::usage_command;
 use crate::findings::definition::{Input, define};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::{Condition, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_output::format::{self, number};
@@ -80,11 +82,11 @@ fn expiring_backlog(
         }
         (Progress::Sending(rate), _) => (
             format!("The channel sends {} a minute.", number(rate)),
-            format!("nuncio stats --since 15m --channel {channel} --by provider"),
+            recent_sends(channel),
         ),
         (_, Some(Some(pause))) => (
             format!("The {} is paused.", pause.part.as_str()),
-            format!("nuncio resume --{} {}", pause.part.as_str(), pause.name),
+            Step::Resume(pause.part, pause.name.clone()),
         ),
         (
             Progress::Stopped {
@@ -93,22 +95,19 @@ fn expiring_backlog(
             None,
         ) => (
             "Its providers are rate limiting requests.".into(),
-            format!("nuncio list --channel {channel}"),
+            Step::List(vec![Condition::Channel(channel.to_owned())]),
         ),
-        (_, Some(None)) => ("No provider is available.".into(), "nuncio check".into()),
-        (_, None) => (
-            "No worker consumes the queue.".into(),
-            "nuncio workers".into(),
-        ),
+        (_, Some(None)) => ("No provider is available.".into(), Step::Check),
+        (_, None) => ("No worker consumes the queue.".into(), Step::Workers),
     };
     parts.push(cause);
     let headline = format!("Up to {} will expire on {channel}", number(count));
-    let text = [headline, parts.join(" "), command];
+    let details = parts.join(" ");
     Some(HealthFinding {
         channel: Some(channel.to_owned()),
         count,
         total: in_ledger + waiting.in_queue,
-        ..HealthFinding::new(FindingCode::BacklogExpiring, text).rated(level)
+        ..HealthFinding::new(FindingCode::BacklogExpiring, headline, details, command).rated(level)
     })
 }
 

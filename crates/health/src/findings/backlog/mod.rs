@@ -13,8 +13,10 @@ use crate::findings::finding::notifications;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::{Condition, PhaseFilter, Since, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
+use nuncio_domain::stats::Dimension;
 use nuncio_ledger::process::processes::ProcessRecord;
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
 use nuncio_output::format::number;
@@ -84,23 +86,23 @@ fn no_worker(status: &StatusSnapshot, counts: &ChannelCounts) -> Option<HealthFi
         notifications(counts.waiting),
         status.describe_queued(in_queue)
     );
-    let text = [
-        format!("{headline} {channel}"),
-        details,
-        "nuncio workers".to_owned(),
-    ];
-    let finding = HealthFinding::new(FindingCode::NoWorker, text);
+    let headline = format!("{headline} {channel}");
+    let finding = HealthFinding::new(FindingCode::NoWorker, headline, details, Step::Workers);
     applies.then(|| finding.on_channel(channel, counts.waiting.unsigned_abs() + in_queue))
 }
 
 fn retrying(counts: &ChannelCounts) -> Option<HealthFinding> {
     let (channel, count) = (&counts.channel, counts.retrying.unsigned_abs());
-    let text = [
-        format!("{} waiting for a retry on {channel}", number(count)),
-        "They came due over 15 minutes ago, and no provider has accepted them yet.".to_owned(),
-        format!("nuncio list --phase retrying --channel {channel}"),
-    ];
-    (count > 0).then(|| HealthFinding::new(FindingCode::Retrying, text).on_channel(channel, count))
+    let headline = format!("{} waiting for a retry on {channel}", number(count));
+    let details = "They came due over 15 minutes ago, and no provider has accepted them yet.";
+    let command = Step::List(vec![
+        Condition::Phase(PhaseFilter::Retrying),
+        Condition::Channel(channel.clone()),
+    ]);
+    (count > 0).then(|| {
+        HealthFinding::new(FindingCode::Retrying, headline, details, command)
+            .on_channel(channel, count)
+    })
 }
 
 impl StatusSnapshot {
@@ -112,4 +114,13 @@ impl StatusSnapshot {
             (_, None) => format!(", and {} in RabbitMQ", number(in_queue)),
         }
     }
+}
+
+/// Shows how fast each provider has been sending for a channel.
+fn recent_sends(channel: &str) -> Step {
+    Step::Stats(vec![
+        Condition::Since(Since::Minutes(15)),
+        Condition::Channel(channel.to_owned()),
+        Condition::By(Dimension::Provider),
+    ])
 }

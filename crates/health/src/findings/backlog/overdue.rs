@@ -9,7 +9,7 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::no_worker;
+use super::{no_worker, recent_sends};
 use crate::findings::backlog::progress::Progress;
 use crate::findings::broker::is_queue_blocked;
 use crate::findings::definition::{Input, define};
@@ -18,6 +18,7 @@ use crate::findings::rates::campaigns::is_marketing;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::{OVERDUE_AFTER, StatusSnapshot};
+use crate::step::{Condition, PhaseFilter, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::Overdue;
 use nuncio_domain::health::Level::{Critical, Warning};
@@ -100,8 +101,11 @@ fn overdue_in_ledger(counts: &ChannelCounts, pace: &Pace) -> Option<HealthFindin
         "{} waiting too long on {channel}",
         notifications(counts.waiting)
     );
-    let command = format!("nuncio list --phase due --channel {channel}");
-    let finding = HealthFinding::with_times(Overdue, headline, details, command).rated(level);
+    let command = Step::List(vec![
+        Condition::Phase(PhaseFilter::Due),
+        Condition::Channel(channel.clone()),
+    ]);
+    let finding = HealthFinding::new(Overdue, headline, details, command).rated(level);
     Some(finding.on_channel(channel, counts.waiting.unsigned_abs()))
 }
 
@@ -199,17 +203,14 @@ fn overdue_in_queue(
             "The queue has a consumer, but nothing has been taken or sent for 2 minutes.".into()
         }
     };
-    let text = [
-        format!(
-            "{} waiting too long in RabbitMQ on {channel}",
-            number(depth)
-        ),
-        details,
-        format!("nuncio stats --since 15m --channel {channel} --by provider"),
-    ];
+    let headline = format!(
+        "{} waiting too long in RabbitMQ on {channel}",
+        number(depth)
+    );
+    let command = recent_sends(channel);
     Some(HealthFinding {
         cause: Some(IN_QUEUE.to_owned()),
-        ..HealthFinding::new(Overdue, text).on_channel(channel, depth)
+        ..HealthFinding::new(Overdue, headline, details, command).on_channel(channel, depth)
     })
 }
 
