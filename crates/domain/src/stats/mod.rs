@@ -127,7 +127,7 @@ pub struct Totals {
     /// Still open, and waiting too long. Rollups do not have them: the console adds them.
     #[serde(skip)]
     pub overdue: u64,
-    /// The suppressed and unconfirmed ones that were stopped on purpose. Rollups do not say: `ops::stopped` adds them.
+    /// The suppressed and unconfirmed ones that were stopped on purpose. Rollups do not say: `health::stopped` adds them.
     #[serde(skip)]
     pub on_purpose: u64,
     /// SMS segments of all accepted requests.

@@ -1,4 +1,4 @@
-//! The notifications that wait, and what for. `ops::overdue` decides which of them wait too long.
+//! The notifications that wait, and what for. `health::overdue` decides which of them wait too long.
 
 use std::fmt;
 
