@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use toml_span::value::ValueInner;
 
-use super::types::{Binding, ChannelSettings};
+use super::{Binding, ChannelSettings};
 use nuncio_domain::message::attachment::max_body_bytes;
 use nuncio_domain::message::notification::Kind;
 use nuncio_rules::templates::{Expression, Templates};
