@@ -4,17 +4,6 @@
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
-/// What a gap may have cost. It follows a sentence with the gap's times.
-pub const POSSIBLE_LOSSES: &str = "Messages, cancellations and opt-outs from that time may be lost, so a new campaign can \
-    reach someone who has opted out.";
-
-/// A period whose writes the ledger may lack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct GapPeriod {
-    pub since: DateTime<Utc>,
-    pub until: DateTime<Utc>,
-}
-
 impl GapPeriod {
     /// Joins the periods that overlap, and sorts the result oldest first.
     #[must_use]
@@ -30,13 +19,6 @@ impl GapPeriod {
             }
         }
         merged
-    }
-
-    /// Its times and its possible losses, for a post.
-    #[must_use]
-    pub fn describe(self) -> String {
-        let [since, until] = [self.since, self.until].map(|at| at.format("%F %T").to_string());
-        format!("The gap lasted from {since} to {until} UTC. {POSSIBLE_LOSSES}")
     }
 }
 

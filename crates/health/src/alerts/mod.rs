@@ -29,7 +29,7 @@ pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Valu
     let sentence = incident
         .and_then(causes::describe)
         .map(|cause| format!(" Cause: {cause}."))
-        .or_else(|| gap.map(|it| format!(" {}", it.describe())));
+        .or_else(|| gap.map(|it| format!(" {}", crate::findings::gaps::describe(it))));
     // Receivers of this format may match the released text.
     let command = change.next_command().replace("status", "list --stuck");
     json!({

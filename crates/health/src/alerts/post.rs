@@ -64,7 +64,7 @@ impl Post {
             parts.extend(cost.map(IncidentCost::describe));
             parts.extend(describe_remaining(incident));
         } else if let Some(gap) = incident.gap {
-            parts.push(gap.describe());
+            parts.push(crate::findings::gaps::describe(gap));
         } else if incident.failing_provider().is_some() && incident.ended_at.is_none() {
             parts.extend(cost.map(IncidentCost::describe_waiting));
         } else if incident.fault.as_ref().is_some_and(|it| it.is_doubt())

@@ -13,7 +13,7 @@ use crate::status::gaps::GapStatus;
 use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
-use nuncio_domain::health::gap::POSSIBLE_LOSSES;
+use nuncio_domain::health::gap::GapPeriod;
 use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
@@ -21,10 +21,21 @@ use nuncio_output::rich_text::{RichText, text};
 /// The finding's cause while a gap awaits an acknowledgement. After that, only its messages keep the finding open.
 pub(crate) const UNACKNOWLEDGED: &str = "unacknowledged";
 
+/// What a gap may have cost. It follows a sentence with the gap's times.
+pub const POSSIBLE_LOSSES: &str = "Messages, cancellations and opt-outs from that time may be lost, so a new campaign can \
+    reach someone who has opted out.";
+
+/// A period whose writes the ledger may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct GapPeriod {
+    pub since: DateTime<Utc>,
+    pub until: DateTime<Utc>,
+}
+
 const HOW_TO_DECIDE: &str = "Workers mark as sent what a provider's log has. An at-least-once channel sends the rest as \
     possible duplicates, and an at-most-once channel waits for you. Once you have repeated the gap's cancellations and \
-    opt-outs, send the rest. If no producer uses `reschedule` in the gap or the hour \
-    after it, first release the scheduled messages, as the runbook describes.";
+    opt-outs, send the rest. If no producer uses `reschedule` in the gap or the hour after it, first release the \
+    scheduled messages, as the runbook describes.";
 
 pub(super) const SUBJECT: Subject = Subject {
     definitions: &[
@@ -46,7 +57,7 @@ fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> 
         status
             .health
             .now
-            .and_then(|now| status.health.gaps.finding(now)),
+            .and_then(|now| gap_finding(&status.health.gaps, now)),
     )
 }
 
@@ -56,73 +67,76 @@ pub(crate) fn remedy(finding: &HealthFinding) -> Option<String> {
         .then(|| "Send the rest of the messages that the gap holds.".to_owned())
 }
 
-impl GapStatus {
-    fn finding(&self, now: DateTime<Utc>) -> Option<HealthFinding> {
-        let latest = self.unacknowledged.last();
-        let count: usize = self.held.values().sum();
-        let headline = match (count, latest) {
-            (0, None) => return None,
-            (0, Some(_)) => definition(FindingCode::LedgerGap).title.to_owned(),
-            (_, _) => format!("{} held by a gap in the ledger", format_count(count)),
-        };
-        let details = text![
-            self.describe_periods(now),
-            self.describe_held(),
-            self.describe_unlisted(),
-            " If no write was lost at all, the runbook shows how to release everything instead."
-        ];
-        let command = if count > 0 {
-            Step::SendRest
-        } else {
-            Step::PreviewGap
-        };
-        Some(HealthFinding {
-            cause: latest.map(|_| UNACKNOWLEDGED.to_owned()),
-            count: count as u64,
-            total: count as u64,
-            since: latest.map(|it| it.since),
-            ..HealthFinding::new(FindingCode::LedgerGap, headline, details, command)
-        })
-    }
+fn gap_finding(gaps: &GapStatus, now: DateTime<Utc>) -> Option<HealthFinding> {
+    let latest = gaps.unacknowledged.last();
+    let count: usize = gaps.held.values().sum();
+    let headline = match (count, latest) {
+        (0, None) => return None,
+        (0, Some(_)) => definition(FindingCode::LedgerGap).title.to_owned(),
+        (_, _) => format!("{} held by a gap in the ledger", format_count(count)),
+    };
+    let details = text![
+        describe_periods(gaps, now),
+        describe_held(gaps),
+        describe_unlisted(gaps),
+        " If no write was lost at all, the runbook shows how to release everything instead."
+    ];
+    let command = if count > 0 {
+        Step::SendRest
+    } else {
+        Step::PreviewGap
+    };
+    Some(HealthFinding {
+        cause: latest.map(|_| UNACKNOWLEDGED.to_owned()),
+        count: count as u64,
+        total: count as u64,
+        since: latest.map(|it| it.since),
+        ..HealthFinding::new(FindingCode::LedgerGap, headline, details, command)
+    })
+}
 
-    fn describe_periods(&self, now: DateTime<Utc>) -> RichText {
-        let cause = "The database was restored, moved or failed over";
-        if self.unacknowledged.is_empty() {
-            return format!("{cause}. This finding ends once the gap's messages are decided.")
-                .into();
-        }
-        let mut sentence = RichText::from(format!("{cause}, which left a gap"));
-        for (index, period) in self.unacknowledged.iter().enumerate() {
-            sentence = sentence
-                .then(if index == 0 { " from " } else { ", and from " })
-                .then(RichText::time(period.since, now))
-                .then(" to ")
-                .then(RichText::time(period.until, now));
-        }
-        sentence.then(format!(". {POSSIBLE_LOSSES}"))
+fn describe_periods(gaps: &GapStatus, now: DateTime<Utc>) -> RichText {
+    let cause = "The database was restored, moved or failed over";
+    if gaps.unacknowledged.is_empty() {
+        return format!("{cause}. This finding ends once the gap's messages are decided.").into();
     }
+    let mut sentence = RichText::from(format!("{cause}, which left a gap"));
+    for (index, period) in gaps.unacknowledged.iter().enumerate() {
+        sentence = sentence
+            .then(if index == 0 { " from " } else { ", and from " })
+            .then(RichText::time(period.since, now))
+            .then(" to ")
+            .then(RichText::time(period.until, now));
+    }
+    sentence.then(format!(". {POSSIBLE_LOSSES}"))
+}
 
-    fn describe_unlisted(&self) -> String {
-        let sentences = self.unlisted.iter().map(|provider| {
-            format!(
-                " Listing the log of {} has failed, so what it sent in the gap is unknown: let its credentials read the log.",
-                format::name(provider)
-            )
-        });
-        Vec::from_iter(sentences).concat()
-    }
+fn describe_unlisted(gaps: &GapStatus) -> String {
+    let sentences = gaps.unlisted.iter().map(|provider| {
+        format!(
+            " Listing the log of {} has failed, so what it sent in the gap is unknown: let its credentials read the log.",
+            format::name(provider)
+        )
+    });
+    Vec::from_iter(sentences).concat()
+}
 
-    fn describe_held(&self) -> String {
-        if self.held.is_empty() {
-            return String::new();
-        }
-        let counts = self
-            .held
-            .iter()
-            .map(|(channel, count)| format!("{} on {channel}", format_count(*count)));
-        let counts = Vec::from_iter(counts).join(", ");
-        format!(" Held because they may have been sent: {counts}. {HOW_TO_DECIDE}")
+fn describe_held(gaps: &GapStatus) -> String {
+    if gaps.held.is_empty() {
+        return String::new();
     }
+    let counts = gaps
+        .held
+        .iter()
+        .map(|(channel, count)| format!("{} on {channel}", format_count(*count)));
+    let counts = Vec::from_iter(counts).join(", ");
+    format!(" Held because they may have been sent: {counts}. {HOW_TO_DECIDE}")
+}
+
+/// A gap's times and its possible losses, for a post.
+pub(crate) fn describe(gap: GapPeriod) -> String {
+    let [since, until] = [gap.since, gap.until].map(|at| at.format("%F %T").to_string());
+    format!("The gap lasted from {since} to {until} UTC. {POSSIBLE_LOSSES}")
 }
 
 fn format_count(count: usize) -> String {
@@ -138,7 +152,6 @@ mod tests {
     use chrono::TimeDelta;
 
     use super::*;
-    use nuncio_domain::health::gap::GapPeriod;
 
     const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
@@ -154,7 +167,7 @@ mod tests {
             held: held.collect(),
             ..GapStatus::default()
         };
-        status.finding(NOW)
+        gap_finding(&status, NOW)
     }
 
     #[test]
@@ -182,5 +195,9 @@ mod tests {
         ] {
             assert!(details.contains(part), "{part:?}: {details}");
         }
+        assert!(
+            !details.contains("--"),
+            "the console shows a flag: {details}"
+        );
     }
 }

@@ -17,7 +17,7 @@ mod failing_channels;
 #[cfg(test)]
 mod failing_channels_tests;
 pub(crate) mod finding;
-pub(crate) mod gaps;
+pub mod gaps;
 mod intake;
 mod logs;
 mod losses;
@@ -129,5 +129,18 @@ const fn only_definition(code: FindingCode) -> &'static Definition {
     match found {
         Some(definition) if count == 1 => definition,
         _ => panic!("{}", code.as_str()), // This code needs exactly one definition.
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_code_finds_its_own_definition_and_no_remedy_names_a_flag() {
+        for code in FindingCode::ALL {
+            assert_eq!(definition(code).code, code);
+            assert!(!definition(code).remedy.contains("--"), "{code}");
+        }
     }
 }

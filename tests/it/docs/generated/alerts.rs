@@ -1,4 +1,4 @@
-//! The rules of deploy/alerts.yaml that restate a finding, from the catalogue, and docs/reference/alerts.md from all rules.
+//! The rules of deploy/alerts.yaml that restate a finding, from its definition, and docs/reference/alerts.md from all rules.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! docs/reference/findings.md, from the catalogue of findings.
+//! docs/reference/findings.md, from the definitions of findings.
 
 use nuncio::domain::health::FindingCode;
 use nuncio::health::findings::urgency::Urgency;
@@ -42,7 +42,7 @@ fn finding_row(code: FindingCode) -> String {
     ])
 }
 
-/// The rules of deploy/alerts.yaml that select this finding and link to its task. The catalogue names only the generated
+/// The rules of deploy/alerts.yaml that select this finding and link to its task. A definition names only the generated
 /// rules.
 fn handwritten_alerts(code: FindingCode) -> Vec<&'static str> {
     let selector = regex(&format!(

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use axum::{Router, routing::post};
-use nuncio::domain::health::gap::POSSIBLE_LOSSES;
+use nuncio::health::findings::gaps::POSSIBLE_LOSSES;
 use serde_json::{Value, json};
 
 use super::{config, schedule};

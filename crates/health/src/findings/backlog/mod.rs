@@ -124,3 +124,43 @@ fn recent_sends(channel: &str) -> Step {
         Condition::By(Dimension::Provider),
     ])
 }
+
+#[cfg(test)]
+mod tests {
+    use chrono::DateTime;
+
+    use super::*;
+    use nuncio_ledger::incident::broker_incidents::BrokerIncident;
+
+    #[test]
+    fn a_late_backlog_is_reported_once_under_its_cause() {
+        let names = ConfiguredNames::of_sms(&[("sms", &["sms"], "")]);
+        for (has_worker, is_blocked, expected) in [
+            (true, false, FindingCode::Overdue),
+            (false, false, FindingCode::NoWorker),
+            (true, true, FindingCode::QueueBlocked),
+            (false, true, FindingCode::QueueBlocked),
+        ] {
+            let (mut status, now) = (StatusSnapshot::default(), DateTime::UNIX_EPOCH);
+            status.channels.push(ChannelCounts {
+                channel: "sms".into(),
+                waiting: 1,
+                waiting_since: Some(now - TimeDelta::minutes(6)),
+                now,
+                ..ChannelCounts::default()
+            });
+            status.processes.push(ProcessRecord {
+                roles: "worker".into(),
+                stopped: !has_worker,
+                ..ProcessRecord::default()
+            });
+            if is_blocked {
+                let incident =
+                    BrokerIncident::new(FindingCode::QueueBlocked, Some("sms"), "nuncio.sms");
+                status.health.broker_incidents.push((incident, now));
+            }
+            let codes = Vec::from_iter(status.findings(&names).iter().map(|it| it.code));
+            assert_eq!(codes, [expected], "{has_worker} {is_blocked}");
+        }
+    }
+}
