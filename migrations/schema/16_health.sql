@@ -27,43 +27,50 @@ create table finding (
 create index finding_ended on finding (ended_at);
 comment on table finding is 'When each finding began and ended. It has no keys, recipients or content.';
 
--- The events of a finding, and their alerts.
-create table finding_change (
-    finding_id   uuid not null,
+-- Findings with a common cause.
+create table incident (
+    id              uuid primary key,
+    began_at        timestamptz not null,
+    ended_at        timestamptz,
+    -- Its fault and findings.
+    record          jsonb not null,
+    acknowledged_at timestamptz
+);
+create index incident_ended on incident (ended_at);
+comment on table incident is 'Findings grouped by their cause. It has no keys, recipients or content.';
+comment on column incident.acknowledged_at is 'When an operator declined to resend its failed messages.';
+
+-- The log from which all alerts are posted.
+create table incident_change (
+    -- An incident, or a finding.
+    subject_id   uuid not null,
+    is_incident  boolean not null,
     event        text not null,
     at           timestamptz not null,
-    -- These four describe the finding after the change.
+    -- These four describe the subject after the change.
     is_critical  boolean not null,
     was_critical boolean not null,
     count        bigint not null,
     total        bigint not null,
     -- By the destination's name: `due_at` and `attempts`.
     alert_states jsonb,
-    primary key (finding_id, at, event)
+    primary key (subject_id, at, event)
 );
-create index finding_change_at on finding_change (at);
-comment on table finding_change is 'Each beginning, change of level and end of a finding, and the state of its alert.';
+create index incident_change_at on incident_change (at);
+comment on table incident_change is
+    'Each beginning, change of level and end of an incident or a finding, and the state of its alerts.';
 
--- Findings with a common cause.
-create table incident (
-    id              uuid primary key,
-    began_at        timestamptz not null,
-    ended_at        timestamptz,
-    -- Its fault, findings and changes.
-    record          jsonb not null,
-    -- The time of the record's last change.
-    changed_at      timestamptz,
-    -- By the destination's name: `due_at`, `attempts`, and in `posted` how many changes were posted or skipped.
-    alert_states    jsonb,
-    acknowledged_at timestamptz
-);
-create index incident_ended on incident (ended_at);
-create index incident_changed on incident (changed_at);
-comment on table incident is
-    'Findings grouped by their cause, and the state of their alerts. It has no keys, recipients or content.';
-comment on column incident.acknowledged_at is 'When an operator declined to resend its failed messages.';
+-- An incident's record, with its changes.
+create function with_changes(incident_id uuid, record jsonb) returns jsonb
+    language sql stable parallel safe as $$
+    select record || jsonb_build_object('changes', coalesce(jsonb_agg(jsonb_build_object(
+        'event', event, 'at', at,
+        'level', case when is_critical then 'critical' else 'warning' end,
+        'highest_level', case when was_critical then 'critical' else 'warning' end) order by at), '[]'))
+    from incident_change where subject_id = incident_id
+$$;
 
--- When a destination may post next. Null once it has posted a finding's change.
+-- When a destination may post a change. Null once it has.
 create function alert_due_at(states jsonb, destination text) returns timestamptz
     language sql stable parallel safe
     as $$ select case when states ? destination then (states->destination->>'due_at')::timestamptz else '-infinity' end $$;

@@ -28,7 +28,7 @@ pub async fn violations(world: &World) -> Vec<String> {
         union select 'two open records of ' || code from finding where ended_at is null
             group by code, channel, provider, country, outbox having count(*) > 1
         union select 'not exactly one beginning of ' || code from finding f
-            where (select count(*) from finding_change where finding_id = f.id and event = 'began') <> is_confirmed::int
+            where (select count(*) from incident_change where subject_id = f.id and event = 'began') <> is_confirmed::int
                 and began_at > 'epoch'
         union select 'nothing was pruned' from finding
             where ended_at = 'epoch' and not exists (select from gap)";

@@ -9,9 +9,9 @@ use axum::routing::post;
 use axum::{Json, Router};
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::health::Level;
-use nuncio::domain::health::history::{FindingEvent, FindingKey};
+use nuncio::domain::health::history::FindingKey;
+use nuncio::domain::health::incident::Incident;
 use nuncio::domain::health::incident::fault::Fault;
-use nuncio::domain::health::incident::{Incident, IncidentChange};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -67,7 +67,8 @@ impl Pagers {
         tally: &mut Tally,
     ) -> Vec<String> {
         let query = sqlx::query_as::<_, (String, bool)>(
-            "select record::text, (alert_states->'pagerduty 2'->'posted')::int > 0 is true
+            "select record::text, exists (
+                select from incident_change where subject_id = id and alert_due_at(alert_states, 'pagerduty 2') is null)
              from incident where ended_at is null",
         );
         let open = query
@@ -123,22 +124,15 @@ pub async fn add_ended(stage: &Stage<'_>) {
         code: "silent".into(),
         ..FindingKey::default()
     };
-    let level = Level::Warning;
-    let change = |event, at| IncidentChange {
-        event,
-        at,
-        level,
-        highest_level: level,
-    };
     let incident = Incident {
         ended_at: Some(ended),
-        changes: vec![
-            change(FindingEvent::Began, began),
-            change(FindingEvent::Ended, ended),
-        ],
-        ..Incident::new(ENDED, key, level, began)
+        ..Incident::new(ENDED, key, Level::Warning, began)
     };
-    sqlx::query("insert into incident (id, began_at, ended_at, changed_at, record) values ($1, $2, $3, $3, $4::jsonb)")
+    let insert = "with changes as (
+            insert into incident_change (subject_id, is_incident, event, at, is_critical, was_critical, count, total)
+            values ($1, true, 'began', $2, false, false, 0, 0), ($1, true, 'ended', $3, false, false, 0, 0))
+        insert into incident (id, began_at, ended_at, record) values ($1, $2, $3, $4::jsonb)";
+    sqlx::query(insert)
         .bind(ENDED)
         .bind(began)
         .bind(ended)

@@ -5,12 +5,16 @@ use std::time::Duration;
 use nuncio::domain::evidence::reconciliation::FindingKind;
 use nuncio::domain::health::Level;
 use nuncio::domain::health::alert::AlertQueue;
+use nuncio::domain::health::history::FindingEvent;
 use nuncio::domain::health::incident::fault::Fault;
+use nuncio::health::lifecycle::Evaluation;
 use nuncio::ledger::Ledger;
+use nuncio::ledger::incident::alerts::{ClaimedAlert, LoggedChange};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::harness::ledger::open;
+use crate::harness::ledger::health::age;
+use crate::harness::ledger::{harness, open};
 use crate::harness::releases::{EIGHTH, Release, SEVENTH, TWELFTH};
 use crate::harness::{World, execute};
 
@@ -34,6 +38,21 @@ fn queue(name: &str) -> AlertQueue {
 
 async fn is_due(ledger: &Ledger, name: &str) -> bool {
     !ledger.due_alerts(&[&queue(name)]).await.unwrap().is_empty()
+}
+
+/// Marks a destination's due entries as posted, and returns their subjects, events and attempts.
+async fn post_all(ledger: &Ledger, name: &str) -> Vec<(Uuid, FindingEvent, u32)> {
+    let mut posts = Vec::new();
+    while let Some(due) = ledger.due_alerts(&[&queue(name)]).await.unwrap().pop() {
+        let claimed = ledger.claim_alert(&due, Duration::from_mins(1)).await;
+        let ClaimedAlert { change, attempts } = claimed.unwrap().unwrap();
+        posts.push(match change {
+            LoggedChange::Incident(incident, change) => (incident.id, change.event, attempts),
+            LoggedChange::Finding(change) => (change.finding.id, change.event, attempts),
+        });
+        ledger.finish_alert(&due, None).await.unwrap();
+    }
+    posts
 }
 
 #[tokio::test]
@@ -89,13 +108,51 @@ async fn a_post_that_only_the_columns_recorded_is_not_repeated() {
     // The release posted only its critical incident.
     let (_world, ledger) = migrated(&EIGHTH, "select").await;
     for format in ["slack", "teams", "discord", "google-chat", "pagerduty"] {
-        let queue = queue(&format!("{format} 1"));
+        let mut pending = post_all(&ledger, &format!("{format} 1")).await;
         for incident in ledger.open_incidents().await.unwrap() {
-            let claim = ledger.claim_incident_alert(&queue, incident.id, Duration::from_mins(1));
-            let posted = claim.await.unwrap().unwrap().posted;
+            let own = pending.extract_if(.., |it| it.0 == incident.id).count();
+            let posted = incident.changes.len() - own;
             assert_eq!(posted, usize::from(incident.level == Level::Critical));
         }
     }
+}
+
+/// 0.10.0's crash, after it has escalated. The chat has posted its beginning and failed twice since, and the pager has
+/// posted both changes.
+const ESCALATED: &str = r#"
+    update incident set changed_at = now(),
+        record = jsonb_set(record, '{changes}', record->'changes' || jsonb_build_object(
+            'event', 'escalated', 'at', now(), 'level', 'critical', 'highest_level', 'critical'))
+            || '{"level": "critical", "highest_level": "critical"}',
+        alert_states = jsonb_build_object(
+            'slack 1', jsonb_build_object('posted', 1, 'attempts', 2, 'due_at', now()),
+            'pagerduty 1', jsonb_build_object('posted', 2, 'attempts', 0, 'due_at', now()))
+    where record->'fault'->>'kind' = 'crash';
+    update finding_change set alert_states = null where finding_id = (select id from finding where code = 'parked')"#;
+
+#[tokio::test]
+async fn an_upgrade_makes_the_pending_posts_repeats_none_and_resolves_an_open_page() {
+    use FindingEvent::{Began, Ended, Escalated};
+    let (world, ledger) = migrated(&TWELFTH, ESCALATED).await;
+    // The pager's `dedup_key` is the incident's id.
+    let crash = Uuid::parse_str("b4098c5d-af9c-44d8-8737-787ad4b7e198").unwrap();
+    let parked = Uuid::parse_str("ea69d879-2b68-4d3a-b4c9-56591131330d").unwrap();
+    assert_eq!(ledger.open_incidents().await.unwrap().len(), 4);
+    assert_eq!(post_all(&ledger, "slack 1").await, [(crash, Escalated, 3)]);
+    assert_eq!(post_all(&ledger, "webhook 1").await, [(parked, Began, 1)]);
+
+    let mut recovered = Evaluation::default();
+    recovered
+        .sources
+        .extend(["channel offers".into(), "provider gateway".into()]);
+    for _ in 0..2 {
+        recovered.record(&ledger).await.unwrap();
+        age(&harness(&world), 10).await;
+    }
+    let mut pages = post_all(&ledger, "pagerduty 1").await;
+    pages.retain(|it| it.0 == crash);
+    assert_eq!(pages, [(crash, Ended, 1)]);
+    assert_eq!(post_all(&ledger, "webhook 1").await, [(parked, Ended, 1)]);
 }
 
 #[tokio::test]

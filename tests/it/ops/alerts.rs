@@ -16,6 +16,7 @@ use nuncio::domain::send::breaker::TripCause;
 use nuncio::domain::send::outcome::Doubt;
 use nuncio::health::lifecycle::ProviderState;
 use nuncio::health::lifecycle::{Evaluation, Observation};
+use nuncio::ledger::incident::alerts::{DueAlert, LoggedChange};
 use serde_json::{Value, json};
 
 use crate::harness::ledger::fresh::{Harness, on_a_fresh_ledger};
@@ -367,54 +368,105 @@ async fn each_destination_has_its_own_format_level_and_retries() {
     );
 }
 
-/// The queues of three destinations.
-pub fn queues(by_incident: bool, level: Level) -> [AlertQueue; 3] {
-    [1, 2, 3].map(|number| AlertQueue {
-        name: format!("slack {number}"),
+fn queue(name: &str, by_incident: bool, level: Level) -> AlertQueue {
+    AlertQueue {
+        name: format!("{name} {by_incident}"),
         by_incident,
         level,
-    })
+    }
+}
+
+/// Leases the queue's due entry, which a second process then cannot. Returns it with its event and attempts.
+async fn claim(h: &Harness, queue: &AlertQueue) -> Option<(DueAlert, FindingEvent, u32)> {
+    let due = h.ledger.due_alerts(&[queue]).await.unwrap().pop()?;
+    let claim = async || {
+        h.ledger
+            .claim_alert(&due, Duration::from_mins(10))
+            .await
+            .unwrap()
+    };
+    let claimed = claim().await.unwrap();
+    assert!(claim().await.is_none());
+    let (event, is_incident) = match claimed.change {
+        LoggedChange::Incident(_, change) => (change.event, true),
+        LoggedChange::Finding(change) => (change.event, false),
+    };
+    assert_eq!(is_incident, queue.by_incident);
+    Some((due, event, claimed.attempts))
 }
 
 #[test]
 fn alerts_are_leased_in_order_from_their_least_level_and_for_an_hour() {
     on_a_fresh_ledger(async |h| {
         record_outage(&h).await;
-        let claim = async |queue: &AlertQueue| {
-            let due = h.ledger.due_alerts(&[queue]).await.unwrap().pop()?;
-            let claim = async || {
-                h.ledger
-                    .claim_alert(queue, &due, Duration::from_mins(10))
-                    .await
-                    .unwrap()
-            };
-            let claimed = claim().await;
-            assert!(claim().await.is_none());
-            claimed
-        };
-        for (event, attempts, retry_in) in [
-            (FindingEvent::Escalated, 1, Some(Duration::ZERO)),
-            (FindingEvent::Escalated, 2, None),
-            (FindingEvent::Ended, 1, None),
-        ] {
-            for queue in &queues(false, Critical) {
-                let alert = claim(queue).await.unwrap();
-                assert_eq!((alert.change.event, alert.attempts), (event, attempts));
-                assert!(claim(queue).await.is_none());
-                h.ledger
-                    .finish_alert(queue, &alert.change, retry_in)
-                    .await
-                    .unwrap();
+        for by_incident in [false, true] {
+            for (event, attempts, retry_in) in [
+                (FindingEvent::Escalated, 1, Some(Duration::ZERO)),
+                (FindingEvent::Escalated, 2, None),
+                (FindingEvent::Ended, 1, None),
+            ] {
+                for queue in ["a", "b", "c"].map(|name| queue(name, by_incident, Critical)) {
+                    let alert = claim(&h, &queue).await.unwrap();
+                    assert_eq!((alert.1, alert.2), (event, attempts));
+                    assert!(claim(&h, &queue).await.is_none());
+                    h.ledger.finish_alert(&alert.0, retry_in).await.unwrap();
+                }
+            }
+            let first = claim(&h, &queue("d", by_incident, Warning)).await.unwrap();
+            assert_eq!(first.1, FindingEvent::Began);
+            let lowered = claim(&h, &queue("a", by_incident, Warning)).await;
+            assert!(lowered.is_none(), "a beginning after its end: {lowered:?}");
+        }
+        let old = "update incident_change set alert_states = null, at = at - interval '1 hour'";
+        sqlx::query(old).execute(&h.pool).await.unwrap();
+        for by_incident in [false, true] {
+            assert!(claim(&h, &queue("d", by_incident, Warning)).await.is_none());
+        }
+    });
+}
+
+#[test]
+fn a_refused_alert_holds_back_only_the_later_alerts_of_its_subject() {
+    on_a_fresh_ledger(async |h| {
+        record_outage(&h).await;
+        record_outage(&h).await;
+        for queue in [false, true].map(|by_incident| queue("a", by_incident, Critical)) {
+            let (refused, ..) = claim(&h, &queue).await.unwrap();
+            h.ledger
+                .finish_alert(&refused, Some(Duration::ZERO))
+                .await
+                .unwrap();
+            for expected in [
+                (false, FindingEvent::Escalated),
+                (false, FindingEvent::Ended),
+                (true, FindingEvent::Escalated),
+                (true, FindingEvent::Ended),
+            ] {
+                let (due, event, _) = claim(&h, &queue).await.unwrap();
+                assert_eq!((due.id == refused.id, event), expected);
+                h.ledger.finish_alert(&due, None).await.unwrap();
             }
         }
-        let [warnings, ..] = &queues(false, Warning);
-        assert_eq!(
-            claim(warnings).await.unwrap().change.event,
-            FindingEvent::Began
+    });
+}
+
+#[test]
+fn an_evaluation_keeps_the_lease_and_the_post_of_an_incidents_alert() {
+    on_a_fresh_ledger(async |h| {
+        let (record, queue) = (
+            crate::harness::ledger::health::record_outage,
+            queue("a", true, Warning),
         );
-        let old = "update finding_change set alert_states = null, at = at - interval '1 hour'";
-        sqlx::query(old).execute(&h.pool).await.unwrap();
-        assert!(claim(warnings).await.is_none());
+        record(&h).await;
+        for (attempts, retry_in) in [(1, Some(Duration::ZERO)), (2, None)] {
+            let alert = claim(&h, &queue).await.unwrap();
+            assert_eq!(alert.2, attempts);
+            record(&h).await;
+            assert!(claim(&h, &queue).await.is_none());
+            h.ledger.finish_alert(&alert.0, retry_in).await.unwrap();
+        }
+        record(&h).await;
+        assert!(claim(&h, &queue).await.is_none());
     });
 }
 
@@ -426,11 +478,11 @@ fn prune_deletes_old_findings_with_their_changes() {
         record_outage(&h).await;
         crate::harness::ledger::prune::run(&h, &[]).await;
         let left = sqlx::query_as(
-            "select (select count(*) from finding), (select count(*) from finding_change), (select count(*) from incident)",
+            "select (select count(*) from finding), (select count(*) from incident_change), (select count(*) from incident)",
         );
         assert_eq!(
             left.fetch_one(&h.pool).await.ok(),
-            Some((1_i64, 3_i64, 1_i64))
+            Some((1_i64, 6_i64, 1_i64))
         );
     });
 }

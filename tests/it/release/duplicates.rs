@@ -18,7 +18,7 @@ async fn duplicates_are_joined_added_up_renumbered_or_kept_apart() {
         ("select provider_id from provider_message", &["id 1", "id 2"]),
         ("select channel from recipient_message", &["1", "2"]),
         ("select message_key from message_copy", &["1", "2"]),
-        ("select count::text from finding_change", &["1", "2"]),
+        ("select count::text from incident_change", &["1", "2"]),
         ("select queue from quarantined_key", &["1", "2"]),
         ("select provider from stats_change", &["1", "2"]),
         ("select count::text from stats_rollup", &["1", "1", "2"]),

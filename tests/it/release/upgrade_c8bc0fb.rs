@@ -117,7 +117,7 @@ async fn stored_events_and_an_open_finding_are_posted_and_an_open_resend_takes_i
     let health = http.get(&health).await.json();
     assert!(health["status"].is_string(), "{health}");
 
-    let post_again = sqlx::query("update finding_change set alert_states = null");
+    let post_again = sqlx::query("update incident_change set alert_states = null");
     post_again.execute(&world.database.pool).await.unwrap();
     let released: Value = serde_json::from_str(&SEVENTH.read("alert.json")).unwrap();
     let alert = wait_until("the finding's alert is posted", async || {

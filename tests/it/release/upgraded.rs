@@ -186,9 +186,7 @@ pub async fn post_incident_again(
     receiver: &Receiver,
     same: &[&str],
 ) -> Value {
-    let post_again = sqlx::raw_sql(
-        "update incident set alert_states = null; update finding_change set alert_states = null",
-    );
+    let post_again = sqlx::raw_sql("update incident_change set alert_states = null");
     post_again.execute(&world.database.pool).await.unwrap();
 
     let released: Value = serde_json::from_str(&release.read("alert.json")).unwrap();

@@ -633,7 +633,7 @@ async fn a_502_in_a_campaign_is_an_incident_that_ends_without_a_post() {
     let (world, h) = (&campaign.world, harness(&campaign.world));
     // Returns the number of changes to post.
     let wait_for_incident = async |has_ended: bool| -> i32 {
-        let sql = "select jsonb_array_length(record->'changes') from incident
+        let sql = "select jsonb_array_length(with_changes(id, record)->'changes') from incident
             where record#>>'{fault,kind}' = 'doubt' and (ended_at is not null) = $1";
         wait_until("the incident is recorded", async || {
             age(&h, 1).await;

@@ -26,12 +26,6 @@ pub struct AlertQueue {
     pub level: Level,
 }
 
-/// The pause after this many failed posts of one alert: from 5 seconds to 5 minutes.
-#[must_use]
-pub fn retry_delay(failures: u32) -> Duration {
-    Duration::from_secs((5 << (failures.clamp(1, 7) - 1)).min(300))
-}
-
 /// Characters that no configured name has become `?`.
 #[must_use]
 pub fn plain_name(name: &str) -> String {

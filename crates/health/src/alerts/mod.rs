@@ -1,7 +1,9 @@
 //! Posts to the webhook of `[alerts]`: by incident in the form of a service, or else by finding.
 
+pub mod local_log;
 mod payload;
 mod post;
+pub mod poster;
 
 use std::time::Duration;
 

@@ -620,8 +620,11 @@ fn a_channels_doubt_pages_whenever_it_becomes_critical_but_not_with_a_reminder()
             "in_doubt from 1, with 1: began critical 2, downgraded warning 15, began warning 20, escalated critical 30",
         ],
     );
-    let page = play(&steps, 30).0[0].next_alert(2, Level::Critical, START);
-    assert_eq!(page.map(|(index, _)| index), Some(3));
+    let changes = play(&steps, 30).0.remove(0).changes;
+    assert_eq!(
+        [2, 3].map(|index| changes[index].highest_level),
+        [Level::Warning, Level::Critical]
+    );
 }
 
 #[test]
@@ -743,22 +746,26 @@ fn any_other_finding_is_an_incident_that_follows_it() {
 }
 
 #[test]
-fn the_next_alert_has_reached_the_least_level_and_is_recent() {
-    let incident = play(&[(1, "budget/sms"), (5, "budget/sms!"), (10, "")], 20)
-        .0
-        .remove(0);
-    for (start, least, after, expected) in [
-        (0, Level::Warning, 0, Some(0)),
-        (0, Level::Critical, 0, Some(1)),
-        (0, Level::Warning, 5, Some(2)),
-        (2, Level::Critical, 0, Some(2)),
-        (3, Level::Warning, 0, None),
+fn an_incident_expires_with_a_finding_that_disappeared_at_its_last_check() {
+    let (mut open, mut ids) = (OpenRecords::default(), 1..);
+    for (minute, words, is_checked) in [
+        (0, "budget/sms", true),
+        (1, "budget/sms", true),
+        (2, "", true),
+        (1442, "", false),
     ] {
-        let next = incident.next_alert(start, least, START + TimeDelta::minutes(after));
-        assert_eq!(
-            next.map(|(index, _)| index),
-            expected,
-            "{start} {least:?} {after}"
-        );
+        let now = START + TimeDelta::minutes(minute);
+        let mut evaluation = evaluation(words, now);
+        for seen in evaluation.findings.values_mut() {
+            seen.sources.insert("queues".into());
+        }
+        evaluation
+            .sources
+            .extend(is_checked.then(|| "queues".into()));
+        evaluation.advance(&mut open, now, || Uuid::from_u128(ids.next().unwrap()));
     }
+    assert_eq!(
+        describe(&open.incidents[0]),
+        "budget from 0, with 1: began warning 1, expired warning 1442"
+    );
 }

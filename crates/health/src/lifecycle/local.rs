@@ -13,8 +13,9 @@
 //! failed at 10:20, the outage is dated from 10:00.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::{Evaluation, Observation};
@@ -23,7 +24,7 @@ use nuncio_domain::health::alert::{DATABASE_UNREACHABLE, HEALTH_UNKNOWN};
 use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingKey, FindingRecord};
 
 /// How long a pager's alert can stay resolved while a process is cut off.
-pub const REPEAT_AFTER: TimeDelta = TimeDelta::minutes(1);
+pub const REPEAT_AFTER: Duration = Duration::from_mins(1);
 
 pub struct LocalFindings {
     open: Vec<FindingRecord>,
@@ -84,7 +85,7 @@ impl LocalFindings {
             .any(|change| change.event == FindingEvent::Began)
         {
             self.triggered_at = now;
-        } else if now - self.triggered_at >= REPEAT_AFTER
+        } else if now >= self.triggered_at + REPEAT_AFTER
             && let Some(finding) = code.and_then(|code| self.confirmed(code)).cloned()
         {
             self.triggered_at = now;
@@ -136,6 +137,8 @@ fn evaluation(codes: &[&str]) -> Evaluation {
 
 #[cfg(test)]
 mod tests {
+    use chrono::TimeDelta;
+
     use super::*;
 
     #[test]

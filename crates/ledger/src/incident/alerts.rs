@@ -1,4 +1,4 @@
-//! The queues of alerts. Each destination has its own lease and retries on each incident, or on each change of a finding.
+//! The log of changes as a queue of alerts. Each destination has its own lease and retries on each entry.
 //!
 //! That state is in `alert_states`, under the destination's name, so destinations can be reordered.
 
@@ -12,9 +12,9 @@ use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, count, seconds};
 use nuncio_domain::health::alert::{AlertQueue, MAX_ALERT_AGE};
 use nuncio_domain::health::history::FindingChange;
-use nuncio_domain::health::incident::Incident;
+use nuncio_domain::health::incident::{Incident, IncidentChange};
 
-/// The next change that a destination has to post.
+/// The next entry that a destination has to post.
 #[derive(Debug)]
 pub struct DueAlert {
     pub destination: String,
@@ -23,153 +23,100 @@ pub struct DueAlert {
     pub changed_at: DateTime<Utc>,
 }
 
-/// A change that this process may post until its lease ends.
+/// An entry that this process may post until its lease ends.
 #[derive(Debug)]
 pub struct ClaimedAlert {
-    pub change: FindingChange,
+    pub change: LoggedChange,
     /// Includes this one.
     pub attempts: u32,
 }
 
-/// An incident whose changes this process may post until its lease ends.
+/// An entry of the log, with its subject.
 #[derive(Debug)]
-pub struct ClaimedIncident {
-    pub incident: Incident,
-    /// How many of its changes were posted or skipped.
-    pub posted: usize,
-    /// Includes this one.
-    pub attempts: u32,
-    /// The database's clock.
-    pub now: DateTime<Utc>,
+pub enum LoggedChange {
+    Incident(Box<Incident>, IncidentChange),
+    Finding(Box<FindingChange>),
 }
 
 impl Ledger {
-    /// The oldest due change in each queue. Those of one finding keep their order.
+    /// One due entry for each queue that has any: the oldest of those that have failed least often. An entry waits for
+    /// the earlier ones of its subject, and is skipped once a later one was posted.
     pub async fn due_alerts(&self, queues: &[&AlertQueue]) -> Result<Vec<DueAlert>, LedgerError> {
         let query = sqlx::query_as!(
             DueAlert,
-            r#"select name as "destination!", id as "id!", at as "changed_at!"
+            r#"select name as "destination!", subject_id as "id!", at as "changed_at!"
              from jsonb_to_recordset($1::text::jsonb) q(name text, by_incident bool, level text), lateral (
-                (select id, changed_at as at from incident
-                 where by_incident and changed_at > now() - make_interval(secs => $2)
-                    and alert_due_at(alert_states, name) <= now()
-                    and coalesce((alert_states->name->'posted')::int, 0) < jsonb_array_length(record->'changes')
-                 order by changed_at, began_at limit 1)
-                union all
-                (select finding_id, at from (
-                    select distinct on (finding_id) finding_id, at, due_at from finding_change, alert_due_at(alert_states, name) due_at
-                    where not by_incident and due_at is not null and at > now() - make_interval(secs => $2)
-                        and (was_critical or level = 'warning')
-                    order by finding_id, at) first
-                 where due_at <= now() order by at limit 1)) due"#,
+                select subject_id, at from (
+                    select distinct on (subject_id) subject_id, at, alert_states from incident_change c
+                    where is_incident = by_incident and (was_critical or level = 'warning')
+                        and at > now() - make_interval(secs => $2)
+                        and not exists (
+                            select from incident_change posted
+                            where posted.subject_id = c.subject_id and posted.at >= c.at
+                                and alert_due_at(posted.alert_states, name) is null)
+                    order by subject_id, at) first
+                where alert_due_at(alert_states, name) <= now()
+                order by coalesce((alert_states->name->'attempts')::int, 0), at,
+                    (select began_at from incident where id = subject_id)
+                limit 1) due"#,
             json!(queues).to_string(),
             seconds(MAX_ALERT_AGE),
         );
         self.fetch_all(query).await
     }
 
-    /// Leases the change of a finding, unless another process was faster.
+    /// Leases an entry, unless another process was faster.
     pub async fn claim_alert(
         &self,
-        queue: &AlertQueue,
         due: &DueAlert,
         lease: Duration,
     ) -> Result<Option<ClaimedAlert>, LedgerError> {
         let query = named_query!(
-            "claim the alert of a finding",
+            "claim an alert",
             {
-                "name": "text" = queue.name,
+                "name": "text" = due.destination,
                 "id": "uuid" = due.id, "changed_at": "timestamptz" = due.changed_at, "lease": "float8" = seconds(lease),
             },
-            r#"update finding_change set
+            r#"update incident_change set
                 alert_states = with_alert_state(alert_states, name, jsonb_build_object(
                     'due_at', now() + make_interval(secs => lease),
                     'attempts', coalesce((alert_states->name->'attempts')::int, 0) + 1))
-             from arg where finding_id = arg.id and at = changed_at and alert_due_at(alert_states, name) <= now()
-             returning (alert_states->name->'attempts')::int as "attempts!""#,
+             from arg where subject_id = arg.id and at = changed_at and alert_due_at(alert_states, name) <= now()
+             returning is_incident, (alert_states->name->'attempts')::int as "attempts!""#,
         );
         let Some(row) = self.fetch_optional(query).await? else {
             return Ok(None);
         };
-        let records = self.findings_by_id(&[due.id]).await?;
-        let change = self
-            .finding_changes(&records)
-            .await?
-            .into_iter()
-            .find(|change| change.at == due.changed_at);
+        let change = if row.is_incident {
+            self.incident(due.id).await?.and_then(|incident| {
+                let change = *incident.changes.iter().find(|it| it.at == due.changed_at)?;
+                Some(LoggedChange::Incident(Box::new(incident), change))
+            })
+        } else {
+            let records = self.findings_by_id(&[due.id]).await?;
+            let changes = self.finding_changes(&records).await?;
+            let change = changes.into_iter().find(|it| it.at == due.changed_at);
+            change.map(|change| LoggedChange::Finding(Box::new(change)))
+        };
         let attempts = count(row.attempts);
         Ok(change.map(|change| ClaimedAlert { change, attempts }))
     }
 
-    /// Records that the change of a finding was posted, or when to retry it.
+    /// Records that an entry was posted, or when to retry it.
     pub async fn finish_alert(
         &self,
-        queue: &AlertQueue,
-        change: &FindingChange,
+        due: &DueAlert,
         retry_in: Option<Duration>,
     ) -> Result<(), LedgerError> {
         let query = named_query!(
-            "finish the alert of a finding",
+            "finish an alert",
             {
-                "name": "text" = queue.name,
-                "id": "uuid" = change.finding.id, "changed_at": "timestamptz" = change.at, "pause": "float8" = retry_in.map(seconds),
+                "name": "text" = due.destination,
+                "id": "uuid" = due.id, "changed_at": "timestamptz" = due.changed_at, "pause": "float8" = retry_in.map(seconds),
             },
-            "update finding_change set
+            "update incident_change set
                 alert_states = with_alert_state(alert_states, name, jsonb_build_object('due_at', now() + make_interval(secs => pause)))
-             from arg where finding_id = arg.id and at = changed_at and alert_due_at(alert_states, name) is not null",
-        );
-        self.execute(query).await?;
-        Ok(())
-    }
-
-    /// Leases an incident, unless another process was faster.
-    pub async fn claim_incident_alert(
-        &self,
-        queue: &AlertQueue,
-        id: Uuid,
-        lease: Duration,
-    ) -> Result<Option<ClaimedIncident>, LedgerError> {
-        let query = named_query!(
-            "claim the alert of an incident",
-            { "name": "text" = queue.name, "id": "uuid" = id, "lease": "float8" = seconds(lease), },
-            r#"update incident i set
-                alert_states = with_alert_state(alert_states, name, jsonb_build_object(
-                    'due_at', now() + make_interval(secs => lease),
-                    'attempts', coalesce((alert_states->name->'attempts')::int, 0) + 1))
-             from arg where i.id = arg.id and alert_due_at(alert_states, name) <= now()
-             returning record::text as "record!", (alert_states->name->'attempts')::int as "attempts!", now() as "now!",
-                coalesce((alert_states->name->'posted')::int, 0) as "posted!""#,
-        );
-        Ok(self.fetch_optional(query).await?.and_then(|row| {
-            Some(ClaimedIncident {
-                incident: serde_json::from_str(&row.record).ok()?,
-                posted: count(row.posted) as usize,
-                attempts: count(row.attempts),
-                now: row.now,
-            })
-        }))
-    }
-
-    /// Records how many of an incident's changes were posted or skipped, and when to retry the next if it has failed.
-    pub async fn finish_incident_alert(
-        &self,
-        queue: &AlertQueue,
-        id: Uuid,
-        posted: usize,
-        retry_in: Option<Duration>,
-    ) -> Result<(), LedgerError> {
-        let query = named_query!(
-            "finish the alert of an incident",
-            {
-                "name": "text" = queue.name, "id": "uuid" = id,
-                "done": "int" = i32::try_from(posted).unwrap_or(i32::MAX), "pause": "float8" = retry_in.map(seconds),
-            },
-            "update incident i set
-                alert_states = with_alert_state(alert_states, name, jsonb_build_object(
-                    'posted', greatest((alert_states->name->'posted')::int, done),
-                    'due_at', now() + make_interval(secs => coalesce(pause, 0)),
-                    'attempts', case when pause is null then '0' else coalesce(alert_states->name->'attempts', '0') end))
-             from arg where i.id = arg.id",
+             from arg where subject_id = arg.id and at = changed_at and alert_due_at(alert_states, name) is not null",
         );
         self.execute(query).await?;
         Ok(())

@@ -105,7 +105,9 @@ impl Ledger {
                 resending as "resending!", duplicates as "duplicates!",
                 coalesce(recorded, 0) as "recorded!", is_posted is true as "is_posted!"
              from counted cross join lateral (
-                select max((record->>'count')::bigint) as recorded, bool_or(changed_at is not null) as is_posted from incident
+                select max((record->>'count')::bigint) as recorded,
+                    bool_or(exists (select from incident_change where subject_id = incident.id)) as is_posted
+                from incident
                 where (ended_at is null or ended_at > now() - interval '1 day') and record->'fault'->>'process' = process) i
              order by at, process"#
         );

@@ -48,7 +48,7 @@ impl Ledger {
             };
             let changes = update(&mut open, now);
             replace(&mut transaction, &ids, &open.findings, &changes).await?;
-            incidents::write(&mut transaction, &open.incidents).await?;
+            incidents::write(&mut transaction, &open.incidents, now).await?;
             transaction.commit().await?;
             Ok(changes)
         })
@@ -87,12 +87,12 @@ impl Ledger {
         records: &[FindingRecord],
     ) -> Result<Vec<FindingChange>, LedgerError> {
         let query = sqlx::query!(
-            "select finding_id, event, at, is_critical, was_critical, count, total from finding_change
-             where finding_id = any($1) order by at",
+            "select subject_id, event, at, is_critical, was_critical, count, total from incident_change
+             where subject_id = any($1) order by at",
             &Vec::from_iter(records.iter().map(|record| record.id)),
         );
         let changes = self.fetch_all(query).await?.into_iter().filter_map(|row| {
-            let record = records.iter().find(|record| record.id == row.finding_id)?;
+            let record = records.iter().find(|record| record.id == row.subject_id)?;
             let event = FindingEvent::from_name(&row.event)?;
             let is_last = matches!(event, FindingEvent::Ended | FindingEvent::Expired);
             let finding = FindingRecord {
@@ -119,12 +119,12 @@ impl Ledger {
             "with old as materialized (
                 select id from finding where coalesce(ended_at, checked_at) < now() - make_interval(secs => $1) limit $2
              ), incidents as (
-                delete from incident where ended_at < now() - make_interval(secs => $1)
+                delete from incident where ended_at < now() - make_interval(secs => $1) returning id
              ), crashes as (
                 delete from lost_claim l where at < now() - make_interval(secs => $1)
                     and not exists (select from incident where record->'fault'->>'process' = l.process)
              ), changes as (
-                delete from finding_change where finding_id = any(array(table old))
+                delete from incident_change where subject_id = any(array(table old union all table incidents))
              )
              delete from finding where id = any(array(table old))",
             seconds(age),
@@ -208,11 +208,12 @@ async fn replace(
          ), dropped as (
             delete from finding where id = any($1) and id not in (select (f).id from new)
          ), discarded as (
-            delete from finding_change where finding_id = any($1) and finding_id not in (select (f).id from new)
+            delete from incident_change where subject_id = any($1) and subject_id not in (select (f).id from new)
          ), changed as (
-            insert into finding_change (finding_id, event, at, is_critical, was_critical, count, total)
-            select (f).id, event, at, (f).is_critical, (f).was_critical, (f).count, (f).total from new where event is not null
-            on conflict (finding_id, at, event) do nothing
+            insert into incident_change (subject_id, is_incident, event, at, is_critical, was_critical, count, total)
+            select (f).id, false, event, at, (f).is_critical, (f).was_critical, (f).count, (f).total
+            from new where event is not null
+            on conflict (subject_id, at, event) do nothing
          )
          insert into finding select (f).* from new
          on conflict (id) do update set

@@ -20,7 +20,7 @@ impl Ledger {
 
     pub async fn incident(&self, id: Uuid) -> Result<Option<Incident>, LedgerError> {
         let query = sqlx::query_scalar!(
-            r#"select record::text as "record!" from incident where id = $1"#,
+            r#"select with_changes(id, record)::text as "record!" from incident where id = $1"#,
             id
         );
         Ok(parse(self.fetch_all(query).await?).pop())
@@ -29,7 +29,7 @@ impl Ledger {
     /// The first incident that has had this finding.
     pub async fn incident_of(&self, finding: Uuid) -> Result<Option<Incident>, LedgerError> {
         let query = sqlx::query_scalar!(
-            r#"select record::text as "record!" from incident
+            r#"select with_changes(id, record)::text as "record!" from incident
              where (ended_at is null or ended_at > now() - interval '2 days') and record->'findings' @> $1::text::jsonb
              order by began_at limit 1"#,
             json!([{ "id": finding }]).to_string(),
@@ -45,7 +45,8 @@ impl Ledger {
         limit: u32,
     ) -> Result<Vec<Incident>, LedgerError> {
         let query = sqlx::query_scalar!(
-            r#"select record::text as "record!" from incident where (ended_at is null or ended_at >= $1) and began_at <= $2
+            r#"select with_changes(id, record)::text as "record!" from incident
+             where (ended_at is null or ended_at >= $1) and began_at <= $2
              order by ended_at desc, began_at desc limit $3"#,
             since,
             until,
@@ -60,7 +61,8 @@ impl Ledger {
         &self,
     ) -> Result<Vec<(Incident, Option<DateTime<Utc>>)>, LedgerError> {
         let query = sqlx::query!(
-            r#"select record::text as "record!", a.at as acknowledged_at from incident, lateral (select case
+            r#"select with_changes(id, record)::text as "record!", a.at as acknowledged_at
+             from incident, lateral (select case
                 when acknowledged_at >= coalesce((record->>'absent_since')::timestamptz, ended_at) then acknowledged_at end as at) a
              where (ended_at is null or ended_at > now() - interval '1 day') and record->'channels' <> '{}'
              order by a.at is null desc, record->>'highest_level' = 'critical' desc, ended_at desc limit $1"#,
@@ -100,24 +102,38 @@ impl Ledger {
 /// Oldest first.
 pub(super) async fn read_open(connection: &mut PgConnection) -> Result<Vec<Incident>, sqlx::Error> {
     let query = sqlx::query_scalar!(
-        r#"select record::text as "record!" from incident where ended_at is null order by began_at"#
+        r#"select with_changes(id, record)::text as "record!" from incident
+         where ended_at is null order by began_at"#
     );
     Ok(parse(query.fetch_all(connection).await?))
 }
 
-/// Leaves the state of their alerts as it is. The caller holds the lock for findings.
+/// Stores the incidents, and logs the changes that they have from `now`. The caller holds the lock for findings.
 pub(super) async fn write(
     connection: &mut PgConnection,
     incidents: &[Incident],
+    now: DateTime<Utc>,
 ) -> Result<(), sqlx::Error> {
+    let rows = incidents.iter().map(|incident| {
+        let change = incident.changes.last().filter(|change| change.at == now);
+        json!({ "record": incident, "change": change })
+    });
     let query = sqlx::query!(
-        "insert into incident (id, began_at, ended_at, record, changed_at)
-         select (j->>'id')::uuid, (j->>'began_at')::timestamptz, (j->>'ended_at')::timestamptz, j,
-            (j->'changes'-> -1->>'at')::timestamptz
-         from jsonb_array_elements($1::text::jsonb) j
-         on conflict (id) do update set (began_at, ended_at, record, changed_at)
-            = (excluded.began_at, excluded.ended_at, excluded.record, excluded.changed_at)",
-        json!(incidents).to_string(),
+        "with new as materialized (
+            select (record->>'id')::uuid as id, record, change
+            from jsonb_to_recordset($1::text::jsonb) r (record jsonb, change jsonb)
+         ), changed as (
+            insert into incident_change (subject_id, is_incident, event, at, is_critical, was_critical, count, total)
+            select id, true, change->>'event', (change->>'at')::timestamptz,
+                change->>'level' = 'critical', change->>'highest_level' = 'critical',
+                (record->>'count')::bigint, (record->>'total')::bigint
+            from new where change ? 'event'
+            on conflict (subject_id, at, event) do nothing
+         )
+         insert into incident (id, began_at, ended_at, record)
+         select id, (record->>'began_at')::timestamptz, (record->>'ended_at')::timestamptz, record from new
+         on conflict (id) do update set (began_at, ended_at, record) = (excluded.began_at, excluded.ended_at, excluded.record)",
+        serde_json::Value::from_iter(rows).to_string(),
     );
     query.execute(connection).await?;
     Ok(())

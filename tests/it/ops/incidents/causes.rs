@@ -41,7 +41,7 @@ async fn a_revoked_token_is_posted_once_and_only_operators_see_the_providers_tex
         post.contains("Also affected: `") && !post.contains(PROVIDER_TEXT),
         "{post}"
     );
-    shop.wait_for("select count(*) = 2 and count(changed_at) = 1 from incident")
+    shop.wait_for("select count(*) = 2 and count(*) filter (where id in (select subject_id from incident_change)) = 1 from incident")
         .await;
 
     let status = shop.nuncio("status").await;

@@ -356,7 +356,7 @@ async fn a_few_invalid_recipients_in_quarantine_are_recorded_but_not_posted() {
     };
     shop.pass(0, &quarantine(4)).await;
     shop.pass(1, "").await;
-    shop.wait_for("select changed_at is null from incident")
+    shop.wait_for("select id not in (select subject_id from incident_change) from incident")
         .await;
     shop.pass(0, &quarantine(1)).await;
     let posts = shop.posts(1).await;

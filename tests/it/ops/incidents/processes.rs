@@ -101,7 +101,7 @@ impl Site {
     /// Ages the findings until `in_doubt` has this event.
     async fn wait_for_doubt(&self, event: &str) {
         let h = harness(&self.world);
-        let query = "select from finding_change c join finding f on f.id = finding_id where code = 'in_doubt' and event = $1";
+        let query = "select from incident_change join finding on id = subject_id where code = 'in_doubt' and event = $1";
         wait_until(event, async || {
             age(&h, 1).await;
             sqlx::query(query)
@@ -135,7 +135,7 @@ impl Site {
 
     /// Of each incident about messages in doubt or parked: its findings, and what is posted.
     async fn doubt_incidents(&self) -> Vec<String> {
-        let query = "select concat(jsonb_path_query_array(record, '$.findings.key.code'), jsonb_path_query_array(record, '$.changes.event'))
+        let query = "select concat(jsonb_path_query_array(record, '$.findings.key.code'), jsonb_path_query_array(with_changes(id, record), '$.changes.event'))
             from incident where record#>>'{key,code}' in ('in_doubt', 'parked')";
         sqlx::query_scalar(query)
             .fetch_all(&self.world.database.pool)

@@ -1,7 +1,5 @@
 //! An incident's counts, their lists, and the resend of what failed.
 
-use std::time::Duration;
-
 use nuncio::domain::phase::Phase::{Failed, Queued};
 use nuncio::domain::policy::Policy::AtMostOnce;
 use serde_json::{Value, json};
@@ -219,35 +217,4 @@ async fn findings_lists_an_incident_whose_count_times_out() {
     let exit = world.nuncio(&config, &["findings", "--json"]).await;
     assert_eq!(exit.code, Some(0), "{exit:?}");
     assert_eq!(stdout_json(&exit)["incidents"][0]["count_timed_out"], true);
-}
-
-#[test]
-fn an_incidents_alert_is_leased_to_one_process_until_it_is_posted() {
-    on_a_fresh_ledger(async |h| {
-        let id = record_outage(&h).await;
-        for queue in &crate::ops::alerts::queues(true, nuncio::domain::health::Level::Warning) {
-            let claim = async || {
-                h.ledger
-                    .claim_incident_alert(queue, id, Duration::from_mins(10))
-                    .await
-                    .unwrap()
-            };
-            let is_due = async || !h.ledger.due_alerts(&[queue]).await.unwrap().is_empty();
-            for (attempts, posted, retry_in) in [(1, 0, Some(Duration::ZERO)), (2, 1, None)] {
-                assert!(is_due().await);
-                assert_eq!(
-                    claim().await.map(|it| (it.posted, it.attempts)),
-                    Some((0, attempts))
-                );
-                // An evaluation meanwhile keeps the lease.
-                record_outage(&h).await;
-                assert!(!is_due().await && claim().await.is_none());
-                h.ledger
-                    .finish_incident_alert(queue, id, posted, retry_in)
-                    .await
-                    .unwrap();
-            }
-            assert!(!is_due().await);
-        }
-    });
 }

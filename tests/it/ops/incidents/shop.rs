@@ -30,9 +30,7 @@ const AGE: &str = "
     update provider_request set requested_at = requested_at - T, ended_at = ended_at - T, recorded_at = recorded_at - T;
     update finding set counted_since = counted_since - T;
     update finding set began_at = began_at - T, milder_since = milder_since - T, absent_since = absent_since - T;
-    update finding_change set alert_states = (select jsonb_object_agg(key, value
-        || jsonb_build_object('due_at', (value->>'due_at')::timestamptz - T)) from jsonb_each(alert_states));
-    update incident set alert_states = (select jsonb_object_agg(key, value
+    update incident_change set alert_states = (select jsonb_object_agg(key, value
         || jsonb_build_object('due_at', (value->>'due_at')::timestamptz - T)) from jsonb_each(alert_states));
     update incident set record = record || jsonb_build_object(
         'began_at', (record->>'began_at')::timestamptz - T, 'recovered_at', (record->>'recovered_at')::timestamptz - T)";

@@ -70,6 +70,8 @@ pub struct Incident {
     /// The findings that outlasted it.
     pub remaining: Vec<FindingKey>,
     /// What is posted. Empty if another post has covered the incident, or if it needs no attention.
+    /// They are stored in the log of changes, and not in its JSON.
+    #[serde(default, skip_serializing)]
     pub changes: Vec<IncidentChange>,
     /// The decisions that were pending at the last post about its messages.
     pub reported: Option<PendingDecisions>,
@@ -229,17 +231,5 @@ impl Incident {
     #[must_use]
     pub fn has_finding(&self, id: Uuid) -> bool {
         self.findings.iter().any(|finding| finding.id == id)
-    }
-
-    /// The first change from `start` on that is to be posted, with its index.
-    #[must_use]
-    pub fn next_alert(
-        &self,
-        start: usize,
-        least: Level,
-        after: DateTime<Utc>,
-    ) -> Option<(usize, IncidentChange)> {
-        let mut changes = self.changes.iter().copied().enumerate().skip(start);
-        changes.find(|(_, change)| change.highest_level <= least && change.at > after)
     }
 }
