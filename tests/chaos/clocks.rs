@@ -8,6 +8,10 @@ const ALLOWED: &[(&str, &str)] = &[
         "src/app/alerts.rs",
         "the times of an alert that the ledger cannot record",
     ),
+    (
+        "crates/health/src/alerts/poster.rs",
+        "the retries of such an alert",
+    ),
     ("src/app/counters.rs", "a metric: when the process started"),
     (
         "src/check/account/message.rs",

@@ -1,5 +1,4 @@
-//! Which findings belong together. The incident of a [`Fault`] has the findings that show it or that it explains. Any
-//! other finding is an incident of its own.
+//! Which findings belong together. The incident of a [`Fault`] has the findings that show it or that it explains.
 //!
 //! An incident opens when its first finding is confirmed, and is dated from the first failure. The new incident for
 //! findings that outlast another is posted only if it is critical, or if more messages need a decision.

@@ -1,8 +1,5 @@
 //! The evidence about each finding, from the evaluations of all processes.
 //!
-//! Any evaluation can begin a finding or raise its level. Only one that has read its [sources](super::Source) can lower
-//! or end it.
-//!
 //! A finding that is no longer seen stays open in three cases:
 //!
 //! - The problem has spread or narrowed, as when `undelivered` for France becomes `undelivered` for the whole channel.

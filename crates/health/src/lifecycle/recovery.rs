@@ -1,4 +1,4 @@
-//! The evidence that an incident is over. A fault needs a proof of recovery, and any other incident follows its finding.
+//! The evidence that an incident is over.
 
 use chrono::{DateTime, TimeDelta, Utc};
 
