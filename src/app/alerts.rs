@@ -87,6 +87,6 @@ pub(super) fn log_change(FindingChange { event, finding, .. }: &FindingChange) {
         count = finding.count,
         total = finding.total,
         "finding {event}: {}",
-        key.title()
+        title(key)
     );
 }

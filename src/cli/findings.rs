@@ -10,6 +10,7 @@ use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
 use nuncio_domain::health::incident::cause::CauseKind;
 use nuncio_health::causes::{self, Tense};
+use nuncio_health::alerts::wording::scope;
 use nuncio_health::finding_history::{self, FindingHistory, PastFinding};
 use nuncio_health::incident::IncidentView;
 use nuncio_health::incident::cost::IncidentCost;
@@ -186,7 +187,7 @@ fn render_finding(finding: &PastFinding) -> String {
         record.highest_level.as_str().to_uppercase(),
         &record.key.code,
     );
-    let mut lines = vec![format!("{level}: {title} ({code})"), record.key.scope("")];
+    let mut lines = vec![format!("{level}: {title} ({code})"), scope(&record.key, "")];
     lines.push(period(record.began_at, record.ended_at, duration));
     let changes = finding
         .changes

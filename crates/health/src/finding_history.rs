@@ -9,10 +9,12 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::findings::finding::timestamp;
+use super::alerts::wording::title_at;
 use super::incident::IncidentView;
 use super::incident::cost::IncidentCost;
+use super::step::{Condition, PhaseFilter, Since, Step};
 use nuncio_config::ConfiguredNames;
+use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::health::Level;
 use nuncio_domain::health::history::FindingRecord;
 use nuncio_domain::health::incident::Incident;
@@ -53,7 +55,7 @@ pub struct PastChange {
 #[derive(Clone, Serialize)]
 pub struct AffectedList {
     pub name: &'static str,
-    pub command: String,
+    pub command: Step,
     href: String,
 }
 
@@ -152,7 +154,7 @@ async fn describe(
             at: change.at,
         });
         PastFinding {
-            title: record.key.title_at(record.highest_level).to_owned(),
+            title: title_at(&record.key, record.highest_level).to_owned(),
             duration: format::span(record.ended_at.unwrap_or(now) - record.began_at),
             changes: own.collect(),
             notifications: affected(&[&record]),
@@ -167,41 +169,39 @@ pub fn affected(records: &[&FindingRecord]) -> [AffectedList; 4] {
     let starts = records
         .iter()
         .flat_map(|it| [Some(it.began_at - LEAD_TIME), it.tracking.counted_since]);
-    let since = starts.flatten().min().map(timestamp);
+    let since = starts.flatten().min();
     let ends: Option<Vec<_>> = records.iter().map(|it| it.ended_at).collect();
     let until = ends
         .into_iter()
         .flatten()
         .max()
-        .map(|at| timestamp(at + TimeDelta::minutes(1)));
+        .map(|at| at + TimeDelta::minutes(1));
     let channel = records.first().and_then(|it| it.key.channel.as_deref());
     let channel = channel.filter(|_| {
         records
             .iter()
             .all(|it| it.key.channel.as_deref() == channel)
     });
-    // `since` is the time of acceptance, which for a scheduled message can be much earlier.
-    [
-        ("resent", "phase", Some("since")),
-        ("undelivered", "delivery", Some("ended_since")),
-        ("lost", "phase", Some("ended_since")),
-        ("parked", "phase", None),
-    ]
-    .map(|(name, field, start)| {
-        let mut filter = vec![(field, name)];
-        filter.extend(channel.map(|channel| ("channel", channel)));
-        filter.extend(start.zip(since.as_deref()));
-        filter.extend(until.as_deref().map(|until| ("until", until)));
-        let flags = filter
-            .iter()
-            .map(|(field, value)| format!("--{} {}", field.replace('_', "-"), format::name(value)));
+    let channel = channel.map(|name| Condition::Channel(name.to_owned()));
+    let list = |name, outcome: Condition, start: Option<Condition>| {
+        let conditions = [Some(outcome), channel.clone(), start, until.map(Condition::Until)];
+        let selection = Vec::from_iter(conditions.into_iter().flatten());
         let query = url::form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(&filter)
+            .extend_pairs(selection.iter().map(Condition::field))
             .finish();
         AffectedList {
             name,
-            command: format!("nuncio list {}", Vec::from_iter(flags).join(" ")),
+            command: Step::List(selection),
             href: format!("/list?{query}"),
         }
-    })
+    };
+    // `since` is the time of acceptance, which for a scheduled message can be much earlier.
+    let accepted = since.map(|at| Condition::Since(Since::At(at)));
+    let ended = || since.map(Condition::EndedSince);
+    [
+        list("resent", Condition::Phase(PhaseFilter::Resent), accepted),
+        list("undelivered", Condition::Delivery(Delivery::Undelivered), ended()),
+        list("lost", Condition::Phase(PhaseFilter::Lost), ended()),
+        list("parked", Condition::Phase(PhaseFilter::Parked), None),
+    ]
 }

@@ -221,7 +221,13 @@ pub fn describe_provider(provider: &UnavailableProvider) -> RichText {
     text![
         format!("Provider {name} has been unavailable since "),
         RichText::since(provider.since, provider.now),
-        format!(": {why}. Recovery: {next}."),
+        ": ",
+        if provider.cause == TripCause::Account && provider.detail == RUN_DETAIL {
+            RichText::by_interface(why, "it refuses every message; each message's page shows its response")
+        } else {
+            why.into()
+        },
+        format!(". Recovery: {next}."),
     ]
 }
 
@@ -266,11 +272,12 @@ pub fn describe_pause(pause: &Pause) -> RichText {
 pub fn describe_pause_with_command(pause: &Pause) -> RichText {
     let (part, name) = (pause.part.as_str(), format::name(&pause.name));
     describe_pause(pause).then(if pause.category_change.is_some() {
-        format!(
-            " Restore the old category, or send to those who opted out of it: \
-             nuncio ack category_renamed --channel {name} --reason TEXT"
-        )
+        let command = format!(": nuncio ack category_renamed --channel {name} --reason TEXT");
+        text![
+            " Restore the old category, or send to those who opted out of it",
+            RichText::by_interface(command, " by acknowledging the finding on the overview."),
+        ]
     } else {
-        format!(" To resume now: nuncio resume --{part} {name}")
+        RichText::by_interface(format!(" To resume now: nuncio resume --{part} {name}"), "")
     })
 }

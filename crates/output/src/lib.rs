@@ -9,6 +9,7 @@ pub mod progress;
 pub mod rich_text;
 pub mod table;
 pub mod terminal;
+pub mod typed;
 pub mod workbook;
 
 /// "1 notification", "2 notifications".

@@ -26,12 +26,24 @@ struct Fragment {
     /// The value, if `text` is a formatted time.
     at: Option<DateTime<Utc>>,
     is_verbatim: bool,
+    /// What the console shows instead of `text`.
+    in_console: Option<String>,
 }
 
 impl RichText {
     /// Text that is or quotes someone else's, such as a key, an operator's reason or a provider's response.
     pub fn verbatim(text: impl Into<String>) -> Self {
         Self::fragment(text.into(), None, true)
+    }
+
+    /// A phrase that names a flag or a command, and its wording for the console, which has fields and buttons instead.
+    pub fn by_interface(command_line: impl Into<String>, console: &str) -> Self {
+        Self(vec![Fragment {
+            text: command_line.into(),
+            at: None,
+            is_verbatim: false,
+            in_console: Some(console.to_owned()),
+        }])
     }
 
     /// "04:12:03 (12 min)".
@@ -52,6 +64,12 @@ impl RichText {
         Self::fragment(format::time(at, now), Some(at), true)
     }
 
+    /// One string with the console's wording, for a notice that outlives its request.
+    pub fn for_console(&self) -> String {
+        let texts = self.0.iter().map(|it| it.in_console.as_deref().unwrap_or(&it.text));
+        texts.collect()
+    }
+
     pub fn then(mut self, next: impl Into<Self>) -> Self {
         self.0.extend(next.into().0);
         self
@@ -62,7 +80,8 @@ impl RichText {
             text,
             at,
             is_verbatim,
-        }])
+ in_console: None,
+ }])
     }
 }
 

@@ -17,6 +17,7 @@ mod rates_tests;
 pub mod receipts;
 pub mod route;
 pub mod runs;
+pub mod posted_step;
 pub mod selection;
 pub mod silence;
 pub mod uptime;

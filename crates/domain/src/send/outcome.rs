@@ -34,6 +34,8 @@ pub enum Outcome {
         text: String,
     },
     /// Certainly had no effect; another try may.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     NotSent {
         /// Why nothing happened.
         cause: NotSent,

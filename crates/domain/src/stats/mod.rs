@@ -18,6 +18,8 @@ use crate::send::outcome::codes;
 
 codes! {
     /// What statistics can be grouped by. Its name is used on the command line and in JSON.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     Dimension {
         Channel = "channel",
         /// The provider of each accepted request, or else of the last attempt.

@@ -3,6 +3,7 @@
 pub mod local_log;
 mod payload;
 mod post;
+pub mod wording;
 pub mod poster;
 
 use std::time::Duration;
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use self::post::Post;
+use crate::step::Step;
 use crate::causes;
 use nuncio_config::AlertsConfig;
 use nuncio_domain::health::history::FindingChange;
@@ -33,9 +35,10 @@ pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Valu
         .map(|cause| format!(" Cause: {cause}."))
         .or_else(|| gap.map(|it| format!(" {}", crate::findings::gaps::describe(it))));
     // Receivers of this format may match the released text.
-    let command = change.next_command().replace("status", "list --stuck");
+    let details = wording::details_step(change);
+    let command = if details == Step::Status { Step::ListStuck } else { details };
     json!({
-        "text": format!("{}{} Next: `{command}`", change.summary(), sentence.unwrap_or_default()),
+        "text": format!("{}{} Next: `{command}`", wording::summary(change), sentence.unwrap_or_default()),
         "event": change.event.as_str(),
         "at": change.at,
         "finding": change.finding,

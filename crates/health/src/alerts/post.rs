@@ -1,17 +1,19 @@
 //! What a post about an incident says. It has no key, recipient, content or text of a provider.
 //!
-//! A post refers to `nuncio status` or the console in place of a command that has `--proof-complete`, names a
-//! recipient's domain or number, or releases messages without a preview, as `nuncio resume` does.
+//! A post shows a step only as a [`PostedStep`], and refers to `nuncio status` or the console for any other.
 
 use url::Url;
 
 use crate::causes;
+use super::wording::{details_step, label, summary, title};
 use crate::incident::cost::IncidentCost;
 use crate::incident::{describe_end, describe_fault};
 use crate::next_step::{NextStep, StepKind};
+use crate::step::Step;
 use nuncio_domain::health::alert::plain_name;
 use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingRecord, Tracking};
 use nuncio_domain::health::incident::{Incident, IncidentChange};
+use nuncio_domain::health::posted_step::PostedStep;
 use nuncio_domain::health::{FindingCode, Level};
 
 pub struct Post {
@@ -56,9 +58,9 @@ impl Post {
             describe_fault(incident, change.at)
         };
         let mut parts = vec![match (sentence, causes::describe(incident)) {
-            (Some(sentence), _) => format!("{}: {sentence}.", as_finding.label()),
-            (None, Some(cause)) => format!("{} Cause: {cause}.", as_finding.summary()),
-            (None, None) => as_finding.summary(),
+            (Some(sentence), _) => format!("{}: {sentence}.", label(&as_finding)),
+            (None, Some(cause)) => format!("{} Cause: {cause}.", summary(&as_finding)),
+            (None, None) => summary(&as_finding),
         }];
         if is_last {
             parts.extend(cost.map(IncidentCost::describe));
@@ -81,8 +83,8 @@ impl Post {
                 incident.id
             )
         });
-        let details = link.is_none().then(|| as_finding.next_command());
-        parts.extend(describe_step(step, details));
+        let details = link.is_none().then(|| details_step(&as_finding));
+        parts.extend(describe_step(step.map(PostedAdvice::from), details));
         Self {
             key: incident.id.to_string(),
             event: change.event,
@@ -104,10 +106,10 @@ impl Post {
             level: Some(change.finding.level),
             text: format!(
                 "{} Reported by `{}` (pid {}). Next: {remedy}`{}`",
-                change.summary(),
+                summary(change),
                 plain_name(host.split('.').next().unwrap_or(host)),
                 std::process::id(),
-                change.next_command()
+                details_step(change)
             ),
             link: None,
         }
@@ -125,14 +127,32 @@ impl Post {
     }
 }
 
-/// `details` is the command that shows more, if there is no link. With a link, a button replaces a decision's command.
-fn describe_step(step: Option<&NextStep>, details: Option<&str>) -> Option<String> {
-    let Some(step) = step else {
+/// What a post may show of a [`NextStep`]. It has no example, because that quotes a provider.
+struct PostedAdvice {
+    text: String,
+    step: Option<PostedStep>,
+    /// A repair, as opposed to a decision about messages.
+    is_remedy: bool,
+}
+
+impl From<&NextStep> for PostedAdvice {
+    fn from(next: &NextStep) -> Self {
+        Self {
+            text: next.text.to_string(),
+            step: next.command.as_ref().and_then(Step::posted),
+            is_remedy: next.kind == StepKind::Finding,
+        }
+    }
+}
+
+/// `details` is the view that shows more, if there is no link. With a link, a button replaces a decision's command.
+fn describe_step(advice: Option<PostedAdvice>, details: Option<Step>) -> Option<String> {
+    let Some(advice) = advice else {
         return details.map(|command| format!("Next: `{command}`"));
     };
-    let mut parts = vec!["Next:".to_owned(), step.text.to_string()];
-    if details.is_some() || step.kind == StepKind::Finding {
-        parts.extend(step.command.iter().map(|command| format!("`{command}`")));
+    let mut parts = vec!["Next:".to_owned(), advice.text];
+    if details.is_some() || advice.is_remedy {
+        parts.extend(advice.step.map(|step| format!("`{}`", Step::from(step))));
     }
     parts.extend(details.map(|command| format!("(details: `{command}`)")));
     Some(parts.join(" "))
@@ -151,8 +171,47 @@ fn describe_remaining(incident: &Incident) -> Option<String> {
         .remaining
         .iter()
         .filter(|key| key.code != FindingCode::Unsent.as_str());
-    let mut titles = Vec::from_iter(remaining.map(|key| key.title()));
+    let mut titles = Vec::from_iter(remaining.map(title));
     titles.sort_unstable();
     titles.dedup();
     (!titles.is_empty()).then(|| format!("Still open: {}.", titles.join("; ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::DateTime;
+    use serde_json::json;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::next_step::example::Example;
+    use crate::next_step::start_process;
+    use nuncio_domain::health::history::FindingKey;
+    use nuncio_ledger::operator::pauses::PauseTarget;
+
+    #[test]
+    fn a_post_has_neither_the_example_nor_a_resume() {
+        let resume = Step::Resume(PauseTarget::Channel, "news".into());
+        for (command, posted) in [(resume, ""), (Step::Check, " `nuncio check`")] {
+            let mut next = start_process();
+            next.command = Some(command);
+            next.example = Some(Example {
+                text: "ann@example.com is inactive".into(),
+                command: Step::ShowQuarantined(7),
+                href: String::new(),
+            });
+            let text = describe_step(Some((&next).into()), None);
+            assert_eq!(text, Some(format!("Next: {}{posted}", next.text)));
+        }
+    }
+
+    #[test]
+    fn an_incident_that_was_stored_with_a_command_opens_without_a_step() {
+        let (key, now) = (FindingKey::default(), DateTime::UNIX_EPOCH);
+        let incident = Incident::new(Uuid::nil(), key, Level::Warning, now);
+        let mut stored = json!(incident);
+        stored.as_object_mut().unwrap().remove("step");
+        stored["command"] = json!("nuncio check");
+        assert_eq!(serde_json::from_value::<Incident>(stored).unwrap(), incident);
+    }
 }

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use self::delays::{budget_delay, is_overtaken, resolver_delay, worker_delay};
 use super::next_step::{self, NextStep, StepKind};
-use crate::findings::finding::age;
+use crate::step::{Since, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::notification::{Content, Kind, RenderedBy};
 use nuncio_domain::message::simplify::Simplification;
@@ -63,10 +63,10 @@ pub async fn rows(
 }
 
 /// One command for each listable log that may have a parked row. A resend or a gap may have moved it from another provider.
-fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
-    let was_resent = row.possible_duplicates > 0;
+fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<Step> {
+ let was_resent = row.possible_duplicates > 0;
     let first = row.first_request_at.filter(|_| !was_resent).or(row.send_at);
-    let since = age(first.unwrap_or(row.accepted_at), row.now);
+    let since = Since::covering(first.unwrap_or(row.accepted_at), row.now);
     names
         .providers
         .iter()
@@ -77,7 +77,7 @@ fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<String> {
                 || ((was_resent || row.cause() == Some(Doubt::LedgerRestored))
                     && names.providers_of(&row.channel).contains(name))
         })
-        .map(|name| format!("nuncio reconcile --full --since {since} --provider {name}"))
+        .map(|name| Step::Reconcile { since, provider: name.clone(), from_file: false })
         .collect()
 }
 
@@ -126,7 +126,7 @@ struct Circumstances {
     overtaken: bool,
     /// The commands that may still find a parked notification in a provider's log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    reconcile: Vec<String>,
+    reconcile: Vec<Step>,
 }
 
 /// An unclassified response without the recipient and content that it may echo.
@@ -281,9 +281,13 @@ impl Explanation {
         remarks.extend((all.suppressed == Some(true)).then(|| SUPPRESSED.into()));
         remarks.extend(all.opted_out_of.as_deref().map(|category| {
             let category = format::name(category);
-            text![format!(
-                "The recipient has opted out of the category {category}: see `nuncio suppress show TO --category {category}`."
-            )]
+            text![
+                format!("The recipient has opted out of the category {category}"),
+                RichText::by_interface(
+                    format!(": see `nuncio suppress show TO --category {category}`."),
+                    ". Search for the recipient to see when and how."
+                ),
+            ]
         }));
         remarks.extend(all.over_budget_until.map(|at| {
             let at = RichText::ago(at, self.row.now);
@@ -305,9 +309,13 @@ impl Explanation {
             return remarks;
         }
         remarks.extend(all.reconcile.iter().map(|command| {
-            text![format!(
-                "The provider's log may show it by now. Before you decide, run `{command}`."
-            )]
+            text![
+                "The provider's log may show it by now. Before you decide, ",
+                RichText::by_interface(
+                    format!("run `{command}`."),
+                    "reconcile it: the runbook's task on parked messages shows how."
+                ),
+            ]
         }));
         remarks
     }

@@ -6,6 +6,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::resend;
+use crate::step::{Condition, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::incident::effect::Effect;
 use nuncio_domain::health::incident::fault::Fault;
@@ -34,7 +35,7 @@ pub struct IncidentCost {
     #[serde(skip)]
     was_intake_down: bool,
     /// The command that resends what failed, if anything did.
-    pub resend: Option<String>,
+    pub resend: Option<Step>,
     #[serde(skip)]
     pub remaining: RemainingWork,
 }
@@ -53,7 +54,7 @@ struct EffectCount {
     effect: &'static str,
     label: &'static str,
     count: usize,
-    command: String,
+    command: Step,
     href: String,
 }
 
@@ -83,7 +84,7 @@ impl IncidentCost {
             effect: effect.as_str(),
             label: wording(effect).0,
             count: messages.iter().filter(|it| it.has(effect)).count(),
-            command: format!("nuncio list --incident {id}:{effect}"),
+            command: Step::List(vec![Condition::Incident(id, Some(effect))]),
             // The list offers the decisions of its phase.
             href: format!(
                 "/list?incident={id}:{effect}&phase={}",
@@ -114,7 +115,7 @@ impl IncidentCost {
                     .map(|it| it.id)
                     .collect(),
             },
-            resend: has_failures.then(|| resend::command(id)),
+            resend: has_failures.then_some(Step::ResendIncident(id)),
         }))
     }
 
@@ -248,7 +249,7 @@ mod tests {
             effect: effect.as_str(),
             label: "",
             count: if effect == present { 2 } else { 0 },
-            command: String::new(),
+            command: Step::Status,
             href: String::new(),
         });
         IncidentCost {

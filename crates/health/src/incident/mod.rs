@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use self::cost::{IncidentCost, RemainingWork};
 use super::findings::HealthFinding;
+use super::alerts::wording::title_at;
 use super::next_step::example::Example;
 use super::next_step::{self, NextStep, StepKind};
 use super::status::StatusSnapshot;
@@ -255,7 +256,7 @@ pub async fn current<F: From<HealthFinding>>(
 fn title(incident: &Incident, now: DateTime<Utc>) -> String {
     let is_crash = matches!(incident.fault, Some(Fault::Crash { .. }));
     match (describe_fault(incident, now), incident.recovered_at) {
-        (None, _) => incident.key.title_at(incident.highest_level).to_owned(),
+        (None, _) => title_at(&incident.key, incident.highest_level).to_owned(),
         (Some(_), Some(_)) if incident.is_channel_doubt() => {
             format!("messages on {} were in doubt", causes::subject(incident))
         }

@@ -13,10 +13,6 @@ const MAX_EXAMINED: usize = 500;
 /// Checking a message can cost several statements, and usually the first settles the question.
 const PAGE_SIZE: usize = 25;
 
-pub(crate) fn command(incident: Uuid) -> String {
-    format!("nuncio resolve --incident {incident} --resend --reason TEXT")
-}
-
 /// The incidents that are open or ended within a day, and whose resend is neither done nor acknowledged.
 pub(crate) async fn pending(
     ledger: &Ledger,

@@ -12,6 +12,7 @@ use nuncio_domain::health::failing_channel::Reason;
 use nuncio_domain::health::gap::GapPeriod;
 use nuncio_domain::health::history::FindingKey;
 use nuncio_domain::health::incident::cause::Cause;
+use nuncio_domain::health::posted_step::PostedStep;
 use nuncio_domain::health::incident::{ChannelState, QueueBacklog};
 
 /// A finding in one evaluation.
@@ -29,7 +30,7 @@ pub struct Observation {
 #[derive(Clone, Debug, Default)]
 pub struct Evaluation {
     /// The findings, most urgent first, each with its command if a post may have it.
-    pub commands: Vec<(FindingKey, Option<String>)>,
+    pub commands: Vec<(FindingKey, Option<PostedStep>)>,
     pub findings: BTreeMap<FindingKey, Observation>,
     /// The sources that it has read.
     pub sources: BTreeSet<String>,

@@ -392,7 +392,7 @@ impl Evaluation {
             .filter(|(key, _)| incident.findings.iter().any(|it| it.key == *key))
             .min_by_key(|(key, _)| incident.is_symptom(&key.code));
         if let Some((_, command)) = leading {
-            incident.command.clone_from(command);
+            incident.step.clone_from(command);
         }
     }
 

@@ -5,12 +5,13 @@ use uuid::Uuid;
 
 use super::outlooks::{GapLogs, RowOutlook};
 use super::{NextStep, StepKind};
+use crate::step::{Condition, PhaseFilter, Step};
 use crate::findings::definition;
 use nuncio_domain::evidence::outlook::Outlook;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::alert::plain_name;
 use nuncio_ledger::query::row::Row;
-use nuncio_ops::restored::SEND_REST;
+
 use nuncio_output::rich_text::{RichText, text};
 
 const DECIDE_MANY: &str = "runbook.md#task-messages-are-stuck-in-sending";
@@ -21,17 +22,21 @@ const AFTER_GAP: &str = "runbook.md#task-the-ledger-was-restored";
 pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
     let (outlook, row) = (found.outlook, &found.row);
     let provider = plain_name(&row.provider);
-    let (field, value) = match incident {
-        Some(id) => ("incident", id.to_string()),
-        None => ("channel", plain_name(&row.channel)),
+    let scope = match incident {
+        Some(id) => Condition::Incident(id, None),
+        None => Condition::Channel(plain_name(&row.channel)),
     };
-    let flags = format!("--{field} {value} --provider {provider}");
-    let resolve = |proof: &str| {
-        Some(format!(
-            "nuncio resolve {flags} {proof} --rest resend --reason TEXT"
-        ))
+    let selection = vec![scope, Condition::Provider(provider.clone())];
+    let resolve = |from_file| {
+        Some(Step::DecideFromLog {
+            selection: selection.clone(),
+            from_file,
+        })
     };
-    let list = Some(format!("nuncio list {flags} --phase sending,parked"));
+    let mut in_doubt = selection.clone();
+    in_doubt.push(Condition::Phase(PhaseFilter::SendingOrParked));
+    let filter = in_doubt.iter().map(Condition::field).collect();
+    let list = Some(Step::List(in_doubt));
     let (kind, command, runbook) = match outlook {
         Outlook::SettledLog
         | Outlook::UnprovenLog { .. }
@@ -39,15 +44,15 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
         | Outlook::Restored
             if found.gap.is_some() && row.possible_duplicates == 0 =>
         {
-            (StepKind::Gap, Some(SEND_REST.to_owned()), AFTER_GAP)
+            (StepKind::Gap, Some(Step::SendRest), AFTER_GAP)
         }
         Outlook::SettledLog | Outlook::UnprovenLog { .. } | Outlook::UnsettledLog(_) => {
-            (StepKind::Log, resolve("--proof-listing"), DECIDE_MANY)
+            (StepKind::Log, resolve(false), DECIDE_MANY)
         }
-        Outlook::Export => (StepKind::Review, resolve("--proof-file FILE"), DECIDE_MANY),
+        Outlook::Export => (StepKind::Review, resolve(true), DECIDE_MANY),
         Outlook::Restored => (
             StepKind::Review,
-            Some("nuncio restored --dry-run".to_owned()),
+            Some(Step::PreviewGap),
             AFTER_GAP,
         ),
         Outlook::UnknownChannel => (
@@ -62,7 +67,7 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
         ),
         Outlook::Replaced => (
             StepKind::Review,
-            Some(format!("nuncio explain {}", row.id)),
+            Some(Step::Explain(row.id)),
             "runbook.md#task-a-message-is-parked",
         ),
         Outlook::NotResendable => (
@@ -72,7 +77,7 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
         ),
         Outlook::NoResolver => (
             StepKind::Review,
-            Some("nuncio workers".to_owned()),
+            Some(Step::Workers),
             "runbook.md#task-the-resolver-is-stalled",
         ),
         Outlook::Paused
@@ -109,12 +114,7 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
         command,
         resend: None,
         runbook,
-        filter: [
-            (field, value),
-            ("provider", provider),
-            ("phase", "sending,parked".to_owned()),
-        ]
-        .into(),
+        filter,
     }
 }
 
@@ -166,8 +166,9 @@ fn describe_gap(outlook: Outlook, gap: &GapLogs, row: &Row) -> RichText {
             text,
             format!(" No message has gone through {} since ", join(&gap.idle)),
             RichText::time(row.last_request_at.unwrap_or(row.now), row.now),
-            ", the last moment at which a request may have been in flight, so nothing shows that the log is current. \
-             `--proof-complete` confirms that it is: if it is behind, each resend is a duplicate."
+            ", the last moment at which a request may have been in flight, so nothing shows that the log is current. ",
+            RichText::by_interface("`--proof-complete`", "“It lists every message”"),
+            " confirms that it is: if it is behind, each resend is a duplicate."
         ];
     }
     text

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use crate::findings::HealthFinding;
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
@@ -22,7 +23,7 @@ pub struct Example {
     /// Masked as in `nuncio explain`. Only the error code if the text is hidden or erased.
     pub text: String,
     /// Shows that message.
-    pub command: String,
+    pub command: Step,
     /// Its page in the console.
     pub href: String,
 }
@@ -71,7 +72,7 @@ impl Example {
                 let latest = ledger.quarantined(&filter, None, Some(1)).await?.pop();
                 Ok(latest.map(|row| Self {
                     text: format::text(&row.detail, ""),
-                    command: format!("nuncio quarantine show {}", row.id),
+                    command: Step::ShowQuarantined(row.id),
                     href: format!("/quarantine/{}", row.id),
                 }))
             }
@@ -98,15 +99,11 @@ impl Example {
                 .filter(|_| row.wait_reason.is_none());
             Some(Self {
                 text: describe(text, row.error_code.as_deref(), &row.recipient, cause)?,
-                command: explain_command(row.id),
+                command: Step::Explain(row.id),
                 href: format!("/notifications/{}", row.id),
             })
         }))
     }
-}
-
-pub(crate) fn explain_command(id: Uuid) -> String {
-    format!("nuncio explain {id}")
 }
 
 /// A message's latest text and error code. `None` if it has neither, or they are not about `wanted_code`.

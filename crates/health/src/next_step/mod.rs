@@ -16,14 +16,14 @@ use uuid::Uuid;
 use self::example::Example;
 use super::findings::HealthFinding;
 use super::findings::gaps;
-use super::findings::rates::campaigns::PAUSE_COMMAND;
 use super::incident::cost::RemainingWork;
-use super::incident::resend;
+use super::step::Step;
 use crate::findings::definition;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::history::FindingKey;
 use nuncio_domain::health::incident::Incident;
+use nuncio_domain::health::posted_step::PostedStep;
 use nuncio_domain::phase::Phase;
 use nuncio_ledger::query::filter::{Filter, Subset};
 use nuncio_ledger::query::row::Row;
@@ -32,18 +32,6 @@ use nuncio_output::rich_text::RichText;
 
 /// An incident's step follows from this many of its oldest doubts, which are the first to need an operator.
 const MAX_DOUBTS: u32 = 500;
-
-/// The findings' commands that anyone may paste from a chat. `resume`, for example, could release a wrong campaign.
-const POSTED_COMMANDS: [&str; 8] = [
-    PAUSE_COMMAND,
-    "nuncio check",
-    "nuncio list",
-    "nuncio stats",
-    "nuncio workers",
-    "nuncio providers try",
-    "nuncio quarantine list",
-    "nuncio events list",
-];
 
 const AFTER_OUTAGE: &str = "runbook.md#task-messages-failed-during-an-outage";
 
@@ -56,10 +44,10 @@ pub struct NextStep {
     pub example: Option<Example>,
     /// Whole sentences, without keys or recipients.
     pub text: RichText,
-    pub command: Option<String>,
+    pub command: Option<Step>,
     /// The command that resends what has failed so far, to be run after this step.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub resend: Option<String>,
+    pub resend: Option<Step>,
     pub runbook: &'static str,
     /// The filter that selects its notifications.
     filter: BTreeMap<&'static str, String>,
@@ -86,15 +74,15 @@ impl NextStep {
         Self::remedy(
             &finding.key(),
             gaps::remedy(finding),
-            Some(&finding.command),
+            Some(finding.command.clone()),
         )
     }
 
     /// The sentence for the cause, or else the catalogue's, followed by the finding's command.
-    fn remedy(key: &FindingKey, for_cause: Option<String>, command: Option<&String>) -> Self {
+    fn remedy(key: &FindingKey, for_cause: Option<String>, command: Option<Step>) -> Self {
         let code = FindingCode::from_name(&key.code);
         let mut text = for_cause.unwrap_or_else(|| crate::remedy::of_finding(key));
-        if command.is_some_and(|it| it.starts_with(PAUSE_COMMAND)) {
+        if matches!(command, Some(Step::Pause { .. })) {
             let pause = "Pause the campaign, because more of it is waiting";
             text = if matches!(code, Some(FindingCode::Bounces | FindingCode::Complaints)) {
                 format!("{pause}, and then check its list of recipients.")
@@ -111,8 +99,7 @@ impl NextStep {
                         code,
                         Some(FindingCode::IntakeRefused | FindingCode::TokenRejected)
                     )
-                })
-                .cloned(),
+                }),
             needs_operator: code != Some(FindingCode::Paused),
             ..Self::new(StepKind::Finding, &text, runbook)
         }
@@ -155,19 +142,16 @@ impl NextStep {
     }
 }
 
-/// A finding's command, unless it is unfit for a chat, may name a recipient's domain or number, or is not the step.
-pub(crate) fn posted_command(finding: &HealthFinding) -> Option<String> {
-    let command = &finding.command;
-    let is_fit = POSTED_COMMANDS
-        .iter()
-        .any(|start| command.starts_with(start))
-        && (finding.domain.is_none() || command.starts_with(PAUSE_COMMAND))
-        && finding.prefix.is_none()
-        && command
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || " -_:".contains(c))
-        && !matches!(finding.code, FindingCode::InDoubt | FindingCode::Parked);
-    is_fit.then(|| command.clone())
+/// What an incident stores of a finding's step. A post takes any decision about messages from the current state instead.
+pub(crate) fn posted_command(finding: &HealthFinding) -> Option<PostedStep> {
+    let is_about_messages = matches!(finding.code, FindingCode::InDoubt | FindingCode::Parked)
+        || matches!(
+            finding.command,
+            Step::Explain(_) | Step::PreviewGap | Step::SendRest
+        );
+    // Only the pause of a campaign is of use without the domain that a finding is about.
+    let needs_domain = finding.domain.is_some() && !matches!(finding.command, Step::Pause { .. });
+    finding.command.posted().filter(|_| !is_about_messages && !needs_domain)
 }
 
 /// An incident's step: the repair until it has recovered, then the resend, then what is still in doubt. `None` if it
@@ -185,7 +169,7 @@ pub async fn of_incident(
     let needs_decision = doubt.as_ref().is_some_and(|it| it.needs_operator);
     let resend = remaining
         .is_some_and(|it| it.can_resend)
-        .then(|| resend::command(incident.id));
+        .then_some(Step::ResendIncident(incident.id));
     // The record is up to one evaluation behind the findings.
     let is_ongoing =
         incident.is_ongoing() || leading.is_some_and(|it| !incident.is_symptom(it.code.as_str()));
@@ -225,7 +209,10 @@ async fn repair(
     let key = leading
         .filter(|_| !has_provider)
         .map_or_else(|| incident.key.clone(), HealthFinding::key);
-    let command = leading.map_or(incident.command.as_ref(), |it| Some(&it.command));
+    let command = match leading {
+ Some(finding) => Some(finding.command.clone()),
+ None => incident.step.clone().map(Step::from),
+ };
     let for_cause = crate::remedy::of_incident(incident).or_else(|| leading.and_then(gaps::remedy));
     let mut step = NextStep::remedy(&key, for_cause, command);
     if let Some(provider) = incident.failing_provider()
@@ -289,7 +276,7 @@ fn is_about_doubt(key: &FindingKey) -> bool {
 pub(crate) fn start_process() -> NextStep {
     let runbook = definition(FindingCode::NoWorker).runbook;
     NextStep {
-        command: Some("nuncio run".to_owned()),
+        command: Some(Step::Run),
         ..NextStep::new(
             StepKind::Finding,
             "Start a worker. No process is running.",

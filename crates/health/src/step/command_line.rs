@@ -8,6 +8,7 @@ use super::{Condition, Step};
 use nuncio_ops::restored::SEND_REST;
 use nuncio_output::format::name;
 use nuncio_output::terminal::shell_quote;
+use nuncio_output::typed;
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -17,6 +18,7 @@ impl fmt::Display for Step {
             Self::Findings => f.write_str("nuncio findings"),
             Self::Workers => f.write_str("nuncio workers"),
             Self::List(selection) => write!(f, "nuncio list{}", flags(selection)),
+            Self::ListStuck => f.write_str("nuncio list --stuck"),
             Self::Stats(selection) => write!(f, "nuncio stats{}", flags(selection)),
             Self::Explain(id) => write!(f, "nuncio explain {id}"),
             Self::ListQuarantine { channel } => {
@@ -85,7 +87,7 @@ impl fmt::Display for Step {
 
 impl Serialize for Step {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        typed::serialize(self, serializer)
     }
 }
 

@@ -1,8 +1,11 @@
 //! What an operator can do next, as a value. The command line and JSON show a [`Step`] as a command, and the console
-//! shows it as a link or a form.
+//! shows it as a link or a form. A post shows only what [`Step::posted`] keeps.
 
 mod command_line;
 mod condition;
+mod posted;
+#[cfg(test)]
+mod tests;
 
 use uuid::Uuid;
 
@@ -20,6 +23,8 @@ pub enum Step {
     Findings,
     Workers,
     List(Vec<Condition>),
+    /// Lists the notifications that need attention.
+    ListStuck,
     Stats(Vec<Condition>),
     Explain(Uuid),
     ListQuarantine {

@@ -17,6 +17,7 @@ use self::fault::Fault;
 use super::failing_channel::Reason;
 use super::gap::GapPeriod;
 use super::history::{FindingEvent, FindingKey, FindingRecord};
+use super::posted_step::PostedStep;
 use super::{FindingCode, Level};
 
 /// The record of a channel's doubt names at most this many messages, because each evaluation rewrites it.
@@ -65,8 +66,8 @@ pub struct Incident {
     /// The channels whose messages it affects. Empty if it does not count messages.
     pub channels: BTreeMap<String, ChannelState>,
     pub findings: Vec<IncidentFinding>,
-    /// The command of its leading finding, if a post may have it. The process that posts may not see that finding.
-    pub command: Option<String>,
+    /// The step of its leading finding, if a post may have it. The process that posts may not see that finding.
+    pub step: Option<PostedStep>,
     /// The findings that outlasted it.
     pub remaining: Vec<FindingKey>,
     /// What is posted. Empty if another post has covered the incident, or if it needs no attention.
@@ -162,7 +163,7 @@ impl Incident {
             recovered_at: None,
             channels: BTreeMap::new(),
             findings: Vec::new(),
-            command: None,
+            step: None,
             remaining: Vec::new(),
             changes: Vec::new(),
             reported: None,
