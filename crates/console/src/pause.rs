@@ -144,7 +144,7 @@ pub(super) async fn test(
         }
     };
     console.health.invalidate();
-    respond(&console, &headers, &notice.to_string()).await
+    respond(&console, &headers, &notice.for_console()).await
 }
 
 fn target(form: &SubmittedForm) -> Result<(PauseTarget, &str), ConsoleError> {

@@ -95,7 +95,7 @@ pub(super) async fn show(
     let reports = console.ledger.last_reconciliations().await?;
     let report = reports.iter().find(|report| report.provider == provider);
     let report = report.ok_or_else(|| {
-        ConsoleError::not_found("This provider has no result. Run `nuncio reconcile --full`.")
+        ConsoleError::not_found("This provider has no result. Run a full reconciliation in a shell, or set reconcile_every for the provider.")
     })?;
     let path = format!("/reconciliation/{provider}");
     let params = kind.map(|kind| ("kind", kind.as_str()));

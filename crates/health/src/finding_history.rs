@@ -184,7 +184,12 @@ pub fn affected(records: &[&FindingRecord]) -> [AffectedList; 4] {
     });
     let channel = channel.map(|name| Condition::Channel(name.to_owned()));
     let list = |name, outcome: Condition, start: Option<Condition>| {
-        let conditions = [Some(outcome), channel.clone(), start, until.map(Condition::Until)];
+        let conditions = [
+            Some(outcome),
+            channel.clone(),
+            start,
+            until.map(Condition::Until),
+        ];
         let selection = Vec::from_iter(conditions.into_iter().flatten());
         let query = url::form_urlencoded::Serializer::new(String::new())
             .extend_pairs(selection.iter().map(Condition::field))
@@ -200,7 +205,11 @@ pub fn affected(records: &[&FindingRecord]) -> [AffectedList; 4] {
     let ended = || since.map(Condition::EndedSince);
     [
         list("resent", Condition::Phase(PhaseFilter::Resent), accepted),
-        list("undelivered", Condition::Delivery(Delivery::Undelivered), ended()),
+        list(
+            "undelivered",
+            Condition::Delivery(Delivery::Undelivered),
+            ended(),
+        ),
         list("lost", Condition::Phase(PhaseFilter::Lost), ended()),
         list("parked", Condition::Phase(PhaseFilter::Parked), None),
     ]

@@ -223,7 +223,10 @@ pub fn describe_provider(provider: &UnavailableProvider) -> RichText {
         RichText::since(provider.since, provider.now),
         ": ",
         if provider.cause == TripCause::Account && provider.detail == RUN_DETAIL {
-            RichText::by_interface(why, "it refuses every message; each message's page shows its response")
+            RichText::by_interface(
+                why,
+                "it refuses every message; each message's page shows its response",
+            )
         } else {
             why.into()
         },

@@ -66,7 +66,10 @@ impl RichText {
 
     /// One string with the console's wording, for a notice that outlives its request.
     pub fn for_console(&self) -> String {
-        let texts = self.0.iter().map(|it| it.in_console.as_deref().unwrap_or(&it.text));
+        let texts = self
+            .0
+            .iter()
+            .map(|it| it.in_console.as_deref().unwrap_or(&it.text));
         texts.collect()
     }
 
@@ -80,8 +83,8 @@ impl RichText {
             text,
             at,
             is_verbatim,
- in_console: None,
- }])
+            in_console: None,
+        }])
     }
 }
 

@@ -25,6 +25,7 @@ mod resend;
 mod rows;
 mod search;
 mod sessions;
+mod steps;
 mod stop;
 
 use std::net::SocketAddr;

@@ -34,15 +34,11 @@ const FIELD_LABELS: [(&str, &str); 20] = [
     ("--stuck", "stuck"),
 ];
 
-/// Replaces the flags in rendered text by the labels of their fields. Commands, which are code, keep theirs.
-pub fn with_field_labels(html: &str) -> String {
-    let parts = html.split_inclusive("</code>").map(|part| {
-        let (text, code) = part.split_at(part.find("<code>").unwrap_or(part.len()));
-        let relabel =
-            |text: String, (flag, label): (&str, &str)| text.replace(flag, &format!("“{label}”"));
-        FIELD_LABELS.into_iter().fold(text.to_owned(), relabel) + code
-    });
-    parts.collect()
+/// Names the form's fields in a message that was written for the command line. It takes text, not HTML.
+pub fn with_field_labels(text: &str) -> String {
+    let relabel =
+        |text: String, (flag, label): (&str, &str)| text.replace(flag, &format!("“{label}”"));
+    FIELD_LABELS.into_iter().fold(text.to_owned(), relabel)
 }
 
 /// Submitted values by field name. `metadata` is a list, and the values of other repeated fields are joined.
@@ -84,17 +80,8 @@ pub fn reason_form(form: &SubmittedForm, action: &str, button: &str) -> minijinj
 
 #[cfg(test)]
 mod tests {
-    use super::{FIELD_LABELS, with_field_labels};
+    use super::FIELD_LABELS;
     use nuncio_ledger::operator::decisions::Action;
-
-    #[test]
-    fn flags_become_labels_except_in_commands() {
-        assert_eq!(
-            with_field_labels("use --since, <code>nuncio list --since 1h</code> or --until"),
-            "use “Since”, <code>nuncio list --since 1h</code> or “Until”"
-        );
-        assert!(!include_str!("../parts/bulk.html").contains("--"));
-    }
 
     /// Finds the flags in the string literals of the code behind a bulk decision.
     #[test]

@@ -1,14 +1,16 @@
 //! Template filters. Every filter that produces markup escapes its input.
 
 use chrono::{DateTime, Utc};
-use minijinja::value::Value;
-use minijinja::{Environment, HtmlEscape, State};
+use minijinja::value::{Serde, Value};
+use minijinja::{Environment, HtmlEscape, State, context};
 
+use super::control::Control;
 use super::links::href;
 use crate::access::guard::LOGIN;
 use crate::forms::retry::with_field_labels;
 use nuncio_domain::evidence::log_record::Cost;
-use nuncio_output::format;
+use nuncio_health::step::Step;
+use nuncio_output::{format, typed};
 
 pub fn add_to(environment: &mut Environment<'static>) {
     environment.add_filter("time", time);
@@ -18,6 +20,7 @@ pub fn add_to(environment: &mut Environment<'static>) {
     environment.add_filter("commands", |text: Value| rich_text(&text, is_command));
     environment.add_filter("verbatim", |text: Value| rich_text(&text, |_| false));
     environment.add_filter("field_labels", field_labels);
+    environment.add_filter("control", control);
     environment.add_filter("number", number);
     environment.add_filter("money", money);
     environment.add_filter("task", |link: &str| link.replace("runbook.md#", ""));
@@ -77,17 +80,26 @@ fn since(state: &State<'_, '_>, at: Value) -> Value {
 /// - `commands`: nuncio, but it may quote a user anywhere, as an error message does.
 /// - `verbatim`: anybody, such as a line of the history.
 fn rich_text(text: &Value, is_code: fn(&str) -> bool) -> Result<Value, minijinja::Error> {
+    render_text(text, is_code, escape)
+}
+
+/// `prose` turns what is neither code nor verbatim into HTML.
+fn render_text(
+    text: &Value,
+    is_code: fn(&str) -> bool,
+    prose: fn(&str) -> String,
+) -> Result<Value, minijinja::Error> {
     if let Some(plain) = text.as_str() {
-        return Ok(Value::from_safe_string(with_code(plain, is_code)));
+        return Ok(Value::from_safe_string(with_code(plain, is_code, prose)));
     }
     let mut html = String::new();
     for fragment in text.try_iter()? {
-        let text = fragment.get_attr("text")?;
-        let text = text.as_str().unwrap_or_default();
+        let (text, own) = (fragment.get_attr("text")?, fragment.get_attr("in_console")?);
+        let text = own.as_str().or(text.as_str()).unwrap_or_default();
         html += &match read(&fragment.get_attr("at")?) {
             Some(at) => element(at, text),
             None if fragment.get_attr("is_verbatim")?.is_true() => HtmlEscape(text).to_string(),
-            None => with_code(text, is_code),
+            None => with_code(text, is_code, prose),
         };
     }
     Ok(Value::from_safe_string(html))
@@ -99,16 +111,27 @@ fn is_command(text: &str) -> bool {
 
 /// Like the filter `commands`, for a message beside a form.
 fn field_labels(text: Value) -> Result<Value, minijinja::Error> {
-    let html = rich_text(&text, is_command)?;
-    Ok(Value::from_safe_string(with_field_labels(
-        html.as_str().unwrap_or_default(),
-    )))
+    render_text(&text, is_command, escape_with_labels)
 }
 
-fn with_code(mut text: &str, is_code: fn(&str) -> bool) -> String {
+/// How the console offers a step. Empty if there is none.
+fn control(state: &State<'_, '_>, step: Value) -> Value {
+    let control = typed::read::<Step>(&step).map(|step| Control::new(step, now(state)));
+    control.map_or_else(|| context! {}, |it| Serde(it).into())
+}
+
+fn escape(text: &str) -> String {
+    HtmlEscape(text).to_string()
+}
+
+fn escape_with_labels(text: &str) -> String {
+    escape(&with_field_labels(text))
+}
+
+fn with_code(mut text: &str, is_code: fn(&str) -> bool, prose: fn(&str) -> String) -> String {
     let mut html = String::new();
     while let Some((before, after)) = text.split_once('`') {
-        html += &HtmlEscape(before).to_string();
+        html += &prose(before);
         text = after;
         match after.split_once('`').filter(|(code, _)| is_code(code)) {
             Some((code, rest)) => {
@@ -118,7 +141,7 @@ fn with_code(mut text: &str, is_code: fn(&str) -> bool) -> String {
             None => html.push('`'),
         }
     }
-    html + &HtmlEscape(text).to_string()
+    html + &prose(text)
 }
 
 /// "12,345", or "10,000+" for a count that was capped at `max`.
@@ -144,7 +167,6 @@ fn money(micros: i64, currency: &str) -> String {
 mod tests {
     use std::collections::BTreeMap;
 
-    use minijinja::value::Serde;
     use serde_json::json;
 
     use super::*;
@@ -212,6 +234,34 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn a_step_and_a_phrase_about_a_flag_reach_a_template_in_the_consoles_terms() {
+        let step = BTreeMap::from([("step", Step::PreviewPrune)]);
+        assert_eq!(
+            rendered(
+                "{{ (step|control).work }}{{ (missing|control).kind }}",
+                step
+            ),
+            "Pruning"
+        );
+        let text = text!["Use ", RichText::by_interface("--dry-run", "the preview")];
+        assert_eq!(json!(text), "Use --dry-run");
+        assert_eq!(
+            rendered("{{ text|markup }}", BTreeMap::from([("text", &text)])),
+            "Use the preview"
+        );
+    }
+
+    #[test]
+    fn flags_become_labels_except_in_commands() {
+        let text = json!({ "text": "use --since, `nuncio list --since 1h` or --until" });
+        assert_eq!(
+            rendered("{{ text|field_labels }}", text),
+            "use “Since”, <code>nuncio list --since 1h</code> or “Until”"
+        );
+        assert!(!include_str!("../parts/bulk.html").contains("--"));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Rendering, and the parts that pages share.
 
 pub mod chart;
+pub mod control;
 pub mod figures;
 pub mod filters;
 pub mod links;

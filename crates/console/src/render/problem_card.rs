@@ -1,13 +1,16 @@
 //! A finding as the start page shows it: a headline, details, and the next step.
 
+use chrono::DateTime;
 use serde::Serialize;
 
+use super::control::Control;
 use super::links;
 use nuncio_domain::health::{FindingCode, Level};
-use nuncio_domain::send::breaker::TripCause;
+
 use nuncio_health::findings::HealthFinding;
 use nuncio_health::findings::backlog::overdue::IN_QUEUE;
-use nuncio_ledger::operator::pauses::PauseTarget;
+
+use nuncio_health::step::Step;
 use nuncio_output::rich_text::RichText;
 
 /// What the findings cover, as shown to operators.
@@ -50,7 +53,7 @@ pub struct StatusProblem {
     #[serde(rename = "act")]
     button: Option<ProblemButton>,
     code: &'static str,
-    command: String,
+    command: Step,
     channel: Option<String>,
     provider: Option<String>,
     can_acknowledge: bool,
@@ -91,28 +94,21 @@ impl From<HealthFinding> for StatusProblem {
 }
 
 fn button(finding: &HealthFinding) -> Option<ProblemButton> {
-    let cause = finding.cause.as_deref().and_then(TripCause::from_name);
-    let (label, path) = match (finding.code, cause.is_some_and(TripCause::needs_probe)) {
-        (FindingCode::Paused, _) => ("Resume", "/resume"),
-        (FindingCode::ProviderUnavailable, true) | (FindingCode::ResendsWaiting, _) => {
-            ("Test now", "/test")
-        }
-        (FindingCode::ProviderAvoided, _) => ("Use again", "/test"),
-        (_, _) => return None,
-    };
-    let paused_channel = finding
-        .channel
-        .as_ref()
-        .filter(|_| finding.code == FindingCode::Paused);
-    let (part, name) = match paused_channel {
-        Some(channel) => (PauseTarget::Channel, channel),
-        None => (PauseTarget::Provider, finding.provider.as_ref()?),
-    };
-    Some(ProblemButton {
+    let Control::Button {
         label,
         path,
-        part: part.as_str(),
-        name: name.clone(),
+        mut fields,
+    } = Control::new(&finding.command, DateTime::UNIX_EPOCH)
+    else {
+        return None;
+    };
+    let (part, name) = fields.pop()?;
+    let is_avoided = finding.code == FindingCode::ProviderAvoided;
+    Some(ProblemButton {
+        label: if is_avoided { "Use again" } else { label },
+        path,
+        part,
+        name,
     })
 }
 

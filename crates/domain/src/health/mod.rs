@@ -11,13 +11,13 @@ pub mod history;
 pub mod incident;
 pub mod outbox;
 pub mod paced;
+pub mod posted_step;
 pub mod rates;
 #[cfg(test)]
 mod rates_tests;
 pub mod receipts;
 pub mod route;
 pub mod runs;
-pub mod posted_step;
 pub mod selection;
 pub mod silence;
 pub mod uptime;

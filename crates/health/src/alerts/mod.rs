@@ -3,8 +3,8 @@
 pub mod local_log;
 mod payload;
 mod post;
-pub mod wording;
 pub mod poster;
+pub mod wording;
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use self::post::Post;
-use crate::step::Step;
 use crate::causes;
+use crate::step::Step;
 use nuncio_config::AlertsConfig;
 use nuncio_domain::health::history::FindingChange;
 use nuncio_domain::health::incident::Incident;
@@ -36,7 +36,11 @@ pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Valu
         .or_else(|| gap.map(|it| format!(" {}", crate::findings::gaps::describe(it))));
     // Receivers of this format may match the released text.
     let details = wording::details_step(change);
-    let command = if details == Step::Status { Step::ListStuck } else { details };
+    let command = if details == Step::Status {
+        Step::ListStuck
+    } else {
+        details
+    };
     json!({
         "text": format!("{}{} Next: `{command}`", wording::summary(change), sentence.unwrap_or_default()),
         "event": change.event.as_str(),

@@ -4,8 +4,8 @@
 
 use url::Url;
 
-use crate::causes;
 use super::wording::{details_step, label, summary, title};
+use crate::causes;
 use crate::incident::cost::IncidentCost;
 use crate::incident::{describe_end, describe_fault};
 use crate::next_step::{NextStep, StepKind};
@@ -212,6 +212,9 @@ mod tests {
         let mut stored = json!(incident);
         stored.as_object_mut().unwrap().remove("step");
         stored["command"] = json!("nuncio check");
-        assert_eq!(serde_json::from_value::<Incident>(stored).unwrap(), incident);
+        assert_eq!(
+            serde_json::from_value::<Incident>(stored).unwrap(),
+            incident
+        );
     }
 }

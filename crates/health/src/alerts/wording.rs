@@ -62,7 +62,8 @@ pub fn title(key: &FindingKey) -> &str {
     match key.code.as_str() {
         DATABASE_UNREACHABLE => "A process cannot write to the database",
         HEALTH_UNKNOWN => "A process cannot evaluate or record delivery health",
-        code => FindingCode::from_name(code).map_or(code, |code| crate::findings::definition(code).title),
+        code => FindingCode::from_name(code)
+            .map_or(code, |code| crate::findings::definition(code).title),
     }
 }
 
@@ -129,7 +130,10 @@ mod tests {
         );
         change.finding.key.channel = Some("`<!here> @all [a](http://b.co) &\n".into());
         let text = summary(&change);
-        assert!(text.contains("`???here???all??a??http???b?co????`"), "{text}");
+        assert!(
+            text.contains("`???here???all??a??http???b?co????`"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -145,7 +149,10 @@ mod tests {
 
     #[test]
     fn an_exhausted_budget_says_that_the_channel_has_stopped() {
-        for (level, expected) in [(Level::Warning, "is running out"), (Level::Critical, "has stopped")] {
+        for (level, expected) in [
+            (Level::Warning, "is running out"),
+            (Level::Critical, "has stopped"),
+        ] {
             let text = summary(&began(FindingCode::Budget, level));
             assert!(text.contains(expected), "{text}");
         }

@@ -64,7 +64,7 @@ pub async fn rows(
 
 /// One command for each listable log that may have a parked row. A resend or a gap may have moved it from another provider.
 fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<Step> {
- let was_resent = row.possible_duplicates > 0;
+    let was_resent = row.possible_duplicates > 0;
     let first = row.first_request_at.filter(|_| !was_resent).or(row.send_at);
     let since = Since::covering(first.unwrap_or(row.accepted_at), row.now);
     names
@@ -77,7 +77,11 @@ fn reconcile_commands(names: &ConfiguredNames, row: &Row) -> Vec<Step> {
                 || ((was_resent || row.cause() == Some(Doubt::LedgerRestored))
                     && names.providers_of(&row.channel).contains(name))
         })
-        .map(|name| Step::Reconcile { since, provider: name.clone(), from_file: false })
+        .map(|name| Step::Reconcile {
+            since,
+            provider: name.clone(),
+            from_file: false,
+        })
         .collect()
 }
 

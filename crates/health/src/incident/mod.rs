@@ -13,8 +13,8 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::cost::{IncidentCost, RemainingWork};
-use super::findings::HealthFinding;
 use super::alerts::wording::title_at;
+use super::findings::HealthFinding;
 use super::next_step::example::Example;
 use super::next_step::{self, NextStep, StepKind};
 use super::status::StatusSnapshot;

@@ -12,8 +12,8 @@ use nuncio_domain::health::failing_channel::Reason;
 use nuncio_domain::health::gap::GapPeriod;
 use nuncio_domain::health::history::FindingKey;
 use nuncio_domain::health::incident::cause::Cause;
-use nuncio_domain::health::posted_step::PostedStep;
 use nuncio_domain::health::incident::{ChannelState, QueueBacklog};
+use nuncio_domain::health::posted_step::PostedStep;
 
 /// A finding in one evaluation.
 #[derive(Clone, Debug)]

@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use super::outlooks::{GapLogs, RowOutlook};
 use super::{NextStep, StepKind};
-use crate::step::{Condition, PhaseFilter, Step};
 use crate::findings::definition;
+use crate::step::{Condition, PhaseFilter, Step};
 use nuncio_domain::evidence::outlook::Outlook;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::alert::plain_name;
@@ -50,11 +50,7 @@ pub(super) fn step(found: &RowOutlook, incident: Option<Uuid>) -> NextStep {
             (StepKind::Log, resolve(false), DECIDE_MANY)
         }
         Outlook::Export => (StepKind::Review, resolve(true), DECIDE_MANY),
-        Outlook::Restored => (
-            StepKind::Review,
-            Some(Step::PreviewGap),
-            AFTER_GAP,
-        ),
+        Outlook::Restored => (StepKind::Review, Some(Step::PreviewGap), AFTER_GAP),
         Outlook::UnknownChannel => (
             StepKind::Review,
             list,

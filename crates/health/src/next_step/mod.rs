@@ -93,13 +93,12 @@ impl NextStep {
         let runbook = code.map_or(AFTER_OUTAGE, |it| definition(it).runbook);
         Self {
             // No command lists what the intake has refused or dropped, because it was not stored.
-            command: command
-                .filter(|_| {
-                    !matches!(
-                        code,
-                        Some(FindingCode::IntakeRefused | FindingCode::TokenRejected)
-                    )
-                }),
+            command: command.filter(|_| {
+                !matches!(
+                    code,
+                    Some(FindingCode::IntakeRefused | FindingCode::TokenRejected)
+                )
+            }),
             needs_operator: code != Some(FindingCode::Paused),
             ..Self::new(StepKind::Finding, &text, runbook)
         }
@@ -151,7 +150,10 @@ pub(crate) fn posted_command(finding: &HealthFinding) -> Option<PostedStep> {
         );
     // Only the pause of a campaign is of use without the domain that a finding is about.
     let needs_domain = finding.domain.is_some() && !matches!(finding.command, Step::Pause { .. });
-    finding.command.posted().filter(|_| !is_about_messages && !needs_domain)
+    finding
+        .command
+        .posted()
+        .filter(|_| !is_about_messages && !needs_domain)
 }
 
 /// An incident's step: the repair until it has recovered, then the resend, then what is still in doubt. `None` if it
@@ -210,9 +212,9 @@ async fn repair(
         .filter(|_| !has_provider)
         .map_or_else(|| incident.key.clone(), HealthFinding::key);
     let command = match leading {
- Some(finding) => Some(finding.command.clone()),
- None => incident.step.clone().map(Step::from),
- };
+        Some(finding) => Some(finding.command.clone()),
+        None => incident.step.clone().map(Step::from),
+    };
     let for_cause = crate::remedy::of_incident(incident).or_else(|| leading.and_then(gaps::remedy));
     let mut step = NextStep::remedy(&key, for_cause, command);
     if let Some(provider) = incident.failing_provider()

@@ -74,7 +74,8 @@ impl Condition {
 
 impl From<PostedStep> for Step {
     fn from(step: PostedStep) -> Self {
-        let widen = |all: Vec<PostedCondition>| Vec::from_iter(all.into_iter().map(Condition::from));
+        let widen =
+            |all: Vec<PostedCondition>| Vec::from_iter(all.into_iter().map(Condition::from));
         match step {
             PostedStep::Workers => Self::Workers,
             PostedStep::List(selection) => Self::List(widen(selection)),
