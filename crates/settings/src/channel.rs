@@ -90,7 +90,7 @@ pub struct ChannelSettings {
     pub same_text_within: Option<Duration>,
     /// How long a final notification keeps its content. `None`: as long as its row.
     pub keep_content: Option<Duration>,
-    /// Whether the console hides its content: see [`super::visibility`].
+    /// Whether the console hides its content: see [`crate::visibility`].
     pub hide_content: bool,
     /// Whether it also sends to suppressed recipients.
     pub ignores_suppression: bool,
