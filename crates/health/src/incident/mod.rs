@@ -178,7 +178,7 @@ pub async fn current<F: From<HealthFinding>>(
     groups.sort_by_key(|(level, ..)| *level);
     incidents.retain(|it| {
         let is_crash = matches!(it.fault, Some(Fault::Crash { .. }));
-        it.failing_provider().is_some() && it.recovered_at.is_none()
+        it.failing_provider().is_some() && !it.is_over()
             || is_crash && !it.id.is_nil() && groups.iter().all(|(_, shown, _)| shown.id != it.id)
     });
     groups.extend(
@@ -255,7 +255,9 @@ pub async fn current<F: From<HealthFinding>>(
 
 fn title(incident: &Incident, now: DateTime<Utc>) -> String {
     let is_crash = matches!(incident.fault, Some(Fault::Crash { .. }));
-    match (describe_fault(incident, now), incident.recovered_at) {
+    let superseded_at = incident.absent_since.filter(|_| incident.is_superseded);
+    let until = incident.recovered_at.or(superseded_at);
+    match (describe_fault(incident, now), until) {
         (None, _) => title_at(&incident.key, incident.highest_level).to_owned(),
         (Some(_), Some(_)) if incident.is_channel_doubt() => {
             format!("messages on {} were in doubt", causes::subject(incident))
@@ -264,9 +266,11 @@ fn title(incident: &Incident, now: DateTime<Utc>) -> String {
         (Some(_), _) if is_crash || incident.ended_at.is_some() => {
             causes::describe(incident).unwrap_or_default()
         }
+        // What it has left behind can still be critical, so the title names the fault and not the recovery.
         (Some(_), Some(at)) => format!(
-            "{} has been back since {}",
-            causes::subject(incident),
+            "{} until {}",
+            causes::describe(incident)
+                .unwrap_or_else(|| format!("{} failed", causes::subject(incident))),
             minute(at, now)
         ),
         (Some(text), None) => text,
@@ -321,6 +325,10 @@ pub(super) fn describe_end(incident: &Incident, event: FindingEvent) -> Option<S
                 causes::describe(incident)?
             )
         }
+        (_, _) if incident.is_superseded => format!(
+            "{} for {span}, and now fails for another cause",
+            causes::describe(incident)?
+        ),
         (Fault::Route { .. }, _) if incident.recovered_at.is_none() => {
             format!("the failure of {subject} was acknowledged after {span}")
         }

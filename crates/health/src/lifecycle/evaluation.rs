@@ -41,6 +41,8 @@ pub struct Evaluation {
     pub signs: Vec<FaultSign>,
     /// The commonest reason of each finding `channel_failing` that counts people.
     pub failure_reasons: BTreeMap<FindingKey, Reason>,
+    /// The refusal behind each finding `unsent` whose commonest loss is one.
+    pub loss_causes: BTreeMap<FindingKey, Cause>,
     /// The warnings that are not worth a post yet.
     pub tolerated: BTreeSet<FindingKey>,
     pub acknowledgements: Vec<Acknowledgement>,

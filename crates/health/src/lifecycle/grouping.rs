@@ -10,6 +10,9 @@
 //! provider's takes those that name the provider. It also takes those that name only a channel, if the provider is that
 //! channel's first, or the channel has no healthy provider. None of them ends before the provider has recovered.
 //!
+//! Each [cause](super::ownership) of a provider's or a route's failure has its own incident, which is posted once however
+//! often the causes alternate. An incident ends 5 minutes after another cause has replaced its own.
+//!
 //! `channel_failing` shares an incident with the findings that report its commonest reason, and makes that incident
 //! critical: it joins `no_worker` if the messages wait, and `refusals` if the provider refuses them. Whichever comes
 //! first, the operator is paged once.
@@ -134,6 +137,11 @@ impl Evaluation {
         let mut records = Vec::new();
         self.advance_members(&mut records, now, Uuid::nil);
         let shown = self.shown_incidents(&records);
+        for incident in &mut incidents {
+            let mut findings = std::mem::take(&mut incident.findings);
+            findings.retain(|it| !self.is_of_other_cause(incident, &it.key));
+            incident.findings = findings;
+        }
         for record in &records {
             if !incidents
                 .iter()
@@ -213,17 +221,19 @@ impl Evaluation {
     ) {
         let finding = IncidentFinding::from(record);
         let open = incidents.iter().filter(|it| it.ended_at.is_none());
+        let may_have = |it: &Incident| !self.is_of_other_cause(it, &record.key);
         let unopened = shown
             .iter()
             .filter(|new| !open.clone().any(|it| covers(it, new)));
         let explanation = open
             .clone()
             .chain(unopened)
-            .filter(|it| explains(it, &record.key, record.began_at))
-            .min_by_key(|it| it.failing_provider().is_none());
+            .filter(|it| explains(it, &record.key, record.began_at) && may_have(it))
+            .min_by_key(|it| (it.is_over(), it.failing_provider().is_none()));
         // `channel_failing` takes over a lone warning instead, because it describes the fault better.
         let related = open.filter(|it| {
             self.shares_failure(it, &record.key)
+                && may_have(it)
                 && (it.is_group()
                     || it.level == Level::Critical
                     || record.key.code != ChannelFailing.as_str())
@@ -241,7 +251,7 @@ impl Evaluation {
         }
         if !incidents
             .iter()
-            .any(|it| it.ended_at.is_none() && it.findings.contains(&finding))
+            .any(|it| it.ended_at.is_none() && it.findings.contains(&finding) && may_have(it))
             && let Some(incident) =
                 explanation.or_else(|| signs.is_empty().then(|| self.open(record, None)))
         {
@@ -271,6 +281,20 @@ impl Evaluation {
             }
             return;
         }
+        // The findings of the previous cause go on, so their times are not those of this one.
+        for previous in incidents.iter().filter(|it| {
+            it.ended_at.is_none() && it.fault == new.fault && it.absent_since.is_some()
+        }) {
+            let provider = new.failing_provider().and_then(|it| self.providers.get(it));
+            let failing_since = provider.and_then(|it| it.failing_since);
+            new.began_at = new
+                .began_at
+                .max(failing_since.unwrap_or(new.began_at))
+                .max(previous.absent_since.unwrap_or(now));
+            if previous.recovered_at.is_none() {
+                new.findings.clone_from(&previous.findings);
+            }
+        }
         new.level = self.level_for(&new, record).unwrap_or(record.level);
         new.highest_level = new.level;
         let is_crash = new.fault.as_ref().is_some_and(Fault::is_crash);
@@ -297,7 +321,9 @@ impl Evaluation {
         // The post about an incident's end has covered the warnings that remain.
         let is_covered = !is_crash
             && incidents.iter().any(|it| {
-                it.ended_at.is_some() && it.has_finding(record.id) && !it.changes.is_empty()
+                it.has_finding(record.id)
+                    && it.remaining.contains(&record.key)
+                    && !it.changes.is_empty()
             });
         let is_quiet = new.fault.as_ref().is_some_and(Fault::is_doubt);
         let is_due = new.level == Level::Critical
@@ -354,7 +380,10 @@ impl Evaluation {
             Some(Fault::Doubt { .. }) => explains(new, key, earlier.began_at + DOUBT_LEAD_TIME),
             Some(_) => return false,
         };
-        earlier.ended_at.is_none() && (has_spread || explains(new, key, earlier.began_at))
+        earlier.ended_at.is_none()
+            && (has_spread || explains(new, key, earlier.began_at))
+            && !new.has_other_cause(earlier.cause.as_ref())
+            && !(earlier.is_over() && earlier.has_other_cause(new.cause.as_ref()))
     }
 
     /// The incident that a finding begins, without an id. With a `sign` it is that of a fault.
@@ -372,6 +401,7 @@ impl Evaluation {
             since.unwrap_or(first.began_at),
         );
         incident.fault = sign.map(|sign| sign.fault.clone());
+        incident.cause = sign.and_then(|sign| sign.cause.clone());
         if let Some(provider) = incident
             .failing_provider()
             .and_then(|name| self.providers.get(name))
@@ -379,7 +409,6 @@ impl Evaluation {
             incident.began_at = incident
                 .began_at
                 .min(provider.failing_since.unwrap_or(first.began_at));
-            incident.cause.clone_from(&provider.cause);
         }
         self.refresh(&mut incident);
         incident
@@ -423,6 +452,7 @@ impl Evaluation {
             .iter()
             .map(|it| &it.key)
             .chain([&incident.key])
+            .filter(|key| !self.is_of_other_cause(incident, key))
             .find_map(|key| self.failure_reasons.get(key));
         if let Some(reason) = reason {
             incident.failure_reason = Some(reason.clone());
@@ -440,6 +470,9 @@ impl Evaluation {
         let Some(fault) = &incident.fault else {
             return Some(record.level);
         };
+        if self.is_of_other_cause(incident, &record.key) {
+            return None;
+        }
         // The most urgent level sorts first.
         let current = self.findings.get(&record.key)?.level.max(record.level);
         // A level that can fall follows the record, which does not flap.
@@ -453,7 +486,7 @@ impl Evaluation {
             discriminant(&sign.fault) == discriminant(fault)
                 || sign.fault.is_doubt() && fault.is_doubt()
         });
-        let own = signs.iter().filter(|sign| fault.covers(&sign.fault));
+        let own = signs.iter().filter(|sign| is_shown_by(incident, sign));
         own.map(|sign| level.max(sign.max_level))
             .min()
             .or(signs.is_empty().then_some(level))
@@ -476,11 +509,13 @@ impl Evaluation {
             .iter()
             .filter(|sign| sign.finding == *key)
             .cloned()
-            .chain(
-                Fault::of_key(key)
-                    .or(failing)
-                    .map(|fault| FaultSign::new(fault, key.clone())),
-            )
+            .chain(Fault::of_key(key).or(failing).map(|fault| {
+                let provider = fault.provider().and_then(|name| self.providers.get(name));
+                FaultSign {
+                    cause: provider.and_then(|it| it.cause.clone()),
+                    ..FaultSign::new(fault, key.clone())
+                }
+            }))
             .collect()
     }
 }

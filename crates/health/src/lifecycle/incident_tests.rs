@@ -14,7 +14,7 @@ use nuncio_domain::health::incident::{ChannelState, Incident, PendingDecisions};
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_ledger::incident::findings::OpenRecords;
 
-const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
+pub(super) const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
 /// Each word is a finding, as `CODE/CHANNEL/PROVIDER` with `!` if it is critical, or a fact: `failing`, `accepted` and
 /// `blamed` about `twilio`, which serves `sms`, `database` or `acknowledged`. `>NAME` says that the last
@@ -22,8 +22,9 @@ const START: DateTime<Utc> = DateTime::UNIX_EPOCH;
 /// is the channel's doubt. `notable` and `decisions=COUNT@MINUTE` describe the last sign.
 /// `@STAGE` is the commonest reason of the last finding, and `tolerated` says that it is not worth a post.
 /// `revoked` is the cause at `twilio` and `second`, and `same-key` says that the two share their credentials.
+/// `KIND:CODE` is the cause of the last sign if that is the last finding's, of `unsent`, or else at `twilio`.
 /// `gap=SINCE-UNTIL` is an unacknowledged gap, in minutes, and comes before its finding.
-fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
+pub(super) fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
     let (mut evaluation, mut twilio) = (Evaluation::default(), ProviderState::default());
     twilio
         .channels
@@ -81,6 +82,20 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
                 by: String::new(),
                 reason: String::new(),
             }),
+            _ if word.contains(':') => {
+                let (kind, code) = word.split_once(':').unwrap();
+                let cause = Cause {
+                    kind: CauseKind::from_name(kind).unwrap(),
+                    code: Some(code.to_owned()).filter(|it| !it.is_empty()),
+                };
+                if let Some(sign) = evaluation.signs.last_mut().filter(|it| it.finding == last) {
+                    (sign.cause, sign.failed_at) = (Some(cause), Some(now));
+                } else if last.code == "unsent" {
+                    evaluation.loss_causes.insert(last.clone(), cause);
+                } else {
+                    twilio.cause = Some(cause);
+                }
+            }
             _ if word.starts_with('>') => {
                 let name = word.trim_matches(['>', '?']).to_owned();
                 let fault = match &*last.code {
@@ -133,7 +148,7 @@ fn evaluation(words: &str, now: DateTime<Utc>) -> Evaluation {
 
 /// Evaluates every minute until minute `end`. Each step holds from its minute on. Returns the incidents, and the minutes
 /// in which findings ended.
-fn play(steps: &[(i64, &str)], end: i64) -> (Vec<Incident>, Vec<i64>) {
+pub(super) fn play(steps: &[(i64, &str)], end: i64) -> (Vec<Incident>, Vec<i64>) {
     let mut open = OpenRecords::default();
     let (mut ended, mut ends, mut ids) = (vec![], vec![], 1..);
     for minute in 0..=end {
@@ -187,7 +202,7 @@ fn check(steps: &[(i64, &str)], expected: &[&str]) {
     );
 }
 
-const DOWN: &str = "failing provider_unavailable//twilio!";
+pub(super) const DOWN: &str = "failing provider_unavailable//twilio!";
 
 #[test]
 fn incidents_with_one_cause_share_a_post_while_that_is_current() {

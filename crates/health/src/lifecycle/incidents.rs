@@ -71,7 +71,16 @@ pub(super) fn add_gap(incident: &mut Incident, gap: GapPeriod, now: DateTime<Utc
 }
 
 pub(super) fn add_sign(incident: &mut Incident, sign: &FaultSign) {
-    incident.cause = sign.cause.clone().or(incident.cause.take());
+    // Refusals with mixed codes name none, and must not erase the code that identifies the incident.
+    if let Some(cause) = &sign.cause
+        && (cause.code.is_some()
+            || incident
+                .cause
+                .as_ref()
+                .is_none_or(|it| it.kind != cause.kind))
+    {
+        incident.cause = Some(cause.clone());
+    }
     incident.failure_reason = sign.reason.clone().or(incident.failure_reason.take());
     incident.count = incident.count.max(sign.count);
     incident.failed_at = incident.failed_at.max(sign.failed_at);
@@ -107,7 +116,10 @@ pub(super) fn add_backlogs(
 }
 
 pub(super) fn add_provider_state(incident: &mut Incident, provider: &ProviderState) {
-    if provider.failing_since.is_some() && provider.cause.is_some() {
+    if provider.failing_since.is_some()
+        && provider.cause.is_some()
+        && !incident.has_other_cause(provider.cause.as_ref())
+    {
         incident.cause.clone_from(&provider.cause);
         incident.is_intermittent = provider.is_intermittent;
     }

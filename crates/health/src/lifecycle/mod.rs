@@ -1,6 +1,8 @@
 //! Turns evaluations into stored incidents and findings. The [crate documentation](crate#the-lifecycle) explains how.
 
 mod attention;
+#[cfg(test)]
+mod cause_tests;
 mod evaluation;
 mod grouping;
 #[cfg(test)]

@@ -5,6 +5,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use super::Evaluation;
 use super::incidents::advance;
 use super::machine::Evidence;
+use super::signs::is_shown_by;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingRecord};
 use nuncio_domain::health::incident::Incident;
@@ -63,7 +64,9 @@ impl Evaluation {
                 incident.has_finding(it.id)
                     || is_database && it.key.code == FindingCode::LedgerGap.as_str()
             })
-            .filter(|it| self.findings.contains_key(&it.key));
+            .filter(|it| {
+                self.findings.contains_key(&it.key) && !self.is_of_other_cause(incident, &it.key)
+            });
         incident.remaining = remaining.map(|record| record.key.clone()).collect();
     }
 
@@ -79,11 +82,10 @@ impl Evaluation {
             .iter()
             .filter(|it| it.ended_at.is_none() && it.tracking.absent_since.is_none());
         let signs = Vec::from_iter(present.clone().flat_map(|it| self.signs_of(&it.key)));
-        if signs
-            .iter()
-            .chain(&self.signs)
-            .any(|sign| fault.covers(&sign.fault))
-        {
+        let mut signs = signs.iter().chain(&self.signs);
+        let is_shown = signs.clone().any(|sign| is_shown_by(incident, sign));
+        incident.is_superseded = !is_shown && signs.any(|sign| fault.covers(&sign.fault));
+        if is_shown {
             (incident.absent_since, incident.recovered_at) = (None, None);
             return None;
         }
@@ -96,6 +98,11 @@ impl Evaluation {
             return None;
         }
         let absent_since = *incident.absent_since.get_or_insert(now);
+        // It needs no proof of recovery, because the incident of the new cause waits for that.
+        if incident.is_superseded {
+            let since = incident.recovered_at.unwrap_or(absent_since);
+            return Some(Evidence::Cleared { since });
+        }
         match self.recovery(incident, fault, absent_since) {
             Recovery::Proven => incident.recovered_at = incident.recovered_at.or(Some(now)),
             Recovery::Unproven => {}
@@ -129,7 +136,12 @@ impl Evaluation {
         });
         match fault {
             Fault::Provider { provider } => match self.providers.get(provider) {
-                Some(it) if it.failing_since.is_some() => Recovery::Relapsed,
+                Some(it)
+                    if it.failing_since.is_some()
+                        && !incident.has_other_cause(it.cause.as_ref()) =>
+                {
+                    Recovery::Relapsed
+                }
                 Some(it) if it.accepted_at > began_at && it.refused_at < began_at => {
                     Recovery::Proven
                 }

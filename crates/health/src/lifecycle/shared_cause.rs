@@ -85,6 +85,7 @@ fn can_share_post(incident: &Incident) -> bool {
 fn has_posted_for(incident: &Incident, other: &Incident, now: DateTime<Utc>) -> bool {
     incident.id != other.id
         && can_share_post(incident)
+        && !incident.is_superseded
         && incident
             .absent_since
             .is_none_or(|at| now - at < CLEAR_AFTER)

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
+use super::Evaluation;
 use nuncio_domain::health::FindingCode::{self, *};
 use nuncio_domain::health::Level;
-use nuncio_domain::health::failing_channel::Reason;
+use nuncio_domain::health::failing_channel::{Reason, Stage};
 use nuncio_domain::health::history::FindingKey;
-use nuncio_domain::health::incident::cause::Cause;
+use nuncio_domain::health::incident::cause::{Cause, CauseKind};
 use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::health::incident::{Incident, PendingDecisions};
 use nuncio_domain::recipient::destination::OTHER;
@@ -139,12 +140,15 @@ pub(super) fn is_shown_by(incident: &Incident, sign: &FaultSign) -> bool {
         .fault
         .as_ref()
         .is_some_and(|fault| fault.covers(&sign.fault))
+        && !incident.has_other_cause(sign.cause.as_ref())
 }
 
 /// Whether an incident makes the other incident unnecessary.
 pub(super) fn covers(incident: &Incident, other: &Incident) -> bool {
     match (&incident.fault, &other.fault) {
-        (Some(fault), Some(other)) => fault.covers(other),
+        (Some(fault), Some(other_fault)) => {
+            fault.covers(other_fault) && !incident.has_other_cause(other.cause.as_ref())
+        }
         (fault, other_fault) => fault == other_fault && incident.key == other.key,
     }
 }
@@ -166,4 +170,40 @@ pub(super) fn explains(incident: &Incident, key: &FindingKey, appeared_at: DateT
     is_in_scope
         && appeared_at >= incident.began_at
         && symptoms(fault).iter().any(|code| code.as_str() == key.code)
+}
+
+impl Evaluation {
+    /// Whether a finding now reports another cause than the incident's. A channel's commonest reason or loss may be
+    /// older than the incident, so it counts only once that is over.
+    pub(super) fn is_of_other_cause(&self, incident: &Incident, key: &FindingKey) -> bool {
+        let is_other = |cause: Option<&Cause>| incident.has_other_cause(cause);
+        let signs = self.signs_of(key);
+        if incident.is_superseded {
+            return true;
+        }
+        if !signs.is_empty() {
+            return signs.iter().all(|sign| {
+                let cause = sign.cause.as_ref();
+                // The receipts of an outage stay in the rates after its recovery.
+                let is_aftermath = cause.is_some_and(|it| it.kind != CauseKind::Refused)
+                    && sign
+                        .failed_at
+                        .is_some_and(|at| Some(at) <= incident.absent_since);
+                is_other(cause) && !is_aftermath
+            });
+        }
+        let has_other_reason = self
+            .failure_reasons
+            .get(key)
+            .is_some_and(|it| match it.stage {
+                Stage::Refused => {
+                    is_other(Some(&Cause::of_route(Refusals, it.error_code.as_deref())))
+                }
+                Stage::RefusedAtIntake | Stage::Quarantined | Stage::Suppressed => {
+                    incident.fault.as_ref().and_then(Fault::provider).is_some()
+                }
+                Stage::Waiting | Stage::Expired | Stage::RequestFailed | Stage::InDoubt => false,
+            });
+        incident.is_over() && (has_other_reason || is_other(self.loss_causes.get(key)))
+    }
 }

@@ -10,6 +10,7 @@ use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
+use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::message::identity::notification_id;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::{Ledger, LedgerError};
@@ -29,7 +30,8 @@ pub struct Example {
 }
 
 impl Example {
-    /// An example of the incident's cause, or else of the first of its `findings` that has one.
+    /// An example of the incident's cause, from its own messages or else from those of its `findings`. The cause of an
+    /// incident that is over needs no repair, and so has none.
     pub(crate) async fn read(
         ledger: &Ledger,
         names: &ConfiguredNames,
@@ -37,12 +39,21 @@ impl Example {
         incident: &Incident,
         findings: &[HealthFinding],
     ) -> Result<Option<Self>, LedgerError> {
-        let code = incident.cause.as_ref().and_then(|it| it.code.as_deref());
+        let has_provider = incident.fault.as_ref().and_then(Fault::provider).is_some();
+        let cause = incident.cause.as_ref().filter(|_| has_provider);
+        // The record is up to one evaluation behind the findings.
+        let is_shown = findings
+            .iter()
+            .any(|it| it.code.as_str() == incident.key.code);
+        if cause.is_some() && incident.is_over() && !is_shown {
+            return Ok(None);
+        }
+        let code = cause.and_then(|it| it.code.as_deref());
         let ids = status.failed_ids(incident, MAX_CANDIDATES);
         let mut example = Self::of_messages(ledger, ids, code).await?;
         for finding in findings {
             if example.is_none() {
-                example = Self::of_finding(ledger, names, finding).await?;
+                example = Self::of_finding(ledger, names, finding, code).await?;
             }
         }
         Ok(example)
@@ -52,15 +63,16 @@ impl Example {
         ledger: &Ledger,
         names: &ConfiguredNames,
         finding: &HealthFinding,
+        code: Option<&str>,
     ) -> Result<Option<Self>, LedgerError> {
         let (channel, cause) = (finding.channel.as_deref(), finding.cause.as_deref());
         match (finding.code, channel, &finding.example, finding.since) {
             (_, Some(channel), Some(key), _) => {
-                Self::of_messages(ledger, vec![notification_id(channel, key)], None).await
+                Self::of_messages(ledger, vec![notification_id(channel, key)], code).await
             }
             (FindingCode::Unsent, Some(channel), _, Some(since)) => {
                 let ids = ledger.latest_failed(channel, since, MAX_CANDIDATES).await?;
-                Self::of_messages(ledger, ids, cause).await
+                Self::of_messages(ledger, ids, code.or(cause)).await
             }
             (FindingCode::Quarantined | FindingCode::ChannelFailing, ..) if cause.is_some() => {
                 let filter = Filter {

@@ -13,6 +13,7 @@ use crate::next_step::posted_command;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode as Code;
 use nuncio_domain::health::history::FindingKey;
+use nuncio_domain::health::incident::cause::Cause;
 
 impl StatusSnapshot {
     /// The sources that this snapshot has read.
@@ -85,6 +86,19 @@ impl StatusSnapshot {
                     evaluation
                         .failure_reasons
                         .extend(failure.map(|it| (finding.key(), it.reason)));
+                }
+                (Code::Unsent, Some(channel)) => {
+                    let outcomes = self.health.outcomes.iter();
+                    let refusal = outcomes
+                        .filter(|it| it.channel == *channel)
+                        .flat_map(|it| &it.groups)
+                        .find(|it| it.is_refusal() && Some(&it.cause) == finding.cause.as_ref());
+                    evaluation.loss_causes.extend(refusal.map(|it| {
+                        (
+                            finding.key(),
+                            Cause::of_route(Code::Refusals, Some(&it.cause)),
+                        )
+                    }));
                 }
                 (Code::Quarantined, None) if self.is_quarantine_tolerated(names) => {
                     evaluation.tolerated.insert(finding.key());

@@ -28,6 +28,10 @@ const DOMINANT_PERCENT: usize = 90;
 /// Healthy destinations have more successes than this for each failure. `undelivered` warns from one failure in four.
 const SUCCESSES_PER_FAILURE: usize = 3;
 
+/// A route's refusals have a cause if three quarters of this many of the latest share a code. A smaller majority would
+/// change by chance, and each change is a new incident.
+const LATEST_REFUSALS: usize = 20;
+
 /// Except for crashes, each part is read only while the rest of the snapshot suggests its fault.
 #[derive(Default)]
 pub(super) struct FaultData {
@@ -124,8 +128,7 @@ impl StatusSnapshot {
                     .as_ref()
                     .is_none_or(|name| *name == it.channel)
         });
-        let error_code = commonest(failures.iter().map(|it| it.error_code.as_deref()))
-            .and_then(|(code, _)| code);
+        let error_code = error_code(code, &failures);
         let mut recent = results(None);
         recent.retain(|it| it.at >= since);
         let destination = named.or_else(|| infer_destination(code, &failures, &recent));
@@ -155,6 +158,16 @@ impl StatusSnapshot {
             )
         })
     }
+}
+
+/// The code that stands for a finding's `failures`, which are sorted newest first.
+fn error_code<'a>(finding: FindingCode, failures: &[&'a RouteResult]) -> Option<&'a str> {
+    let codes = failures.iter().map(|it| it.error_code.as_deref());
+    if finding != FindingCode::Refusals {
+        return commonest(codes)?.0;
+    }
+    let (code, count) = commonest(codes.take(LATEST_REFUSALS))?;
+    code.filter(|_| count * 4 >= failures.len().min(LATEST_REFUSALS) * 3)
 }
 
 /// The destination of nearly all `failures`, if the provider's `results` show that the others are healthy or unused.
@@ -211,6 +224,24 @@ mod tests {
     use chrono::DateTime;
 
     use super::*;
+
+    #[test]
+    fn refusals_have_the_code_of_most_of_the_latest_and_none_if_those_are_mixed() {
+        for (newer, older, expected) in [
+            (5, 100, Some("old")),
+            (6, 100, None),
+            (14, 100, None),
+            (15, 100, Some("new")),
+            (3, 1, Some("new")),
+        ] {
+            let [new, old] = ["new", "old"].map(|code| RouteResult {
+                error_code: Some(code.into()),
+                ..RouteResult::default()
+            });
+            let failures = [vec![&new; newer], vec![&old; older]].concat();
+            assert_eq!(error_code(FindingCode::Refusals, &failures), expected);
+        }
+    }
 
     #[test]
     fn a_route_has_its_commonest_code_and_names_only_a_well_known_domain() {

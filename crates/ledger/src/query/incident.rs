@@ -4,6 +4,11 @@
 //! in RabbitMQ when a worker subscribed again. Messages that waited in the application or its outbox count only if they
 //! expired meanwhile. An incident of `channel_failing` without a known fault counts that channel's messages that were
 //! due before it ended.
+//!
+//! Among the messages that can be resent, an incident has only those that it [owns](Incident::owns). A fault is recognized
+//! after its first failures, so those with its error code count from a day before it began if they were refused, which is
+//! as long as a channel would offer them, and from 15 minutes before if they were not delivered. Refusals also count until
+//! the incident closes, 5 minutes after its recovery. What an operator has dismissed or an earlier incident has stays out.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -11,7 +16,7 @@ use std::collections::HashSet;
 use uuid::Uuid;
 
 use super::filter::{Filter, Subset};
-use super::offers::RecordedFailure;
+use super::offers::{OFFER_CODE, RecordedFailure};
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError};
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
@@ -19,8 +24,11 @@ use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::incident::Incident;
 use nuncio_domain::health::incident::effect::{AffectedMessage, Effect};
 use nuncio_domain::health::incident::fault::Fault;
+use nuncio_domain::health::incident::ownership::{FailureKind, MessageFailure};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::destination;
+use nuncio_domain::send::failure::ATTEMPTS_EXHAUSTED;
+use nuncio_domain::stored_text::response_code;
 
 /// Each index yields at most this many candidates, which is also the limit of a bulk decision. For a route, the
 /// provider's messages to other destinations use it up too.
@@ -30,6 +38,9 @@ pub const MAX_AFFECTED: usize = 100_000;
 /// more than an hour before the incident, so a campaign that was scheduled the day before can be missed. Messages with
 /// a failed request are all examined.
 const MAX_SCANNED: i64 = 500_000;
+
+/// This many of the latest refusals outside an incident's period are examined, which is as many as a channel offers.
+const MAX_NEARBY: i64 = 10_000;
 
 /// Which of an incident's messages to look for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,6 +95,7 @@ impl Ledger {
                 .map(|channel| channel.in_queue.unwrap_or_default())
         };
         let (provider, to) = incident.route().unzip();
+        let (code_provider, code) = incident.error_code().unzip();
         let process = match &incident.fault {
             Some(Fault::Crash { process }) => Some(process),
             Some(_) | None => None,
@@ -105,11 +117,15 @@ impl Ledger {
                 "has_deferrals": "bool" = has_deferrals,
                 "crashed_process": "text" = process,
                 "route_provider": "text" = provider,
+                "code_provider": "text" = code_provider,
+                "cause_code": "text" = code,
+                "offer_code": "text" = OFFER_CODE,
                 "doubtful_ids": "uuid[]" = doubtful.as_deref(),
                 "only_id": "uuid" = only,
                 "only_failures": "bool" = search == Search::Failures,
                 "max_rows": "bigint" = MAX_AFFECTED as i64,
                 "max_scanned": "bigint" = MAX_SCANNED,
+                "max_nearby": "bigint" = MAX_NEARBY,
             },
             r#",
             -- The messages that waited in RabbitMQ are those that each channel accepted next.
@@ -175,6 +191,31 @@ impl Ledger {
                     select notification_id from lost_claim join incident on process = record->'fault'->>'process'
                     where ended_at is null))
             ),
+            -- When the last incident closed that had the same code, or whose resend was declined.
+            earlier as materialized (
+                select max(i.ended_at) + interval '5 minutes' as closed_at from arg, incident i
+                where arg.cause_code is not null and i.ended_at > arg.began - interval '2 days' and i.ended_at < arg.began
+                    and i.record->'channels' ?| arg.channels
+                    and (i.acknowledged_at is not null
+                        or arg.cause_code in (i.record->'cause'->>'code', i.record->'failure_reason'->>'error_code'))
+            ),
+            -- The failures around the period, which count if they have the incident's error code.
+            nearby as (
+                select id from arg, earlier, lateral (
+                    (select id from entry e
+                        where channel = any(arg.channels) and phase = 'failed' and phase <> 'sent' and provider = arg.code_provider
+                            and settled_at between greatest(arg.began - interval '1 day', closed_at)
+                                and coalesce(arg.ended, now()) + interval '5 minutes'
+                            and (settled_at < arg.began or greatest(accepted_at, send_at) > arg.ended)
+                            and not exists (select from acknowledgement a where a.code = arg.offer_code
+                                and a.channel = e.channel and a.at between e.settled_at and arg.began)
+                        order by settled_at desc limit arg.max_nearby)
+                    union (select notification_id from receipt_code
+                        where delivery = 'undelivered' and provider = arg.code_provider
+                            and at between greatest(arg.began - interval '15 minutes', closed_at) and arg.began
+                        limit arg.max_nearby)) candidate
+                where arg.cause_code is not null and id = coalesce(arg.only_id, id)
+            ),
             -- Choose the candidates for this kind of incident and search. Postgres does not run the other branches.
             found as (
                 select id from arg, of_channels
@@ -200,19 +241,26 @@ impl Ledger {
                 was_deferred and (delivery = 'forwarded') is true or exists (select from provider_request
                     where notification_id = n.id and outcome = 'pending') as "is_resend_waiting!",
                 possible_duplicates > 0 and possible_duplicates > (select count(*) from provider_request
-                    where notification_id = n.id and outcome = 'unknown' and absent_at > ended_at) as "has_possible_duplicates!"
-            from arg, found left join queued using (id)
-            cross join lateral (select * from notification where id = found.id offset 0) n
+                    where notification_id = n.id and outcome = 'unknown' and absent_at > ended_at) as "has_possible_duplicates!",
+                array(select error_code from provider_request
+                    where notification_id = n.id and delivery = 'undelivered' and error_code is not null) as "receipt_codes!",
+                is_in_period as "is_in_period!"
+            from arg, (select id, bool_or(is_found) as is_found, bool_or(not is_found) as is_nearby
+                from (select id, true as is_found from found union all select id, false from nearby) both_kinds
+                group by id) chosen
+            left join queued using (id)
+            cross join lateral (select * from notification where id = chosen.id offset 0) n
+            cross join lateral (select (is_found and (queued.id is not null
+                or greatest(accepted_at, send_at) <= coalesce(arg.ended, now())
+                or phase = 'expired' and expires_at between arg.began and arg.ended
+                or arg.crashed_process is not null or arg.doubtful_ids is not null)) is true as is_in_period) timing
             cross join lateral (select arg.has_deferrals and exists (select from error_detail
                 where notification_id = n.id and reason = 'deferred') as was_deferred) deferral
             left join lateral (
                 select reason as failure_reason, code as failure_code, cause as failure_cause from error_detail
                 where n.phase = 'failed' and notification_id = n.id and status = 'failed' and at = n.settled_at
                 limit 1) failure on true
-            where channel = any(arg.channels)
-                and (queued.id is not null or greatest(accepted_at, send_at) <= coalesce(arg.ended, now())
-                    or phase = 'expired' and expires_at between arg.began and arg.ended
-                    or arg.crashed_process is not null or arg.doubtful_ids is not null)
+            where channel = any(arg.channels) and (is_in_period or is_nearby)
                 and (arg.route_provider is null or provider = arg.route_provider
                     or exists (select from arg, provider_request where notification_id = n.id and provider = arg.route_provider))
                 and (arg.only_failures and expires_at <= now()) is not true
@@ -230,28 +278,51 @@ impl Ledger {
                     row.recipient.as_deref().map(destination::of_route) == Some(to)
                 })
             })
-            .map(|row| AffectedMessage {
-                id: row.id,
-                is_curable: self.allows_resend(&RecordedFailure {
-                    channel: &row.channel,
+            .filter_map(|row| {
+                let kind = match (row.phase, row.failure_reason.as_deref()) {
+                    (Phase::Failed, Some(ATTEMPTS_EXHAUSTED)) => FailureKind::AttemptsExhausted,
+                    (Phase::Failed, _) => FailureKind::Refused,
+                    (_, _) => FailureKind::Undelivered,
+                };
+                // A provider's cause is taken from the text, which may have another code than the adapter records.
+                let mut codes = row.receipt_codes;
+                codes.extend(row.failure_code.clone());
+                codes.extend(row.failure_text.as_deref().and_then(response_code));
+                let is_own = incident.owns(&MessageFailure {
+                    kind,
                     provider: &row.provider,
-                    reason: row.failure_reason.as_deref(),
-                    code: row.failure_code.as_deref(),
-                    cause: row.failure_cause.as_deref(),
-                    text: row.failure_text.as_deref(),
-                }),
-                channel: row.channel,
-                phase: row.phase,
-                delivery: row.delivery,
-                // A cause of a later release forbids a resend.
-                causes: row
-                    .causes
-                    .iter()
-                    .map(|name| FailureCause::from_name(name).unwrap_or(FailureCause::Refused))
-                    .collect(),
-                is_late: row.is_late,
-                is_resend_waiting: row.is_resend_waiting,
-                has_possible_duplicates: row.has_possible_duplicates,
+                    codes,
+                    is_in_period: row.is_in_period,
+                });
+                let message = AffectedMessage {
+                    id: row.id,
+                    is_curable: self.allows_resend(&RecordedFailure {
+                        channel: &row.channel,
+                        provider: &row.provider,
+                        reason: row.failure_reason.as_deref(),
+                        code: row.failure_code.as_deref(),
+                        cause: row.failure_cause.as_deref(),
+                        text: row.failure_text.as_deref(),
+                    }),
+                    channel: row.channel,
+                    phase: row.phase,
+                    delivery: row.delivery,
+                    // A cause of a later release forbids a resend.
+                    causes: row
+                        .causes
+                        .iter()
+                        .map(|name| FailureCause::from_name(name).unwrap_or(FailureCause::Refused))
+                        .collect(),
+                    is_late: row.is_late,
+                    is_resend_waiting: row.is_resend_waiting,
+                    has_possible_duplicates: row.has_possible_duplicates,
+                };
+                let is_counted = match message.effect() {
+                    Some(Effect::Failed | Effect::Undelivered) => is_own,
+                    Some(Effect::Refused) => is_own || row.is_in_period,
+                    Some(_) | None => row.is_in_period,
+                };
+                is_counted.then_some(message)
             });
         Ok(messages.collect())
     }

@@ -222,7 +222,8 @@ impl Ledger {
         let subject = format!("{OFFER_CODE} ({headline})");
         let action = BulkAction::new(BulkKind::Ack, by, reason).on_items(&[&subject]);
         let query = sqlx::query_scalar!(
-            "with replaced as (delete from acknowledgement where code = $1 and channel = $2),
+            "-- An incident that reaches back before its beginning needs the earlier ones.
+             with pruned as (delete from acknowledgement where code = $1 and channel = $2 and at < now() - interval '7 days'),
              inserted as (insert into acknowledgement (code, channel, headline, actor, reason, at)
                 values ($1, $2, $3, $4, $5, least($7, now())))
              select record_bulk_action($6, 1, null, null)",

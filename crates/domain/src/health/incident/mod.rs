@@ -3,6 +3,7 @@
 pub mod cause;
 pub mod effect;
 pub mod fault;
+pub mod ownership;
 #[cfg(test)]
 mod tests;
 
@@ -51,6 +52,9 @@ pub struct Incident {
     /// Its provider also accepts requests.
     #[serde(default)]
     pub is_intermittent: bool,
+    /// Its provider or route now fails for another cause, which has its own incident.
+    #[serde(default)]
+    pub is_superseded: bool,
     pub level: Level,
     pub highest_level: Level,
     /// Those of the finding with its key. A crash counts the messages that were in flight.
@@ -152,6 +156,7 @@ impl Incident {
             also_affects: BTreeSet::new(),
             is_tolerated: false,
             is_intermittent: false,
+            is_superseded: false,
             level,
             highest_level: level,
             count: 0,
@@ -215,6 +220,7 @@ impl Incident {
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.ended_at.or(self.recovered_at).is_some()
+            || self.is_superseded
             || self.absent_since.is_some() && self.failing_provider().is_none()
     }
 
