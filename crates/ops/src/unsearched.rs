@@ -9,6 +9,7 @@ use crate::queues::{self, BrokerConfigLoader, QueueDepths};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::message::notification::Kind;
 use nuncio_ledger::query::filter::Filter;
+use nuncio_output::rich_text::{RichText, text};
 use nuncio_output::terminal::shell_quote;
 
 /// Counts by channel, of messages that may or may not match.
@@ -52,7 +53,7 @@ impl Unsearched {
     }
 
     /// One line for each place, with the command that brings the messages that match `filter` into reach.
-    pub fn lines(&self, filter: &Filter) -> Vec<String> {
+    pub fn lines(&self, filter: &Filter) -> Vec<RichText> {
         let flags = take_flags(filter);
         let mut lines = Vec::new();
         for (counts, place, flag, advice) in [
@@ -71,14 +72,18 @@ impl Unsearched {
         ] {
             lines.extend(counts.iter().map(|(channel, count)| {
                 let channel = shell_quote(channel);
-                format!(
-                    "Not searched: {count} in the {place} of {channel}. {advice} \
-                     `nuncio quarantine take --channel {channel}{flag}{flags}`. Then repeat this."
-                )
+                text![
+                    format!("Not searched: {count} in the {place} of {channel}. {advice} "),
+                    RichText::by_interface(
+                        format!("`nuncio quarantine take --channel {channel}{flag}{flags}`"),
+                        "`nuncio quarantine take` in a shell"
+                    ),
+                    ". Then repeat this."
+                ]
             }));
         }
         lines.extend(self.broker_error.iter().map(|error| {
-            format!("Not searched: queues and dead letters. They cannot be counted: {error}")
+            format!("Not searched: queues and dead letters. They cannot be counted: {error}").into()
         }));
         lines
     }

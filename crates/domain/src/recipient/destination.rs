@@ -81,7 +81,7 @@ pub fn parse_prefix(text: &str) -> Result<String, String> {
     if recipient::is_valid_number(&prefix)
         && recipient::phone(&format!("{prefix}0000"), None).is_err()
     {
-        return Err("this is a whole phone number: use `nuncio suppress` to block it, or `--to` to select it".into());
+        return Err("this is a whole phone number: use `nuncio suppress` to block it, or select it as a recipient".into());
     }
     is_valid.then_some(prefix).ok_or_else(|| {
         format!("expected a plus and the first 1 to {MAX_PREFIX_DIGITS} digits of the numbers, such as +4917112")

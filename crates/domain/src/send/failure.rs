@@ -20,7 +20,7 @@ pub const DEFERRED: &str = "deferred";
 /// # Errors
 /// If no stored code can be equal to it.
 pub fn parse_filter(text: &str) -> Result<String, String> {
-    let expected = "expected a provider's error code such as 30005, or a reason such as refused: `nuncio stats --by error` lists them";
+    let expected = "expected a provider's error code such as 30005, or a reason such as refused: the statistics by error list them";
     error_code::clean(text).ok_or_else(|| expected.to_owned())
 }
 

@@ -23,7 +23,7 @@ const OUTDATED: &str = "A newer notification of their stream may have been sent 
     without the log, with `nuncio resolve`.";
 
 const CHANGED_ACCOUNT: &str = "Since the gap in the ledger, the channel has lost a provider or changed an account, which may \
-    have sent them. Search that log yourself, then resend them with `nuncio resolve --resend`.";
+    have sent them. Search that log yourself, then resend them.";
 
 const UNKNOWN_CHANNEL: &str = "Their channel is not in this configuration, so the logs of its other providers cannot be \
     read. Use the configuration that has it.";

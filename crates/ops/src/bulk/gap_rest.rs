@@ -33,7 +33,7 @@ const MAX_SEARCHED: u32 = 1_000_000;
 /// Rows per statement.
 const PAGE_SIZE: usize = 5000;
 
-const EXPIRED: &str = "They have expired, so they cannot be sent. Close any that are parked with `nuncio resolve --close`.";
+const EXPIRED: &str = "They have expired, so they cannot be sent. Close any that are parked.";
 
 const IN_STREAM: &str =
     "They wait for their turn in a `strict` stream. Try again when it has come.";
