@@ -34,8 +34,6 @@ pub enum Outcome {
         text: String,
     },
     /// Certainly had no effect; another try may.
-    #[derive(serde::Serialize, serde::Deserialize)]
-    #[serde(rename_all = "snake_case")]
     NotSent {
         /// Why nothing happened.
         cause: NotSent,
@@ -104,6 +102,8 @@ pub use codes;
 
 codes! {
     /// Why an attempt certainly had no effect.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
     NotSent {
         /// DNS, connect or the TLS handshake failed: no byte of the request was sent.
         Unreachable = "unreachable",

@@ -321,16 +321,23 @@ impl RecipientReport {
     pub fn describe_unsearched(&self) -> Vec<RichText> {
         let mut lines = self.unsearched.lines(&Filter::for_recipient(&self.to));
         if self.quarantined.is_none() {
-            lines.push(RichText::from("Not searched: the quarantine, which is too large. Run ").then(RichText::by_interface(
-                "`nuncio quarantine list --to RECIPIENT`.",
-                "`nuncio quarantine list` for this recipient in a shell.",
-            )));
+            lines.push(
+                RichText::from("Not searched: the quarantine, which is too large. Run ").then(
+                    RichText::by_interface(
+                        "`nuncio quarantine list --to RECIPIENT`.",
+                        "`nuncio quarantine list` for this recipient in a shell.",
+                    ),
+                ),
+            );
         }
         lines.extend(self.gap.map(|gap| {
             let [since, until] = [gap.since, gap.until].map(|at| at.format("%F %T"));
             format!("Not searched: the messages that a restore or failover lost from {since} to {until} UTC. The provider's log has those that were sent.").into()
         }));
-        lines.extend(self.warning.map(|warning| format!("Note: {warning}.").into()));
+        lines.extend(
+            self.warning
+                .map(|warning| format!("Note: {warning}.").into()),
+        );
         lines
     }
 
