@@ -4,6 +4,13 @@
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
+/// A period whose writes the ledger may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct GapPeriod {
+    pub since: DateTime<Utc>,
+    pub until: DateTime<Utc>,
+}
+
 impl GapPeriod {
     /// Joins the periods that overlap, and sorts the result oldest first.
     #[must_use]
