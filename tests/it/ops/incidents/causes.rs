@@ -172,3 +172,48 @@ async fn the_first_line_names_a_dead_worker_before_its_leases_end() {
     .await;
     second.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_after_a_repaired_outage_have_their_own_incident_and_example() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    shop.fail(Some((401, 20003)));
+    shop.send("orders", "delayed").await;
+    shop.wait_for("exists (select from closed_provider)").await;
+    shop.wait_for("select failed_ids is not null from last_acceptance")
+        .await;
+    shop.confirm_findings().await;
+    shop.fail(None);
+    shop.pass(6, "").await;
+    shop.wait_for(
+        "select requested_at > failing_since and not exists (select from closed_provider) from last_acceptance",
+    )
+    .await;
+    shop.pass(0, "").await;
+    shop.wait_for("exists (select from incident where record->>'recovered_at' is not null)")
+        .await;
+
+    shop.fail(Some((400, 21408)));
+    for number in 0..25 {
+        shop.send("orders", &number.to_string()).await;
+    }
+    shop.wait_for("select count(*) = 25 from notification where phase = 'failed'")
+        .await;
+    shop.confirm_findings().await;
+    let status = shop.nuncio("status").await;
+    let headline = status.lines().next().unwrap();
+    assert!(
+        headline.starts_with("CRITICAL") && headline.contains("refused messages (21408)"),
+        "{status}"
+    );
+    assert!(
+        status.contains(&format!("Example: HTTP 400: 21408 {PROVIDER_TEXT}\n"))
+            && !status.contains("Example: HTTP 401"),
+        "{status}"
+    );
+    let incidents = shop.incidents("incidents").await;
+    let id = incidents[0]["id"].as_str().unwrap();
+    shop.nuncio(&format!(
+        "resolve --incident {id} --resend --reason fixed --by ann --yes --expect 25"
+    ))
+    .await;
+}

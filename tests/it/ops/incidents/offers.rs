@@ -15,6 +15,7 @@ const COUNTRY_DISABLED: u32 = 21408;
 const NO_ROUTE: u32 = 21612;
 const INVALID_NUMBER: u32 = 21211;
 const FRAUD_GUARD: u32 = 30450;
+const UNKNOWN: u32 = 21999;
 
 /// Posts an order, which Twilio refuses with `code` if there is one.
 async fn order(shop: &mut Shop, key: &str, person: &str, code: Option<u32>) {
@@ -145,4 +146,44 @@ async fn three_refusals_for_the_route_are_a_finding_and_three_invalid_numbers_ar
         let has_finding = findings.iter().any(|it| it["code"] == "unsent");
         assert_eq!(has_finding, is_reported, "{findings:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_incident_resends_the_refusals_before_its_beginning_but_no_dismissed_or_other_failure() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    order(&mut shop, "dismissed", "a", Some(UNKNOWN)).await;
+    shop.nuncio(&format!("{ACK} --by ann")).await;
+    order(&mut shop, "sent", "b", None).await;
+    order(&mut shop, "other", "c", Some(NO_ROUTE)).await;
+    let first = ["1", "2", "3", "4"];
+    for key in first {
+        order(&mut shop, key, key, Some(UNKNOWN)).await;
+    }
+    let age = "update entry set accepted_at = accepted_at - interval '5 min', settled_at = settled_at - interval '5 min';
+        update error_detail set at = at - interval '5 min';
+        update acknowledgement set at = at - interval '5 min'";
+    shop.pass(0, age).await;
+    assert_eq!(offered_keys(&shop).await, ["1", "2", "3", "4", "other"]);
+
+    // The fifth refusal in a row shows that the account is at fault.
+    shop.fail(Some((400, UNKNOWN)));
+    shop.send("orders", "5").await;
+    shop.wait_for("exists (select from closed_provider)").await;
+    shop.wait_for("select failure_code is not null from last_acceptance")
+        .await;
+    shop.confirm_findings().await;
+    assert_eq!(offered_keys(&shop).await, ["other"]);
+
+    let incidents = shop.incidents("incidents").await;
+    let outage = incidents.iter().find(|it| it["provider"] == "twilio");
+    let id = outage.unwrap()["id"].as_str().unwrap();
+    shop.fail(None);
+    shop.nuncio(&format!(
+        "resolve --incident {id} --resend --reason fixed --by ann --yes --expect 4"
+    ))
+    .await;
+    shop.wait_for(
+        "select array_agg(key order by key) = '{dismissed,other}' from entry where phase = 'failed'",
+    )
+    .await;
 }

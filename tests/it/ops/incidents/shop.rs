@@ -174,6 +174,13 @@ impl Shop {
         self.start().await;
     }
 
+    /// Records the current findings and their incidents, while the messages keep their times.
+    pub async fn confirm_findings(&mut self) {
+        self.pass(0, "").await;
+        let age = "update finding set began_at = began_at - interval '30 s' where not is_confirmed";
+        self.pass(0, age).await;
+    }
+
     /// Every request that the webhook has received so far.
     pub fn posted(&self) -> Vec<Value> {
         self.chat.posts.lock().unwrap().clone()
