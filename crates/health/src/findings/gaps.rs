@@ -25,13 +25,6 @@ pub(crate) const UNACKNOWLEDGED: &str = "unacknowledged";
 pub const POSSIBLE_LOSSES: &str = "Messages, cancellations and opt-outs from that time may be lost, so a new campaign can \
     reach someone who has opted out.";
 
-/// A period whose writes the ledger may lack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct GapPeriod {
-    pub since: DateTime<Utc>,
-    pub until: DateTime<Utc>,
-}
-
 const HOW_TO_DECIDE: &str = "Workers mark as sent what a provider's log has. An at-least-once channel sends the rest as \
     possible duplicates, and an at-most-once channel waits for you. Once you have repeated the gap's cancellations and \
     opt-outs, send the rest. If no producer uses `reschedule` in the gap or the hour after it, first release the \
