@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 use crate::workloads::WorkloadArgs;
 
 /// Compares nuncio with the floor (consume, POST, ack; no ledger) and a naive worker (one task and two statements per
-/// message), on the same messages, in shuffled rounds. --workloads, --peers and --smtp run other comparisons instead.
+/// message), on the same messages, in shuffled rounds. The options under "Workloads" run other comparisons instead.
 #[derive(Parser, Debug)]
 #[command(bin_name = "scripts/bench")]
 pub(crate) struct Args {
@@ -49,7 +49,7 @@ pub(crate) struct Args {
     #[arg(long)]
     pub(crate) no_naive: bool,
 
-    /// Another build of nuncio to measure. Repeatable. With --workloads, the first is the baseline.
+    /// Another build of nuncio to measure. Repeatable. For workloads, the first is the baseline.
     #[arg(long, value_name = "BINARY")]
     pub(crate) against: Vec<PathBuf>,
 

@@ -36,6 +36,7 @@ pub(crate) struct Totals {
 pub(crate) struct Delays {
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
+    pub(crate) max_us: f64,
 }
 
 impl Stub {

@@ -37,7 +37,12 @@ pub(super) async fn measure(
 ) -> anyhow::Result<Sample> {
     let mut run = Run::new(setup).await?;
     if ledger_rows > 0 {
-        fill_ledger(&run, ledger_rows).await?;
+        let rows = LedgerRows {
+            settled: ledger_rows,
+            scheduled: 0,
+            in_doubt: 0,
+        };
+        fill_ledger(&run, rows).await?;
     }
     run.bench.producer.fill(CHANNEL, messages).await?;
     run.measure_backlog(messages).await
@@ -99,16 +104,25 @@ pub(super) async fn full_ledger(setup: &Setup<'_>, messages: u64) -> anyhow::Res
     Ok(full.with_growth_from(&empty))
 }
 
-/// Adds final rows, and ends with a checkpoint: the first change of each page then writes the whole page to the WAL.
-async fn fill_ledger(run: &Run<'_>, rows: u64) -> anyhow::Result<()> {
-    eprintln!("  filling the ledger with {rows} rows");
+/// The parameters of `scripts/full-ledger.sql`.
+pub(super) struct LedgerRows {
+    pub(super) settled: u64,
+    pub(super) scheduled: u64,
+    pub(super) in_doubt: u64,
+}
+
+/// Adds the rows, and ends with a checkpoint: the first change of each page then writes the whole page to the WAL.
+pub(super) async fn fill_ledger(run: &Run<'_>, rows: LedgerRows) -> anyhow::Result<()> {
+    eprintln!("  filling the ledger with {} final rows", rows.settled);
     let script = run.bench.folder.0.join("full-ledger.sql");
     std::fs::write(&script, FILL_SCRIPT)?;
     let psql = PathBuf::from(std::env::var_os("NUNCIO_PG_BIN").unwrap_or_default()).join("psql");
     let mut command = run.command(&psql);
     command
-        .args(["-Xq", "-v", "scheduled=0", "-v", "in_doubt=0", "-v"])
-        .args([&format!("settled={rows}"), &run.bench.database.url, "-f"])
+        .arg(format!("--set=settled={}", rows.settled))
+        .arg(format!("--set=scheduled={}", rows.scheduled))
+        .arg(format!("--set=in_doubt={}", rows.in_doubt))
+        .args(["-Xq", &run.bench.database.url, "-f"])
         .arg(script);
     let status = command.status().await.context("cannot start psql")?;
     anyhow::ensure!(status.success(), "psql ended with {status}");

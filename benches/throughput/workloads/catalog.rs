@@ -4,10 +4,13 @@ use std::fmt;
 
 use clap::ValueEnum;
 
+use super::client::Client;
 use super::figure::{Figure, Sample};
 use super::peers::Peer;
 use super::run::{Latency, Setup};
-use super::{Subject, WorkloadArgs, backlog, idle, mail, outbox, peers, smtp, steady, waiting};
+use super::{
+    Subject, WorkloadArgs, backlog, http, idle, mail, outbox, peers, smtp, steady, waiting,
+};
 use crate::bench::Bench;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -44,6 +47,15 @@ pub(super) enum Workload {
     LongTransaction,
     /// A full queue, on an empty ledger and on one with --ledger-rows.
     FullLedger,
+    /// Varied messages, each in its own post, over one HTTP connection.
+    #[value(name = "http-1")]
+    SerialHttp,
+    /// The same over 32 connections.
+    #[value(name = "http-32")]
+    ParallelHttp,
+    /// The same in batches of 500, over two connections.
+    #[value(name = "http-batch")]
+    BatchedHttp,
     /// Emails of 4 kB over one SMTP connection.
     #[value(name = "smtp-1")]
     SerialSmtp,
@@ -68,7 +80,19 @@ pub(super) enum Target {
 
 impl Workload {
     pub(super) fn has_peers(self) -> bool {
-        matches!(self, Self::Backlog | Self::SlowBacklog | Self::Orders)
+        self.is_http() || matches!(self, Self::Backlog | Self::SlowBacklog | Self::Orders)
+    }
+
+    /// Celery has no HTTP handler.
+    pub(super) fn runs_on(self, subject: &Subject) -> bool {
+        !(self.is_http() && matches!(subject, Subject::Peer(Peer::Celery)))
+    }
+
+    fn is_http(self) -> bool {
+        matches!(
+            self,
+            Self::SerialHttp | Self::ParallelHttp | Self::BatchedHttp
+        )
     }
 
     pub(super) fn is_smtp(self) -> bool {
@@ -85,7 +109,8 @@ impl Workload {
             | Self::Mail
             | Self::SerialSmtp => 2_000,
             Self::SlowBacklog | Self::Orders | Self::Failover | Self::ParallelSmtp => 10_000,
-            Self::LargeTemplate => 4_000,
+            Self::ParallelHttp | Self::BatchedHttp => 20_000,
+            Self::LargeTemplate | Self::SerialHttp => 4_000,
             Self::Idle => 10,
             Self::LongTransaction => 100_000,
         }
@@ -115,7 +140,9 @@ impl Workload {
             subject,
             latency,
         };
-        if let Subject::Peer(peer) = subject {
+        if let Subject::Peer(peer) = subject
+            && !self.is_http()
+        {
             return peers::measure(&setup, *peer, size).await;
         }
         match self {
@@ -133,14 +160,15 @@ impl Workload {
             Self::Idle => idle::measure(&setup, size).await,
             Self::LongTransaction => waiting::long_transaction(&setup, size).await,
             Self::FullLedger => backlog::full_ledger(&setup, size).await,
+            Self::SerialHttp => http::measure(&setup, Client::SERIAL, size).await,
+            Self::ParallelHttp => http::measure(&setup, Client::PARALLEL, size).await,
+            Self::BatchedHttp => http::measure(&setup, Client::BATCHED, size).await,
             Self::SerialSmtp => smtp::measure(&setup, 1, size).await,
             Self::ParallelSmtp => smtp::measure(&setup, 20, size).await,
         }
     }
 
     /// The targets in a comparison with `other`. Those for nuncio assume release 92026ec as the baseline.
-    ///
-    /// A release has met each target, so a miss is a regression.
     pub(super) fn targets(self, other: &Subject) -> Vec<(Figure, Target)> {
         use Target::{Max, MaxRatio, Min, MinRatio};
         const SAME: Target = MaxRatio(1.0);
@@ -148,7 +176,17 @@ impl Workload {
 
         match (self, other) {
             (Self::Backlog, Subject::Peer(Peer::Celery)) => vec![(Figure::Rate, MinRatio(10.0))],
-            (Self::Backlog, Subject::Peer(Peer::Node)) => vec![(Figure::Rate, MinRatio(2.5))],
+            (Self::Backlog | Self::ParallelHttp, Subject::Peer(Peer::Node)) => {
+                vec![(Figure::Rate, MinRatio(2.5))]
+            }
+            (
+                Self::SerialHttp
+                | Self::ParallelHttp
+                | Self::BatchedHttp
+                | Self::SerialSmtp
+                | Self::ParallelSmtp,
+                _,
+            ) => vec![AS_FAST],
             (_, Subject::Peer(_)) => vec![(Figure::TotalCpu, SAME)],
             (Self::SlowBacklog | Self::Orders, _) => vec![
                 AS_FAST,
@@ -169,7 +207,7 @@ impl Workload {
             ],
             (Self::Limited, _) => vec![
                 AS_FAST,
-                (Figure::RateShare, Min(0.55)),
+                (Figure::RateShare, Min(0.8)),
                 (Figure::Commits, Max(0.3)),
             ],
             (Self::LimitedSteady | Self::CodesSteady, _) => {
@@ -186,8 +224,6 @@ impl Workload {
             (Self::LargeTemplate, _) => vec![(Figure::Memory, Max(200.0))],
             (Self::Idle, _) => vec![(Figure::StatementRate, Max(20.0))],
             (Self::LongTransaction | Self::FullLedger, _) => vec![(Figure::CpuGrowth, Max(1.25))],
-            (Self::SerialSmtp, _) => vec![(Figure::Rate, MinRatio(0.6))],
-            (Self::ParallelSmtp, _) => vec![AS_FAST],
         }
     }
 }

@@ -12,6 +12,8 @@ pub(super) enum Figure {
     #[serde(rename = "messages_per_second")]
     Rate,
     RateShare,
+    #[serde(rename = "accepted_per_second")]
+    AcceptRate,
     #[serde(rename = "postgres_cpu_us")]
     PostgresCpu,
     #[serde(rename = "worker_cpu_us")]
@@ -62,6 +64,7 @@ impl Figure {
         match self {
             Self::Rate => "messages/s",
             Self::RateShare => "share of a plain channel's rate",
+            Self::AcceptRate => "accepted/s",
             Self::PostgresCpu => "Postgres µs",
             Self::WorkerCpu => "worker µs",
             Self::TotalCpu => "total µs",

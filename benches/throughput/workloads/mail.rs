@@ -1,24 +1,15 @@
 //! Large HTML emails, finished or rendered from a template.
 
-use std::net::SocketAddr;
-
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use lapin::BasicProperties;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::client::Client;
 use super::figure::{Figure, Sample};
 use super::run::{Run, Setup};
 use crate::message::{CHANNEL, key, now_us};
-use crate::worker::free_address;
 
 const HTML_BYTES: usize = 60_000;
 const TEMPLATE_BYTES: usize = 90_000;
-
-/// The largest batch that the HTTP API accepts.
-const BATCH: usize = 500;
-
-/// Enough to keep both of a channel's claimers busy.
-const CLIENTS: usize = 2;
 
 const RULE: &str = r#"
 [[channels.bench.rules]]
@@ -63,50 +54,29 @@ pub(super) async fn measure(setup: &Setup<'_>, messages: u64) -> anyhow::Result<
 
 /// Small events that each render a large email: half wait in the queue, and half are posted meanwhile.
 pub(super) async fn from_template(setup: &Setup<'_>, messages: u64) -> anyhow::Result<Sample> {
-    let (mut run, address) = (Run::new(setup).await?, free_address()?);
+    let mut run = Run::new(setup).await?;
     run.configure("email", "html", &[CHANNEL]);
-    run.config += &format!("{RULE}[intake]\nlisten = \"{address}\"\n");
+    run.config += RULE;
+    let address = run.enable_api()?;
     let template = newsletter(TEMPLATE_BYTES).replacen("<table>", "{{ event.to }}<table>", 1);
     std::fs::write(run.bench.folder.0.join("offers.html"), template)?;
     let event = |number: u64| {
         let to = format!("customer{number}@example.org");
-        json!({"id": key(number), "to": to, "published_us": now_us() as u64})
+        json!({"id": key(number), "to": to, "published_us": now_us() as u64}).to_string()
     };
-    let delivery = |number| {
-        let body = event(number).to_string();
-        (body.into_bytes(), BasicProperties::default())
-    };
+    let delivery = |number| (event(number).into_bytes(), BasicProperties::default());
     let queued = (0..messages / 2).map(delivery);
     run.bench.producer.fill_with(CHANNEL, queued).await?;
     let posted = Vec::from_iter((messages / 2..messages).map(event));
+    let posts = Client::BATCHED.prepare(address, &posted);
 
     let mut meter = run.begin().await?;
     run.start_workers(1).await?;
     let start = run.read(&mut meter).await?;
-    stream::iter(posted.chunks(BATCH))
-        .map(|batch| post(address, batch))
-        .buffer_unordered(CLIENTS)
-        .try_collect::<Vec<()>>()
-        .await?;
+    posts.send().await?;
     let end = run.settled(&mut meter, messages).await?;
     run.finish(meter, messages, end.per_message(&start, messages))
         .await
-}
-
-/// Fails unless every event is accepted.
-async fn post(address: SocketAddr, events: &[Value]) -> anyhow::Result<()> {
-    let response = reqwest::Client::new()
-        .post(format!("http://{address}/v1/notifications"))
-        .header("content-type", "application/json")
-        .body(serde_json::to_vec(events)?)
-        .send()
-        .await?;
-    let body: Value = serde_json::from_slice(&response.error_for_status()?.bytes().await?)?;
-    for index in 0..events.len() {
-        let result = &body["results"][index];
-        anyhow::ensure!(result["status"] == 202, "an event was refused: {result}");
-    }
-    Ok(())
 }
 
 /// Repetitive markup, prose and incompressible tracking links, which together compress to about a third.

@@ -15,7 +15,7 @@ use crate::process::cpu_times;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A run that waits longer for one condition has failed.
-const TIMEOUT: Duration = Duration::from_mins(2);
+pub(super) const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Counters at one instant. CPU times are in µs, and NaN if unknown.
 pub(super) struct Reading {

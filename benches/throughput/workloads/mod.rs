@@ -2,7 +2,10 @@
 
 mod backlog;
 mod catalog;
+mod client;
+mod commands;
 mod figure;
+mod http;
 mod idle;
 mod mail;
 mod meter;
@@ -13,6 +16,7 @@ mod run;
 mod smtp;
 mod steady;
 mod twilio;
+mod varied;
 mod waiting;
 
 use std::path::PathBuf;
@@ -30,19 +34,23 @@ use report::{Comparison, Report};
 
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "Workloads")]
-#[command(group(clap::ArgGroup::new("comparison").args(["workloads", "peers", "smtp"])))]
+#[command(group(clap::ArgGroup::new("comparison").args(["workloads", "peers", "smtp", "commands"])))]
 pub(crate) struct WorkloadArgs {
-    /// Compare this build with a baseline (--against) on production workloads.
-    #[arg(long, requires = "against")]
+    /// Measure production workloads, and compare with a baseline if --against names one.
+    #[arg(long)]
     workloads: bool,
 
-    /// Compare this build with a Celery and a Node worker on backlog, backlog-100ms and orders-100ms.
-    #[arg(long, conflicts_with = "against")]
+    /// Compare this build with Celery and Node on backlog, backlog-100ms and orders-100ms, and with Node on http-*.
+    #[arg(long)]
     peers: bool,
 
     /// Compare this build's rate of durable acceptance over SMTP with Postfix's.
-    #[arg(long, conflicts_with = "against")]
+    #[arg(long)]
     smtp: bool,
+
+    /// Time each intake and the operator's commands once at two sizes, while login codes flow.
+    #[arg(long, conflicts_with = "only")]
+    commands: bool,
 
     /// Run only these workloads. [default: all except full-ledger]
     #[arg(
@@ -78,7 +86,7 @@ pub(crate) struct WorkloadArgs {
 
 impl WorkloadArgs {
     pub(crate) fn is_selected(&self) -> bool {
-        self.workloads || self.peers || self.smtp
+        self.workloads || self.peers || self.smtp || self.commands
     }
 
     fn nuncio(&self) -> PathBuf {
@@ -92,7 +100,7 @@ impl WorkloadArgs {
         };
         if let Some(other) = self.only.iter().find(|workload| !applies(workload)) {
             anyhow::bail!(
-                "{other} does not apply: --peers runs backlog, backlog-100ms and orders-100ms, --smtp runs smtp-1 and smtp-20, and --workloads all but the last two"
+                "{other} does not apply: --peers runs backlog, backlog-100ms, orders-100ms and http-*, --smtp runs smtp-1 and smtp-20, and --workloads all but the last two"
             );
         }
         let is_wanted = |workload: &Workload| match self.only.is_empty() {
@@ -127,8 +135,13 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         bench.postgres.is_some(),
         "cannot find the Postgres process: run the benchmark on the server's machine, as root or as its user"
     );
+    let machine = Machine::detect(bench.database.version().await?);
+    if args.workloads.commands {
+        let result = commands::run(&bench, args, &subjects, machine).await;
+        return result.and(bench.close().await);
+    }
     let mut report = Report {
-        machine: Machine::detect(bench.database.version().await?),
+        machine,
         scale: args.workloads.scale,
         concurrency: args.workloads.concurrency,
         rounds: args.rounds,
@@ -176,13 +189,15 @@ fn subjects(args: &Args) -> anyhow::Result<Vec<(String, Subject)>> {
     Ok(subjects)
 }
 
-/// Runs one workload with every subject, in shuffled order in each round.
+/// Runs one workload with every subject that supports it, in shuffled order in each round.
 async fn compare(
     bench: &Bench,
     args: &Args,
     workload: Workload,
     subjects: &[(String, Subject)],
 ) -> anyhow::Result<Comparison> {
+    let mut subjects = subjects.to_vec();
+    subjects.retain(|(_, subject)| workload.runs_on(subject));
     let mut samples = vec![Vec::new(); subjects.len()];
     for round in 1..=args.rounds {
         for index in shuffled(subjects.len()) {
@@ -195,5 +210,5 @@ async fn compare(
             samples[index].push(sample);
         }
     }
-    Ok(Comparison::new(workload, subjects, &samples))
+    Ok(Comparison::new(workload, &subjects, &samples))
 }

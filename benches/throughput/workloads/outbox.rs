@@ -43,11 +43,18 @@ pub(super) async fn install(run: &mut Run<'_>) -> anyhow::Result<()> {
 
 pub(super) async fn insert(application: &mut PgConnection, messages: u64) -> anyhow::Result<()> {
     let bodies = (0..messages).map(|number| String::from_utf8(body(CHANNEL, number, false)));
+    insert_messages(application, bodies.collect::<Result<_, _>>()?).await
+}
+
+pub(super) async fn insert_messages(
+    application: &mut PgConnection,
+    messages: Vec<String>,
+) -> anyhow::Result<()> {
     sqlx::query(
         "select count(app.send($1, body::json ->> 'key', body)) from unnest($2::text[]) body",
     )
     .bind(CHANNEL)
-    .bind(bodies.collect::<Result<Vec<_>, _>>()?)
+    .bind(messages)
     .execute(application)
     .await?;
     Ok(())

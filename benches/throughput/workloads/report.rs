@@ -38,13 +38,13 @@ struct Summary {
     figures: BTreeMap<Figure, Spread>,
 }
 
-/// A figure of this build, compared with another subject's.
+/// A figure of this build, compared with another subject's if there is one.
 #[derive(Serialize)]
 struct Ratio {
     figure: Figure,
-    against: String,
+    against: Option<String>,
     value: f64,
-    other_value: f64,
+    other_value: Option<f64>,
     /// The median of the ratios within each round. Absent if the other value is zero.
     ratio: Option<f64>,
     target: Option<Target>,
@@ -80,14 +80,17 @@ impl Comparison {
                 );
                 ratios.push(Ratio {
                     figure,
-                    against: name.clone(),
+                    against: Some(name.clone()),
                     value: own.median,
-                    other_value: other.median,
+                    other_value: Some(other.median),
                     ratio,
                     target,
                     verdict: target.and_then(|target| verdict(target, own.median, ratio)),
                 });
             }
+        }
+        if let [(_, subject)] = subjects {
+            ratios = without_baseline(&summaries[0], workload.targets(subject));
         }
         Self {
             workload: workload.to_string(),
@@ -95,6 +98,25 @@ impl Comparison {
             ratios,
         }
     }
+}
+
+/// The figures of the only subject, with the targets that need no other.
+fn without_baseline(summary: &Summary, targets: Vec<(Figure, Target)>) -> Vec<Ratio> {
+    let mut targets = BTreeMap::from_iter(targets);
+    targets.retain(|_, target| matches!(target, Target::Max(_) | Target::Min(_)));
+    let row = |(figure, own): (&Figure, &Spread)| {
+        let target = targets.get(figure).copied();
+        Ratio {
+            figure: *figure,
+            against: None,
+            value: own.median,
+            other_value: None,
+            ratio: None,
+            target,
+            verdict: target.and_then(|target| verdict(target, own.median, None)),
+        }
+    };
+    summary.figures.iter().map(row).collect()
 }
 
 /// The figures that every round has.
@@ -131,13 +153,7 @@ impl Report {
             self.cost_table(),
             self.target_table()
         );
-        if as_json {
-            eprint!("{text}");
-            println!("{}", serde_json::to_string_pretty(self)?);
-        } else {
-            print!("{text}");
-        }
-        Ok(())
+        print_report(&text, self, as_json)
     }
 
     /// The figures that all workloads share.
@@ -176,13 +192,16 @@ impl Report {
                 });
                 let target = target
                     .map(|target| format!("{target}: {}", ratio.verdict.unwrap_or("unknown")));
+                let other = ratio
+                    .against
+                    .as_ref()
+                    .map(|name| format!("{name}: {}", cell(ratio.other_value)));
                 table += &format!(
-                    "| {} | {} | {} | {}: {} | {} | {} |\n",
+                    "| {} | {} | {} | {} | {} | {} |\n",
                     comparison.title(index),
                     ratio.figure.label(),
                     rounded(ratio.value),
-                    ratio.against,
-                    rounded(ratio.other_value),
+                    other.unwrap_or_default(),
                     cell(ratio.ratio),
                     target.unwrap_or_default(),
                 );
@@ -202,13 +221,28 @@ impl Comparison {
     }
 }
 
-fn header(labels: &str) -> String {
+/// With `as_json`, the text goes to standard error.
+pub(super) fn print_report(
+    text: &str,
+    report: &impl Serialize,
+    as_json: bool,
+) -> anyhow::Result<()> {
+    if as_json {
+        eprint!("{text}");
+        println!("{}", serde_json::to_string_pretty(report)?);
+    } else {
+        print!("{text}");
+    }
+    Ok(())
+}
+
+pub(super) fn header(labels: &str) -> String {
     format!(
         "| {labels} |\n|{}\n",
         "---|".repeat(labels.split('|').count())
     )
 }
 
-fn cell(value: Option<f64>) -> String {
+pub(super) fn cell(value: Option<f64>) -> String {
     value.map_or_else(|| "–".to_owned(), rounded)
 }

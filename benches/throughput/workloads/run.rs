@@ -86,12 +86,27 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Turns on the HTTP API, and returns its address.
+    pub(super) fn enable_api(&mut self) -> std::io::Result<SocketAddr> {
+        let address = free_address()?;
+        self.config += &format!("[intake]\nlisten = \"{address}\"\n");
+        Ok(address)
+    }
+
     /// Runs a command of the measured build.
     pub(super) async fn nuncio(&self, args: &[&str]) -> anyhow::Result<()> {
         self.nuncio_output(args).await.map(drop)
     }
 
     pub(super) async fn nuncio_output(&self, args: &[&str]) -> anyhow::Result<String> {
+        self.nuncio_allowing(args, &[0]).await
+    }
+
+    pub(super) async fn nuncio_allowing(
+        &self,
+        args: &[&str],
+        exit_codes: &[i32],
+    ) -> anyhow::Result<String> {
         let output = self
             .nuncio_command(free_address()?)?
             .args(args)
@@ -100,9 +115,13 @@ impl<'a> Run<'a> {
             .await?;
         let error = String::from_utf8_lossy(&output.stderr);
         anyhow::ensure!(
-            output.status.success(),
-            "nuncio {}: {error}",
-            args.join(" ")
+            output
+                .status
+                .code()
+                .is_some_and(|code| exit_codes.contains(&code)),
+            "nuncio {} ended with {}: {error}",
+            args.join(" "),
+            output.status
         );
         Ok(String::from_utf8(output.stdout)?)
     }
@@ -274,8 +293,6 @@ impl<'a> Run<'a> {
         meter.close().await?;
         let statements = final_statements(self.bench).await? - self.statements_before;
 
-        let totals = self.provider.totals().await?;
-        let (sent, distinct) = (totals.sent, totals.references.unwrap_or_default());
         let count_sent = match self.subject {
             Subject::Nuncio(_) => {
                 "select count(*) from notification where channel = 'bench' and phase = 'sent'"
@@ -283,12 +300,24 @@ impl<'a> Run<'a> {
             Subject::Peer(_) => "select count(*) from naive where state = 'sent'",
             Subject::Postfix => anyhow::bail!("Postfix runs only the SMTP workloads"),
         };
+        self.check_sent_once(messages, count_sent).await?;
+        Ok(sample.with(Figure::Statements, statements / messages as f64))
+    }
+
+    /// Fails unless the provider got this many messages, all distinct, and the query `count_sent` returns that number.
+    pub(super) async fn check_sent_once(
+        &self,
+        messages: u64,
+        count_sent: &'static str,
+    ) -> anyhow::Result<()> {
+        let totals = self.provider.totals().await?;
+        let (sent, distinct) = (totals.sent, totals.references.unwrap_or_default());
         let recorded = self.count(count_sent).await?;
         anyhow::ensure!(
             [sent, distinct, recorded] == [messages; 3],
             "expected {messages} messages, but the provider got {sent} ({distinct} distinct), and {recorded} are recorded as sent"
         );
-        Ok(sample.with(Figure::Statements, statements / messages as f64))
+        Ok(())
     }
 
     /// Starts one worker on a prepared backlog, and measures it to the end.

@@ -56,12 +56,25 @@ async fn measure_nuncio(setup: &Setup<'_>, load: Load) -> anyhow::Result<Sample>
     let mut run = Run::new(setup).await?;
     let address = free_address()?;
     run.configure("email", "text", &[CHANNEL]);
-    run.config += &format!("[intake.smtp]\nlisten = \"{address}\"\nchannel = \"{CHANNEL}\"\n");
+    run.config += &intake_section(address, CHANNEL);
     run.start_workers_with(1, &["--role", "intake"]).await?;
     let sample = load.measure(address).await?;
     run.stop_workers().await?;
     load.check_stored(run.count("select count(*) from notification").await?)?;
     Ok(sample)
+}
+
+pub(super) fn intake_section(listen: SocketAddr, channel: &str) -> String {
+    format!("[intake.smtp]\nlisten = \"{listen}\"\nchannel = \"{channel}\"\n")
+}
+
+/// Submits each email to a different recipient.
+pub(super) async fn submit_to_many(
+    server: SocketAddr,
+    connections: u64,
+    emails: u64,
+) -> anyhow::Result<()> {
+    submit(server, connections, emails, &["-N"]).await
 }
 
 async fn measure_postfix(load: Load) -> anyhow::Result<Sample> {
@@ -89,9 +102,9 @@ async fn measure_postfix(load: Load) -> anyhow::Result<Sample> {
 
 impl Load {
     async fn measure(self, server: SocketAddr) -> anyhow::Result<Sample> {
-        self.send(server, self.warm_up()).await?;
+        submit(server, self.connections, self.warm_up(), &[]).await?;
         let start = Instant::now();
-        self.send(server, self.emails).await?;
+        submit(server, self.connections, self.emails, &[]).await?;
         let rate = self.emails as f64 / start.elapsed().as_secs_f64();
         Ok(Sample::default().with(Figure::Rate, rate))
     }
@@ -108,22 +121,28 @@ impl Load {
         );
         Ok(())
     }
+}
 
-    /// Keeps its connections open, and fails at the first refusal.
-    async fn send(self, server: SocketAddr, emails: u64) -> anyhow::Result<()> {
-        let postfix = Path::new(ROOT).join("target/postfix/usr");
-        let output = Command::new(postfix.join("sbin/smtp-source"))
-            .env("LD_LIBRARY_PATH", postfix.join("lib/postfix"))
-            .args(["-d", "-s", &self.connections.to_string()])
-            .args(["-m", &emails.to_string(), "-l", BODY_BYTES])
-            .args(["-M", "shop.example.com", "-S", "Reset your password"])
-            .args(["-f", "shop@example.com", "-t", "ann@example.org"])
-            .arg(server.to_string())
-            .output()
-            .await
-            .context("cannot start smtp-source: use scripts/bench, which installs it")?;
-        let error = String::from_utf8_lossy(&output.stderr);
-        anyhow::ensure!(output.status.success(), "smtp-source: {error}");
-        Ok(())
-    }
+/// Runs `smtp-source`, which keeps its connections open, and fails at the first refusal.
+async fn submit(
+    server: SocketAddr,
+    connections: u64,
+    emails: u64,
+    options: &[&str],
+) -> anyhow::Result<()> {
+    let postfix = Path::new(ROOT).join("target/postfix/usr");
+    let output = Command::new(postfix.join("sbin/smtp-source"))
+        .env("LD_LIBRARY_PATH", postfix.join("lib/postfix"))
+        .args(["-d", "-s", &connections.to_string()])
+        .args(options)
+        .args(["-m", &emails.to_string(), "-l", BODY_BYTES])
+        .args(["-M", "shop.example.com", "-S", "Reset your password"])
+        .args(["-f", "shop@example.com", "-t", "ann@example.org"])
+        .arg(server.to_string())
+        .output()
+        .await
+        .context("cannot start smtp-source: use scripts/bench, which installs it")?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "smtp-source: {error}");
+    Ok(())
 }
