@@ -11,6 +11,8 @@ use super::RunningProcess;
 use super::alerts::log_change;
 use nuncio_engine::broker::pool::{ConnectionPool, release};
 use nuncio_engine::http::probes::DeliveryHealth;
+use nuncio_health::findings::repeats;
+use nuncio_health::findings::silence;
 use nuncio_health::status::{StatusSection, StatusSnapshot};
 use nuncio_ledger::LedgerError;
 use nuncio_ledger::query::filter::Filter;
@@ -55,7 +57,7 @@ impl RunningProcess {
     pub(super) fn start_repeat_detection(&self) {
         self.spawn_housekeeping(&REPEATED_MESSAGES, "", (), |(ledger, ())| {
             Box::pin(async move {
-                if let Err(error) = ledger.detect_repeated_messages().await {
+                if let Err(error) = ledger.detect_repeated_messages(repeats::RULE).await {
                     tracing::warn!(%error, "cannot search for repeated messages");
                 }
                 REPEATED_MESSAGES.period
@@ -168,7 +170,7 @@ impl RunningProcess {
         gauges.set_times_to_send(&data.outcomes);
         gauges.set_outboxes(&data.outboxes);
         gauges.set_reconciliations(&data.reconciliations);
-        if let Err(error) = ledger.record_silences(&data.send_histories).await {
+        if let Err(error) = silence::record(ledger, &data.send_histories).await {
             tracing::warn!(%error, "cannot record which channels are silent");
         }
         let sources = status.sources(names, self.config.broker.is_enabled());

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use nuncio::domain::phase::Phase::Sent;
 use nuncio::domain::policy::Policy::AtMostOnce;
+use nuncio::health::findings::repeats;
 use serde_json::json;
 
 use super::broker::wait_for_findings;
@@ -61,7 +62,10 @@ fn only_copies_that_were_sent_to_one_person_within_ten_minutes_count() {
             .unwrap();
         let detect = async || {
             collect(&h).await;
-            h.ledger.detect_repeated_messages().await.unwrap();
+            h.ledger
+                .detect_repeated_messages(repeats::RULE)
+                .await
+                .unwrap();
             let found = h.ledger.repeated_messages(&channels).await.unwrap();
             found.first().map(|repeated| repeated.copies)
         };

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use nuncio::domain::event::Destination;
 use nuncio::domain::health::balance::ChannelOutcomes;
+use nuncio::domain::health::cohort::Cohort;
 use nuncio::domain::health::outbox::{OutboxStatus, RelayReport, WaitingRows};
-use nuncio::domain::health::rates::Cohort;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy;
 use nuncio::domain::stats::{Count, Totals};

@@ -50,6 +50,16 @@ pub struct Reconciliation {
     pub contradicted_since: Option<DateTime<Utc>>,
 }
 
+impl Reconciliation {
+    /// Why it is incomplete. Messages that are too recent for the log are routine: the next run compares them.
+    #[must_use]
+    pub fn limitation(&self) -> Option<&Limitation> {
+        self.not_compared
+            .iter()
+            .find(|one| one.reason != LimitationReason::SettleTime)
+    }
+}
+
 /// The summary of a run, from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

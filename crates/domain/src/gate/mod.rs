@@ -35,7 +35,7 @@
 //! | keeps state in the ledger | a migration, `gate.rs` and `gate_batch.rs` in `crates/ledger/src/claim/`, and pruning in `src/app/retention.rs` |
 //! | ends a notification | `crates/ops/src/resend.rs`; the reasons in the manual's page on statistics |
 //! | ends it in another phase than `suppressed` | `Case::block` and a `Verdict` in `crates/domain/src/evidence/` |
-//! | ends it as `suppressed` | `crates/health/src/explain/status.rs` and `crates/health/src/status/losses.rs`, which otherwise blame another cause |
+//! | ends it as `suppressed` | `crates/ops/src/status_lines.rs` and `crates/health/src/findings/losses.rs`, which otherwise blame another cause |
 //! | holds back the whole channel | `NotSent::blocks_all_claims` and `crates/engine/src/worker/lane.rs`; see `crates/engine/src/worker/budget.rs` |
 //! | applies to `preview` or `check --send-to` | `src/preview/mod.rs`, `src/check/account/message.rs` |
 //!

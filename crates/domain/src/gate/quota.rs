@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::health::Level;
 use crate::message::notification::{Kind, Notification};
 use crate::message::segments::segments;
 
@@ -13,17 +12,6 @@ pub struct Quota {
     pub limit: u32,
     /// Whole seconds.
     pub period: Duration,
-}
-
-impl Quota {
-    /// How urgent it is that this much of a budget is used: a warning from 80 %.
-    #[must_use]
-    pub fn level(self, used: u64, is_exhausted: bool) -> Option<Level> {
-        match is_exhausted {
-            true => Some(Level::Critical),
-            false => (used * 5 >= u64::from(self.limit) * 4).then_some(Level::Warning),
-        }
-    }
 }
 
 /// What a notification takes from a budget: its segments for an SMS, and 1 for an email.

@@ -4,25 +4,17 @@ pub mod acknowledgement;
 pub mod alert;
 pub mod balance;
 mod code;
+pub mod cohort;
 pub mod failing_channel;
-pub mod failure_run;
 pub mod gap;
 pub mod history;
 pub mod incident;
 pub mod outbox;
 pub mod paced;
 pub mod posted_step;
-pub mod rates;
-#[cfg(test)]
-mod rates_tests;
-pub mod receipts;
 pub mod route;
-pub mod runs;
 pub mod selection;
-pub mod silence;
 pub mod uptime;
-#[cfg(test)]
-mod weeks_tests;
 
 use serde::{Deserialize, Serialize, Serializer};
 

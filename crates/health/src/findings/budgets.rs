@@ -7,11 +7,16 @@ use crate::findings::finding::{notifications, percent};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::{Condition, Since, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::gate::quota::Quota;
 use nuncio_domain::health::{FindingCode, Level};
+use nuncio_domain::stats::Dimension;
 use nuncio_ledger::claim::quota::BudgetUsage;
 use nuncio_output::format::{self, number};
+
+/// A budget of which this much is used is a warning. An exhausted one is critical.
+const WARNING_PERCENT: u64 = 80;
 
 pub(super) const SUBJECT: Subject = Subject {
     definitions: &[
@@ -40,7 +45,7 @@ fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFindi
 }
 
 impl StatusSnapshot {
-    pub(crate) fn budget(
+    fn budget(
         &self,
         names: &ConfiguredNames,
         channel: &str,
@@ -49,7 +54,13 @@ impl StatusSnapshot {
         now: DateTime<Utc>,
     ) -> Option<HealthFinding> {
         let (count, total) = (usage.used.unsigned_abs(), u64::from(quota.limit));
-        let level = quota.level(count, usage.is_exhausted)?;
+        let level = if usage.is_exhausted {
+            Level::Critical
+        } else if count * 100 >= total * WARNING_PERCENT {
+            Level::Warning
+        } else {
+            return None;
+        };
         let counts = self.channels.iter().find(|one| one.channel == channel);
         let in_ledger = counts.map_or(0, |one| one.waiting);
         let messages = self.waiting_messages(channel);
@@ -82,19 +93,23 @@ impl StatusSnapshot {
             number(total),
             format::span(usage.resets_at - now)
         );
-        let text = [headline, details, usage_command(channel)];
+        let command = usage_command(channel);
         Some(HealthFinding {
             total,
             since: Some(usage.resets_at - quota.period),
             waiting: (usage.is_exhausted).then_some(in_ledger.unsigned_abs() + messages.in_queue),
             expiring: usage.is_exhausted.then_some(expiring),
-            ..HealthFinding::new(FindingCode::Budget, text)
+            ..HealthFinding::new(FindingCode::Budget, headline, details, command)
                 .rated(level)
                 .on_channel(channel, count)
         })
     }
 }
 
-pub(super) fn usage_command(channel: &str) -> String {
-    format!("nuncio stats --since 24h --channel {channel} --by country")
+pub(super) fn usage_command(channel: &str) -> Step {
+    Step::Stats(vec![
+        Condition::Since(Since::Hours(24)),
+        Condition::Channel(channel.to_owned()),
+        Condition::By(Dimension::Country),
+    ])
 }

@@ -7,26 +7,53 @@
 //!
 //! The second trigger applies to an at-least-once channel. It reads the statistics, and is delayed if they are behind.
 
-use chrono::TimeDelta;
+use std::collections::{BTreeMap, BTreeSet};
+
+use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::causes;
 use crate::findings::definition::{Input, define};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
-use crate::next_step::example::explain_command;
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
-use nuncio_domain::health::failing_channel::{self, ChannelFailure, Stage, StoppedQueue};
+use nuncio_domain::health::failing_channel::{Reason, Stage};
 use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::send::outcome::NotSent;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
+use nuncio_ledger::unsent::setbacks::{Setback, SetbackPeriods};
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
 
 /// Retries are at most five minutes apart by default, so a request that still fails has failed in each half of this.
 const FAILING_AFTER: TimeDelta = TimeDelta::minutes(10);
+
+/// Older setbacks do not count, so that a quiet channel's mistyped numbers do not add up.
+pub(crate) const WINDOW: TimeDelta = TimeDelta::hours(1);
+
+/// A message that waits for longer has a setback. Most people ask for another login code by then.
+const MAX_WAIT: TimeDelta = TimeDelta::minutes(1);
+
+/// A shorter fault, such as a deploy, needs no operator.
+pub(crate) const MIN_DURATION: TimeDelta = TimeDelta::minutes(2);
+
+/// Fewer people in a row can all have mistyped their numbers.
+const MIN_PEOPLE: u64 = 8;
+
+/// Setbacks must fall into three periods of this many seconds. One bad batch touches at most two.
+const PERIOD_SECONDS: i32 = 30;
+const MIN_PERIODS: usize = 3;
+
+/// The setbacks that [`judge`] needs.
+pub(crate) const PERIODS: SetbackPeriods = SetbackPeriods {
+    window: WINDOW,
+    min_idle: MIN_DURATION,
+    max_wait: MAX_WAIT,
+    period_seconds: PERIOD_SECONDS,
+};
 
 pub(super) const SUBJECT: Subject = Subject {
     definitions: &[
@@ -77,12 +104,13 @@ impl StatusSnapshot {
             number(failure.people)
         );
         let command = match (failure.reason.stage, &failure.example) {
-            (_, Some(key)) => explain_command(notification_id(channel, key)),
-            (Stage::Quarantined, None) => format!("nuncio quarantine list --channel {channel}"),
-            (_, None) => "nuncio workers".to_owned(),
+            (_, Some(key)) => Step::Explain(notification_id(channel, key)),
+            (Stage::Quarantined, None) => Step::ListQuarantine {
+                channel: Some(channel.clone()),
+            },
+            (_, None) => Step::Workers,
         };
-        let finding =
-            HealthFinding::with_times(FindingCode::ChannelFailing, headline, details, command);
+        let finding = HealthFinding::new(FindingCode::ChannelFailing, headline, details, command);
         Some(HealthFinding {
             cause: Some(failure.reason.name),
             example: failure.example,
@@ -92,7 +120,7 @@ impl StatusSnapshot {
         })
     }
 
-    /// Applies the rule of [`failing_channel`], unless an operator has paused the channel.
+    /// Applies [`judge`], unless an operator has paused the channel.
     pub(crate) fn channel_failure(
         &self,
         names: &ConfiguredNames,
@@ -129,7 +157,7 @@ impl StatusSnapshot {
         setbacks.retain(|it| {
             !(is_partly_paused && matches!(it.reason.stage, Stage::Waiting | Stage::Expired))
         });
-        failing_channel::judge(&setbacks, queue, idle.until)
+        judge(&setbacks, queue, idle.until)
     }
 
     /// Reports an outage, whether or not it has tripped the circuit breakers.
@@ -164,9 +192,9 @@ impl StatusSnapshot {
             )),
         ];
         let headline = format!("Requests keep failing on {channel}");
-        let command = explain_command(notification_id(channel, &failed.key));
+        let command = Step::Explain(notification_id(channel, &failed.key));
         let code = FindingCode::ChannelFailing;
-        let finding = HealthFinding::with_times(code, headline, details, command);
+        let finding = HealthFinding::new(code, headline, details, command);
         is_lasting.then(|| HealthFinding {
             cause: Some(failed.reason.clone()),
             example: Some(failed.key.clone()),
@@ -174,5 +202,163 @@ impl StatusSnapshot {
             waiting: Some(failed.retrying.unsigned_abs()),
             ..finding.on_channel(channel, failed.messages.unsigned_abs())
         })
+    }
+}
+
+/// The messages that a stopped channel has left in RabbitMQ. Each counts as a person.
+#[derive(Clone, Copy, Debug)]
+struct StoppedQueue {
+    messages: u64,
+    since: DateTime<Utc>,
+}
+
+/// A channel to which the rule applies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ChannelFailure {
+    pub people: u64,
+    pub since: DateTime<Utc>,
+    /// The reason that affects the most people.
+    pub reason: Reason,
+    /// The key of the latest notification with that reason.
+    pub example: Option<String>,
+}
+
+/// Judges the setbacks that followed a channel's last send. The channel has sent nothing up to `until`.
+fn judge(
+    setbacks: &[Setback],
+    queue: Option<StoppedQueue>,
+    until: DateTime<Utc>,
+) -> Option<ChannelFailure> {
+    let queue = queue.filter(|it| it.messages > 0 && until - it.since > MAX_WAIT);
+    let people = BTreeSet::from_iter(setbacks.iter().map(|it| it.person));
+    let people = people.len() as u64 + queue.map_or(0, |it| it.messages);
+    let times = setbacks.iter().map(|it| it.at);
+    let since = times.clone().chain(queue.map(|it| it.since)).min()?;
+    let periods = times.map(|at| at.timestamp().div_euclid(PERIOD_SECONDS.into()));
+    // AMQP does not say when a queue's messages arrived.
+    let is_spread = queue.is_some() || BTreeSet::from_iter(periods).len() >= MIN_PERIODS;
+    if people < MIN_PEOPLE || until - since < MIN_DURATION || !is_spread {
+        return None;
+    }
+    let reason = commonest_reason(setbacks);
+    let examples = setbacks.iter().filter(|it| it.reason == reason);
+    Some(ChannelFailure {
+        people,
+        since,
+        example: examples
+            .max_by_key(|it| it.at)
+            .and_then(|it| it.key.clone()),
+        reason,
+    })
+}
+
+fn commonest_reason(setbacks: &[Setback]) -> Reason {
+    // Failed requests trip the circuit breaker, and so explain the messages behind them.
+    let has_failed_request = setbacks
+        .iter()
+        .any(|it| matches!(it.reason.stage, Stage::RequestFailed | Stage::InDoubt));
+    let mut people = BTreeMap::<_, BTreeSet<_>>::new();
+    for setback in setbacks {
+        if !(has_failed_request && matches!(setback.reason.stage, Stage::Waiting | Stage::Expired))
+        {
+            people
+                .entry(&setback.reason)
+                .or_default()
+                .insert(setback.person);
+        }
+    }
+    let commonest = people.into_iter().max_by_key(|(_, people)| people.len());
+    commonest.map_or_else(
+        || Reason::without_request(Stage::Waiting, "waiting"),
+        |(reason, _)| reason.clone(),
+    )
+}
+
+/// The findings that report the same fault, and so share an incident with `channel_failing`.
+pub const fn related_findings(stage: Stage) -> &'static [FindingCode] {
+    use FindingCode::*;
+    match stage {
+        Stage::RefusedAtIntake | Stage::Quarantined => &[Quarantined, IntakeRefused],
+        Stage::Suppressed => &[Dropped, Unsent],
+        Stage::Waiting | Stage::Expired => &[
+            QueueBlocked,
+            NoWorker,
+            Overdue,
+            BacklogExpiring,
+            Budget,
+            Unrenderable,
+            Unsent,
+        ],
+        Stage::RequestFailed => &[Retrying, Overdue, BacklogExpiring, Unsent],
+        Stage::InDoubt => &[InDoubt, Parked, ResolverStalled, Retrying, Unsent],
+        Stage::Refused => &[Refusals, Unsent],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: i64) -> DateTime<Utc> {
+        DateTime::UNIX_EPOCH + TimeDelta::seconds(seconds)
+    }
+
+    fn setback(person: i64, seconds: i64, stage: Stage) -> Setback {
+        Setback {
+            person,
+            at: at(seconds),
+            reason: Reason::without_request(stage, "name"),
+            key: Some(format!("key/{seconds}")),
+        }
+    }
+
+    #[test]
+    fn a_channel_fails_from_eight_people_over_two_minutes_and_three_half_minutes() {
+        // Messages, people, the seconds between messages, the queue with its start, and the time of the evaluation.
+        for (messages, people, gap, queue, until, expected) in [
+            (8, 8, 15, None, 120, Some(8)),
+            (8, 8, 15, None, 119, None),
+            (40, 7, 15, None, 600, None),
+            (8, 8, 9, None, 120, Some(8)),
+            (8, 8, 8, None, 3000, None),
+            (900, 900, 0, None, 3000, None),
+            (1, 1, 0, Some((7, 0)), 120, Some(8)),
+            (1, 1, 0, Some((6, 0)), 120, None),
+            (1, 1, 0, Some((7, 60)), 120, None),
+            (8, 8, 0, Some((0, 0)), 120, None),
+            (0, 1, 0, Some((8, 0)), 120, Some(8)),
+            (0, 1, 0, Some((8, 1)), 120, None),
+        ] {
+            let setbacks = (0..messages).map(|n| setback(n % people, n * gap, Stage::Refused));
+            let stopped = queue.map(|(messages, since)| StoppedQueue {
+                messages,
+                since: at(since),
+            });
+            let failure = judge(&Vec::from_iter(setbacks), stopped, at(until));
+            assert_eq!(
+                failure.map(|it| it.people),
+                expected,
+                "{messages} {people} {gap} {queue:?} {until}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_reason_is_that_of_most_people_unless_they_only_wait_behind_failed_requests() {
+        for (few, many, expected) in [
+            (Stage::Refused, Stage::Quarantined, Stage::Quarantined),
+            (Stage::Refused, Stage::Waiting, Stage::Waiting),
+            (Stage::InDoubt, Stage::Waiting, Stage::InDoubt),
+            (Stage::RequestFailed, Stage::Expired, Stage::RequestFailed),
+        ] {
+            let one_person = (0..20).map(|n| setback(0, n, few));
+            let others = (1..8).map(|n| setback(n, n * 15, many));
+            let failure = judge(&Vec::from_iter(one_person.chain(others)), None, at(200)).unwrap();
+            let example = if expected == few { "key/19" } else { "key/105" };
+            assert_eq!(
+                (failure.reason.stage, failure.example.as_deref()),
+                (expected, Some(example))
+            );
+        }
     }
 }

@@ -116,19 +116,6 @@ impl HealthFinding {
     }
 }
 
-/// The start of a minute, as commands and the console's filters take it.
-pub(crate) fn timestamp(at: DateTime<Utc>) -> String {
-    at.format("%FT%RZ").to_string()
-}
-
-/// A value for `--since` that includes `since`, with a margin for the time it takes to run the command.
-pub(crate) fn age(since: DateTime<Utc>, now: DateTime<Utc>) -> String {
-    match (now - since).num_minutes().max(0) + 5 {
-        minutes @ ..120 => format!("{minutes}m"),
-        minutes => format!("{}h", minutes / 60 + 1),
-    }
-}
-
 /// "100 %", "4.2 %", "0.08 %".
 pub(crate) fn percent(count: u64, total: u64) -> String {
     let percent = 100.0 * count as f64 / total.max(1) as f64;

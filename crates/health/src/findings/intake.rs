@@ -20,12 +20,12 @@
 
 use super::urgency::MIN_FAILURES;
 use crate::findings::definition::define;
+use crate::findings::losses::has_too_many_refusals;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
 use crate::step::Step;
 use nuncio_config::ConfiguredNames;
-use nuncio_domain::health::balance::has_too_many_refusals;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_engine::intake::refusals::template_location;
 use nuncio_ledger::quarantine::review::HeldMessages;

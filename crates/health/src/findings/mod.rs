@@ -13,27 +13,29 @@ pub mod database;
 pub mod definition;
 mod doubt;
 pub(crate) mod events;
-mod failing_channels;
+pub mod failing_channels;
 #[cfg(test)]
 mod failing_channels_tests;
 pub(crate) mod finding;
 pub mod gaps;
 mod intake;
 mod logs;
-mod losses;
+pub(crate) mod losses;
 pub(crate) mod maintenance;
 mod outboxes;
 mod pauses;
 pub mod processes;
 pub mod providers;
-mod pumping;
-pub(crate) mod rates;
+pub mod pumping;
+pub mod rates;
 mod receipts;
-mod repeats;
+pub mod repeats;
 mod resends;
-mod silence;
+pub mod silence;
 mod tokens;
 pub mod urgency;
+#[cfg(test)]
+mod weeks_tests;
 
 use self::definition::Definition;
 pub use self::finding::HealthFinding;

@@ -6,11 +6,20 @@ use crate::findings::definition::{Input, define};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_domain::recipient::country;
-use nuncio_ledger::traffic::ranges::DenseRange;
+use nuncio_ledger::traffic::ranges::{DenseRange, DensityRule};
 use nuncio_output::format::{self, number};
+
+/// Which ranges are reported.
+pub const RULE: DensityRule = DensityRule {
+    // No customer base is that dense, even in a campaign.
+    min_density: 80,
+    // A company's consecutive numbers are usually fewer.
+    min_numbers: 500,
+};
 
 /// An attack that has been quiet for this long can wait until the next working day.
 const QUIET_AFTER: TimeDelta = TimeDelta::hours(1);
@@ -41,23 +50,24 @@ fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> 
         .collect()
 }
 
-pub(crate) fn finding(range: &DenseRange, now: DateTime<Utc>) -> HealthFinding {
+fn finding(range: &DenseRange, now: DateTime<Utc>) -> HealthFinding {
     let (channel, prefix) = (&range.channel, &range.prefix);
     let count = range.numbers.unsigned_abs();
-    let level = match now - range.last_at < QUIET_AFTER {
-        true => Level::Critical,
-        false => Level::Warning,
+    let level = if now - range.last_at < QUIET_AFTER {
+        Level::Critical
+    } else {
+        Level::Warning
     };
-    let text = [
-        format!("Likely SMS pumping on {channel} to {prefix}"),
-        format!(
-            "The channel has accepted messages to {} nearly consecutive numbers since {}. Unless they are your users, \
+    let headline = format!("Likely SMS pumping on {channel} to {prefix}");
+    let details = format!(
+        "The channel has accepted messages to {} nearly consecutive numbers since {}. Unless they are your users, \
              block the range.",
-            number(count),
-            format::since(range.first_at, now)
-        ),
-        format!("nuncio block add {prefix} --reason \"SMS pumping\""),
-    ];
+        number(count),
+        format::since(range.first_at, now)
+    );
+    let command = Step::BlockRange {
+        prefix: prefix.clone(),
+    };
     HealthFinding {
         channel: Some(channel.clone()),
         country: country::of(prefix).map(str::to_owned),
@@ -65,6 +75,6 @@ pub(crate) fn finding(range: &DenseRange, now: DateTime<Utc>) -> HealthFinding {
         count,
         total: count,
         since: Some(range.first_at),
-        ..HealthFinding::new(FindingCode::Pumping, text).rated(level)
+        ..HealthFinding::new(FindingCode::Pumping, headline, details, command).rated(level)
     }
 }

@@ -1,5 +1,7 @@
 //! The finding for a producer that keeps publishing one message under new keys.
 
+use std::time::Duration;
+
 use chrono::{DateTime, Utc};
 
 use crate::findings::definition::define;
@@ -7,11 +9,19 @@ use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
 use crate::status::health::HealthData;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::{self, RepeatedMessages};
-use nuncio_ledger::traffic::repeats::{REPEAT_WINDOW, RepeatedMessage};
+use nuncio_ledger::traffic::repeats::{RepeatRule, RepeatedMessage};
 use nuncio_output::format::number;
 use nuncio_output::rich_text::{RichText, text};
+
+/// Which messages are reported.
+pub const RULE: RepeatRule = RepeatRule {
+    window: Duration::from_mins(10),
+    // Fewer copies may be an impatient person who keeps pressing "send again".
+    min_copies: 20,
+};
 
 pub(super) const SUBJECT: Subject = Subject {
     definitions: &[define(
@@ -41,7 +51,7 @@ fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> 
 }
 
 /// `None` if the last copy was sent before an acknowledgement.
-pub(crate) fn finding(
+fn finding(
     repeated: &RepeatedMessage,
     health: &HealthData,
     now: DateTime<Utc>,
@@ -60,10 +70,10 @@ pub(crate) fn finding(
         ". Other people may be affected too. If the producer is in a loop, stop it or pause the channel, and derive \
          each key from its event. To drop such copies, set `same_text_within` or `per_recipient` on the channel.",
     ];
-    let command = format!("nuncio explain {}", repeated.last_id);
-    let finding = HealthFinding::with_times(RepeatedMessages, headline, details, command);
+    let command = Step::Explain(repeated.last_id);
+    let finding = HealthFinding::new(RepeatedMessages, headline, details, command);
     Some(HealthFinding {
-        since: Some(repeated.last_at - REPEAT_WINDOW),
+        since: Some(repeated.last_at - RULE.window),
         ..finding.on_channel(channel, copies)
     })
 }

@@ -6,6 +6,7 @@ use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::{Condition, PhaseFilter, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_domain::request::resend_wait::{ResendWait, SPARE_WAIT};
@@ -40,7 +41,7 @@ fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> 
 }
 
 /// Only an operator can end the wait for an account. Any other is reported once it is longer than that for a spare.
-pub(crate) fn waiting(resends: &WaitingResends, now: DateTime<Utc>) -> Option<HealthFinding> {
+fn waiting(resends: &WaitingResends, now: DateTime<Utc>) -> Option<HealthFinding> {
     let level = match resends.wait {
         Some(ResendWait::Credit) => Level::Critical,
         Some(ResendWait::Spare | ResendWait::Receipt) => return None,
@@ -53,14 +54,17 @@ pub(crate) fn waiting(resends: &WaitingResends, now: DateTime<Utc>) -> Option<He
             format!(
                 "{provider} accepted them, and its receipts blame the account. Check its credit and status. They are resent once it delivers a later message."
             ),
-            format!("nuncio providers try {provider}"),
+            Step::TryProvider(provider.clone()),
         ),
         None => (
             format!(
                 "They are not reported as delivered, and wait for {}.",
                 resends.wait.map_or("a worker", ResendWait::describe)
             ),
-            format!("nuncio list --phase resend_waiting --channel {channel}"),
+            Step::List(vec![
+                Condition::Phase(PhaseFilter::ResendWaiting),
+                Condition::Channel(channel.clone()),
+            ]),
         ),
     };
     let headline = format!("{count} waiting to be resent on {channel}");
@@ -71,7 +75,7 @@ pub(crate) fn waiting(resends: &WaitingResends, now: DateTime<Utc>) -> Option<He
         provider: resends.provider.clone(),
         cause: resends.wait.map(|wait| wait.as_str().to_owned()),
         since: Some(resends.since),
-        ..HealthFinding::with_times(code, headline, details, command)
+        ..HealthFinding::new(code, headline, details, command)
             .rated(level)
             .on_channel(channel, resends.count)
     })

@@ -7,13 +7,13 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::findings::definition::{Input, define};
+use crate::findings::failing_channels::MIN_DURATION;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
 use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
-use nuncio_domain::health::failing_channel::MIN_DURATION;
 use nuncio_ledger::traffic::intake_refusals::RejectedRequests;
 use nuncio_output::format::number;
 use nuncio_output::rich_text::{RichText, text};

@@ -35,6 +35,7 @@ use super::machine::Evidence;
 use super::members::{is_continued_by, is_ledger_gap};
 use super::signs::{covers, explains, is_shown_by};
 use super::{Evaluation, FaultSign};
+use crate::findings::failing_channels::related_findings;
 use nuncio_domain::health::FindingCode::{self, *};
 use nuncio_domain::health::Level;
 use nuncio_domain::health::alert::DATABASE_UNREACHABLE;
@@ -344,9 +345,7 @@ impl Evaluation {
     fn shares_failure(&self, incident: &Incident, key: &FindingKey) -> bool {
         let is_related = |failing: &FindingKey, other: &FindingKey| {
             self.failure_reasons.get(failing).is_some_and(|reason| {
-                reason
-                    .stage
-                    .related_findings()
+                related_findings(reason.stage)
                     .iter()
                     .any(|code| code.as_str() == other.code)
                     && (other.channel.is_none() || other.channel == failing.channel)

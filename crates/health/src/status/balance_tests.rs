@@ -11,9 +11,9 @@ use crate::next_step::posted_command;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::{self, Dropped, Overdue, Unsent};
 use nuncio_domain::health::balance::{ChannelOutcomes, FinalGroup};
+use nuncio_domain::health::cohort::Cohort;
 use nuncio_domain::health::outbox::{OutboxStatus, RelayReport, WaitingRows};
 use nuncio_domain::health::paced::PacedBacklog;
-use nuncio_domain::health::rates::Cohort;
 use nuncio_domain::phase::Phase::{
     self, Cancelled, Expired, Failed, Sent, Superseded, Suppressed, Unconfirmed,
 };

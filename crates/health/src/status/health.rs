@@ -4,19 +4,17 @@ use chrono::{DateTime, Utc};
 
 use super::gaps::GapStatus;
 use crate::findings::maintenance::PRUNE_GRACE;
+use crate::findings::{failing_channels, losses, pumping, rates, silence};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::reconciliation::Reconciliation;
 use nuncio_domain::gate::quota::Quota;
 use nuncio_domain::health::FindingCode::{self, Dropped, IntakeRefused, Silent, Unsent};
 use nuncio_domain::health::acknowledgement::{Acknowledgement, acknowledged_at};
 use nuncio_domain::health::balance::ChannelOutcomes;
-use nuncio_domain::health::failure_run::LOOKBACK;
+use nuncio_domain::health::cohort::Cohort;
 use nuncio_domain::health::outbox::OutboxStatus;
 use nuncio_domain::health::paced::PacedBacklog;
-use nuncio_domain::health::rates::{self, Cohort, OpenRate};
 use nuncio_domain::health::route::RouteProfiles;
-use nuncio_domain::health::runs::ReconciliationHistory;
-use nuncio_domain::health::silence::{SendHistory, Silence};
 use nuncio_domain::message::notification::Kind;
 use nuncio_domain::policy::Policy;
 use nuncio_ledger::availability::failed_requests::FailedRequests;
@@ -27,16 +25,19 @@ use nuncio_ledger::incident::broker_incidents::BrokerIncident;
 use nuncio_ledger::process::consumers::ForeignConsumers;
 use nuncio_ledger::receipt::uptime::TimerRest;
 use nuncio_ledger::request::waiting::WaitingResends;
+use nuncio_ledger::traffic::cohorts::OpenRate;
 use nuncio_ledger::traffic::intake_failures::IntakeFailures;
 use nuncio_ledger::traffic::intake_refusals::{ChannelRefusals, RejectedRequests};
 use nuncio_ledger::traffic::losses::day_start;
 use nuncio_ledger::traffic::ranges::DenseRange;
 use nuncio_ledger::traffic::repeats::RepeatedMessage;
+use nuncio_ledger::traffic::silence::{SendHistory, Silence};
 use nuncio_ledger::unsent::expiry::ChannelExpiry;
 use nuncio_ledger::unsent::former_names::LostCallbacks;
 use nuncio_ledger::unsent::setbacks::IdleChannel;
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_ops::outages::{Outages, TRIPPED_FAILING_FOR};
+use nuncio_settings::channel::ChannelSettings;
 
 /// Recent outcomes and reconciliations of the configured channels and providers.
 #[derive(Default)]
@@ -50,9 +51,9 @@ pub struct HealthData {
     pub routes: RouteProfiles,
     /// The last result of each provider.
     pub reconciliations: Vec<Reconciliation>,
-    continuous: Vec<Reconciliation>,
-    contradictions: Vec<Reconciliation>,
-    unresolved: Vec<Reconciliation>,
+    pub(crate) continuous: Vec<Reconciliation>,
+    pub(crate) contradictions: Vec<Reconciliation>,
+    pub(crate) unresolved: Vec<Reconciliation>,
     pub budgets: Vec<(String, Quota, BudgetUsage)>,
     pub evidence: Vec<EvidenceStatus>,
     pub lost_callbacks: Vec<LostCallbacks>,
@@ -102,7 +103,7 @@ impl HealthData {
         let queues = Vec::from_iter(settings.iter().map(|it| it.queue.clone()));
         let acknowledgements = ledger.acknowledgements().await?;
         let recent = ledger
-            .cohorts(&channels, &providers, &acknowledgements)
+            .cohorts(&channels, &providers, &acknowledgements, rates::PERIODS)
             .await?;
         let mut reconciliations = ledger.last_reconciliations().await?;
         reconciliations.retain(|run| providers.contains(&run.provider));
@@ -124,7 +125,7 @@ impl HealthData {
             budgets: budgets.collect(),
             evidence: ledger.evidence_statuses(&providers).await?,
             lost_callbacks: ledger.lost_callbacks().await?,
-            outcomes: ledger.outcomes_since(&settings, day_start).await?,
+            outcomes: read_outcomes(ledger, &settings, day_start).await?,
             day_start,
             waiting_resends: ledger.waiting_resends(&channels).await?,
             timer_rests,
@@ -137,8 +138,10 @@ impl HealthData {
                     recent.now - TRIPPED_FAILING_FOR,
                 )
                 .await?,
-            idle_channels: ledger.idle_channels(&at_least_once).await?,
-            dense_ranges: ledger.dense_ranges(&sms_channels).await?,
+            idle_channels: ledger
+                .idle_channels(&at_least_once, failing_channels::PERIODS)
+                .await?,
+            dense_ranges: ledger.dense_ranges(&sms_channels, pumping::RULE).await?,
             repeated_messages: ledger.repeated_messages(&channels).await?,
             foreign_consumers: ledger.foreign_consumers(&channels).await?,
             broker_incidents: ledger.broker_incidents(&channels).await?,
@@ -169,7 +172,11 @@ impl HealthData {
             contradictions: ledger.recent_contradictions().await?,
             unresolved: ledger.unresolved_reconciliations().await?,
             send_histories: match recent.counted_until {
-                Some(until) => ledger.send_histories(&channels, until).await?,
+                Some(until) => {
+                    ledger
+                        .send_histories(&channels, until, silence::DROP_FACTOR)
+                        .await?
+                }
                 None => Vec::new(),
             },
             ..Self::default()
@@ -188,7 +195,7 @@ impl HealthData {
                         .as_ref()
                         .is_some_and(|(_, since)| *since <= ack.at)
             };
-            recent.now - ack.at < LOOKBACK
+            recent.now - ack.at < rates::PERIODS.lookback
                 || ack.code == FindingCode::AccountRestricted
                     && data.evidence.iter().any(is_restricted)
                 || silence.is_some_and(|one| one.detected_at <= ack.at)
@@ -197,7 +204,7 @@ impl HealthData {
         data.read_unacknowledged(ledger, names).await?;
         if rates::has_many_refusals(&data.cohorts, &data.open_rates, recent.now) {
             ledger
-                .mark_repeated_refusals(&mut data.cohorts, &channels)
+                .mark_repeated_refusals(&mut data.cohorts, &channels, rates::PERIODS.lookback)
                 .await?;
         }
         Ok(data)
@@ -226,7 +233,7 @@ impl HealthData {
             }
             let only = ack.channel.as_ref().and_then(|it| names.channels.get(it));
             let since = ack.next_minute();
-            for mut newer in ledger.outcomes_since(only.as_slice(), since).await? {
+            for mut newer in read_outcomes(ledger, only.as_slice(), since).await? {
                 // Until that minute begins, statistics return the current one.
                 newer.groups.retain(|_| Some(since) <= self.now);
                 self.newer_outcomes.push((ack.code, newer, since));
@@ -249,31 +256,13 @@ impl HealthData {
             .send_histories
             .iter()
             .find(|(name, _)| name == channel)?;
-        history.evaluate()
+        silence::judge(history)
     }
 
     /// When a channel's budget resets, if it is exhausted.
     pub(crate) fn exhausted_budget(&self, channel: &str) -> Option<DateTime<Utc>> {
         let (.., usage) = self.budgets.iter().find(|(name, ..)| name == channel)?;
         usage.is_exhausted.then_some(usage.resets_at)
-    }
-
-    pub(crate) fn history_of(
-        &self,
-        names: &ConfiguredNames,
-        provider: &str,
-        running_since: Option<DateTime<Utc>>,
-    ) -> ReconciliationHistory<'_> {
-        let is_for_provider = |run: &&Reconciliation| run.provider == provider;
-        let settings = names.providers.get(provider);
-        ReconciliationHistory {
-            is_continuous: settings.is_some_and(|it| it.reconcile.is_some()),
-            running_since,
-            last: self.reconciliations.iter().find(is_for_provider),
-            continuous: self.continuous.iter().find(is_for_provider),
-            contradicted: self.contradictions.iter().find(is_for_provider),
-            unresolved: self.unresolved.iter().find(is_for_provider),
-        }
     }
 }
 
@@ -287,4 +276,27 @@ pub(super) async fn read_expiries(
         (channel.as_str(), stop.map(|stop| stop.since))
     });
     ledger.channel_expiries(&channels.collect::<Vec<_>>()).await
+}
+
+/// The outcomes of each channel, with the costly counts only where they can decide a finding.
+async fn read_outcomes(
+    ledger: &Ledger,
+    channels: &[&ChannelSettings],
+    since: DateTime<Utc>,
+) -> Result<Vec<ChannelOutcomes>, LedgerError> {
+    let mut all = ledger.outcomes_since(channels, since).await?;
+    for (outcomes, settings) in all.iter_mut().zip(channels) {
+        if losses::depends_on_causes(outcomes) {
+            outcomes.route_refusals = ledger
+                .count_route_refusals(&outcomes.channel, since)
+                .await?;
+        }
+        if losses::depends_on_peak(outcomes) {
+            outcomes.peak_hour = ledger.peak_hour(outcomes, since).await?;
+        }
+        if settings.sends_codes() && losses::may_have_lockout(outcomes) {
+            outcomes.locked_out = ledger.count_locked_out(&outcomes.channel, since).await?;
+        }
+    }
+    Ok(all)
 }

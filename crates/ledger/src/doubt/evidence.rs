@@ -6,7 +6,6 @@ use chrono::{DateTime, Utc};
 
 use crate::doubt::lookup_failures::WHOLE_LOG;
 use crate::{Ledger, LedgerError, age};
-use nuncio_domain::health::receipts::ReceiptHistory;
 
 /// The state of one provider's sources of evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +17,18 @@ pub struct EvidenceStatus {
     pub credentials_rejected_since: Option<DateTime<Utc>>,
     /// Why its account reaches no customer, and since when.
     pub restriction: Option<(String, DateTime<Utc>)>,
+}
+
+/// What is known about a provider's receipts, apart from its cohorts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReceiptHistory {
+    /// On some days of the last month, most of its messages had a receipt.
+    pub has_worked: bool,
+    /// The provider has a `receipts` key, so they are expected even if none ever came.
+    pub is_configured: bool,
+    /// The latest run of requests that failed authentication. Anyone can cause these, so alone they prove nothing.
+    pub rejected: u64,
+    pub last_rejected_at: Option<DateTime<Utc>>,
 }
 
 impl Ledger {

@@ -10,7 +10,6 @@ use crate::advisory_locks;
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError, seconds};
 use nuncio_domain::evidence::reconciliation::{Finding, Reconciliation};
-use nuncio_domain::health::runs::limitation;
 
 /// How long a run belongs to its process after the last renewal.
 pub const RUN_LEASE: Duration = Duration::from_secs(30);
@@ -151,7 +150,7 @@ impl Ledger {
         let report = result.map(|it| serde_json::to_string(it.report).unwrap_or_default());
         let findings = result.map(|it| serde_json::to_string(it.findings).unwrap_or_default());
         let discrepancies = result.and_then(|it| it.report.discrepancy_period);
-        let complete = result.filter(|it| limitation(it.report).is_none());
+        let complete = result.filter(|it| it.report.limitation().is_none());
         let query = named_query!(
             "finish a reconciliation",
             {

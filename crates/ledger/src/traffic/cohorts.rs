@@ -4,24 +4,46 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use serde::Deserialize;
 
 use crate::stats::StatsQuery;
 use crate::{Ledger, LedgerError};
-use nuncio_domain::health::FindingCode;
 use nuncio_domain::health::acknowledgement::Acknowledgement;
-use nuncio_domain::health::failure_run::LOOKBACK;
+use nuncio_domain::health::cohort::{Cohort, Rescues};
 use nuncio_domain::health::incident::fault::ROUTE_CODES;
-use nuncio_domain::health::rates::{Cohort, MAX_WINDOW, OpenRate, RECEIPT_GRACE, Rescues};
+use nuncio_domain::health::{FindingCode, Level};
 use nuncio_domain::recipient::country;
 use nuncio_domain::send::failure::ATTEMPTS_EXHAUSTED;
 use nuncio_domain::stats::period::{DAY, HOUR, Resolution, ceil, cover, floor};
 use nuncio_domain::stats::{REQUEST_PREFIX, RESCUE_PREFIX, Totals};
 
-/// Beyond this many hourly rollups and [`MAX_WINDOW`], cohorts last a day. A week of a small shop has fewer.
+/// Beyond this many hourly rollups and [`CohortPeriods::by_hour`], cohorts last a day. A week of a small shop has fewer.
 const MAX_HOURLY_ROWS: i64 = 10_000;
 
 /// Older refusals each count as another person.
 const MAX_REFUSALS: i64 = 10_000;
+
+/// How far back cohorts reach.
+#[derive(Clone, Copy, Debug)]
+pub struct CohortPeriods {
+    pub lookback: TimeDelta,
+    /// For at least this long, a cohort lasts at most an hour.
+    pub by_hour: TimeDelta,
+    /// For at least this long, a cohort lasts a minute.
+    pub by_minute: TimeDelta,
+}
+
+/// A recorded finding about a route. Its rule looks back to its first failure, for up to a day, so falling
+/// traffic cannot lower it.
+#[derive(Clone, Debug, Deserialize)]
+pub struct OpenRate {
+    pub code: String,
+    pub channel: Option<String>,
+    pub provider: String,
+    pub country: Option<String>,
+    pub level: Level,
+    pub since: DateTime<Utc>,
+}
 
 /// The result of [`Ledger::cohorts`].
 #[derive(Clone, Debug)]
@@ -42,6 +64,7 @@ impl Ledger {
         channels: &[String],
         providers: &[String],
         acknowledgements: &[Acknowledgement],
+        periods: CohortPeriods,
     ) -> Result<RecentCohorts, LedgerError> {
         let coverage = self
             .stats(&StatsQuery::last(Duration::ZERO, &[]))
@@ -57,7 +80,7 @@ impl Ledger {
                         case when is_critical then 'critical' else 'warning' end as level
                     from finding where ended_at is null and code = any($3) and provider is not null) f) as open_rates
              from unnest('{1,4}'::int2[]) level",
-            now - LOOKBACK,
+            now - periods.lookback,
             MAX_HOURLY_ROWS,
             &codes as &[&str],
         );
@@ -70,7 +93,7 @@ impl Ledger {
             .iter()
             .map(|ack| ack.at)
             .chain(open_rates.iter().map(|it| it.since));
-        let bounds = period_bounds(now, limits.hours_since, splits);
+        let bounds = period_bounds(periods, now, limits.hours_since, splits);
         let (starts, spans): (Vec<_>, Vec<_>) = std::iter::zip(&bounds, bounds.iter().skip(1))
             .flat_map(|(&start, &end)| cover(start, end).into_iter().map(move |span| (start, span)))
             .unzip();
@@ -144,6 +167,7 @@ impl Ledger {
         &self,
         cohorts: &mut [Cohort],
         channels: &[String],
+        lookback: TimeDelta,
     ) -> Result<(), LedgerError> {
         let query = sqlx::query!(
             r#"select channel as "channel!", provider as "provider!", recipient as "recipient!",
@@ -157,7 +181,7 @@ impl Ledger {
                 and (select true from error_detail where notification_id = e.id and reason = $4 limit 1) is null
              group by 1, 2, 3 having count(*) > 1"#,
             channels,
-            LOOKBACK.as_seconds_f64(),
+            lookback.as_seconds_f64(),
             MAX_REFUSALS,
             ATTEMPTS_EXHAUSTED,
         );
@@ -186,13 +210,14 @@ impl Ledger {
 /// for at least an hour, an hour back to `hours_since`, and then a day. None spans one of `splits`: an
 /// acknowledgement, or a finding's first failure, which the healthy part of its hour would otherwise hide.
 fn period_bounds(
+    periods: CohortPeriods,
     now: DateTime<Utc>,
     hours_since: Option<DateTime<Utc>>,
     splits: impl Iterator<Item = DateTime<Utc>>,
 ) -> BTreeSet<DateTime<Utc>> {
     let (first, last) = (
-        now - LOOKBACK,
-        floor(now - RECEIPT_GRACE - TimeDelta::minutes(5), 300),
+        now - periods.lookback,
+        floor(now - periods.by_minute - TimeDelta::minutes(5), 300),
     );
     let mut bounds: BTreeSet<_> = splits
         .map(|at| ceil(at, Resolution::finest_at(at, now).seconds))
@@ -201,7 +226,7 @@ fn period_bounds(
     for (since, seconds) in [
         (first, DAY.seconds),
         (
-            hours_since.unwrap_or(first).min(now - MAX_WINDOW),
+            hours_since.unwrap_or(first).min(now - periods.by_hour),
             HOUR.seconds,
         ),
         (floor(now - TimeDelta::hours(1), HOUR.seconds), 300),

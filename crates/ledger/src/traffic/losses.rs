@@ -8,7 +8,7 @@ use crate::query::filter::{Filter, Moment, Subset};
 use crate::stats::{StatsGroup, StatsQuery};
 use crate::{Ledger, LedgerError};
 use nuncio_domain::evidence::receipt::FailureCause;
-use nuncio_domain::health::balance::{CLOSED_ON_PURPOSE, ChannelOutcomes, FinalGroup};
+use nuncio_domain::health::balance::{CLOSED_ON_PURPOSE, ChannelOutcomes, FinalClass, FinalGroup};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::NotSent;
 use nuncio_domain::stats::period::floor;
@@ -26,7 +26,7 @@ pub fn day_start(now: DateTime<Utc>) -> DateTime<Utc> {
 }
 
 impl Ledger {
-    /// The outcomes of each channel, in their order.
+    /// The outcomes of each channel, in their order. The three counts that need queries of their own are 0.
     pub async fn outcomes_since(
         &self,
         channels: &[&ChannelSettings],
@@ -56,18 +56,9 @@ impl Ledger {
                 route_refusals: 0,
             };
             let opt_outs = self.remove_logged_opt_outs(&mut outcomes, since).await?;
-            let with_unconfirmed = self.separate_closes(&mut outcomes, since).await?;
+            self.separate_closes(&mut outcomes, since).await?;
             outcomes.groups.push(opt_outs);
             outcomes.groups.retain(|group| group.count > 0);
-            if outcomes.depends_on_causes() {
-                outcomes.route_refusals = self.count_route_refusals(channel, since).await?;
-            }
-            if outcomes.depends_on_peak() {
-                outcomes.peak_hour = self.peak_hour(channel, since, with_unconfirmed).await?;
-            }
-            if settings.sends_codes() && outcomes.may_have_lockout() {
-                outcomes.locked_out = self.count_locked_out(channel, since).await?;
-            }
             all.push(outcomes);
         }
         Ok(all)
@@ -102,13 +93,12 @@ impl Ledger {
         })
     }
 
-    /// Moves deliberate closes, which the statistics do not distinguish, to a group of their own. Returns whether any
-    /// unconfirmed notification is lost.
+    /// Moves deliberate closes, which the statistics do not distinguish, to a group of their own.
     async fn separate_closes(
         &self,
         outcomes: &mut ChannelOutcomes,
         since: DateTime<Utc>,
-    ) -> Result<bool, LedgerError> {
+    ) -> Result<(), LedgerError> {
         let refused: u64 = outcomes
             .groups
             .iter()
@@ -117,7 +107,7 @@ impl Ledger {
             .sum();
         let mut groups = outcomes.groups.iter_mut().filter(|one| !one.is_refusal());
         let Some(unconfirmed) = groups.find(|one| one.phase == Phase::Unconfirmed) else {
-            return Ok(false);
+            return Ok(());
         };
         let all = unconfirmed.count;
         if all + refused <= MAX_UNCONFIRMED.into() {
@@ -136,11 +126,11 @@ impl Ledger {
             cause: CLOSED_ON_PURPOSE.to_owned(),
             count: closed,
         });
-        Ok(closed < all)
+        Ok(())
     }
 
     /// See [`ChannelOutcomes::locked_out`]. Reads the latest 10,000 suppressions of the channel.
-    async fn count_locked_out(
+    pub async fn count_locked_out(
         &self,
         channel: &str,
         since: DateTime<Utc>,
@@ -165,7 +155,7 @@ impl Ledger {
     }
 
     /// See [`ChannelOutcomes::route_refusals`]. Reads the latest 10,000 failures of the channel.
-    async fn count_route_refusals(
+    pub async fn count_route_refusals(
         &self,
         channel: &str,
         since: DateTime<Utc>,
@@ -184,12 +174,15 @@ impl Ledger {
     }
 
     /// See [`ChannelOutcomes::peak_hour`].
-    async fn peak_hour(
+    pub async fn peak_hour(
         &self,
-        channel: &str,
+        outcomes: &ChannelOutcomes,
         since: DateTime<Utc>,
-        with_unconfirmed: bool,
     ) -> Result<u64, LedgerError> {
+        let channel = &outcomes.channel;
+        let with_unconfirmed = outcomes
+            .of_class(FinalClass::Lost)
+            .any(|it| it.phase == Phase::Unconfirmed && !it.is_refusal());
         let query = sqlx::query_scalar!(
             "select max(lost)::bigint from (
                 select sum(count) over (order by at range interval '59 minutes' preceding) as lost from stats_rollup

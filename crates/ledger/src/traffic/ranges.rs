@@ -14,17 +14,20 @@ const SAMPLE: i64 = 20_000;
 const MAX_SCANNED: i64 = 50_000;
 
 /// Minutes with more rows than this for each of the channel's are read last, so that a campaign cannot use up
-/// [`MAX_SCANNED`]. The other minutes yield twice [`MIN_NUMBERS`] within it.
+/// [`MAX_SCANNED`]. The other minutes yield twice [`DensityRule::min_numbers`] within it.
 const MAX_DILUTION: i64 = 50;
-
-/// How many of a hundred consecutive numbers must be recipients. No customer base is that dense, even in a campaign.
-const MIN_DENSITY: i64 = 80;
-
-/// How many such recipients a range must have. A company's consecutive numbers are usually fewer.
-const MIN_NUMBERS: i64 = 500;
 
 /// Bounds the findings. Blocking these reveals the next ones.
 const MAX_RANGES: i64 = 5;
+
+/// When a range is dense.
+#[derive(Clone, Copy, Debug)]
+pub struct DensityRule {
+    /// How many of a hundred consecutive numbers must be recipients.
+    pub min_density: i64,
+    /// How many such recipients the range must have.
+    pub min_numbers: i64,
+}
 
 /// A range of 10,000 numbers, in which a channel sends to consecutive ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +44,11 @@ pub struct DenseRange {
 
 impl Ledger {
     /// These channels' dense ranges of the last 24 hours that are not blocked or acknowledged, largest first.
-    pub async fn dense_ranges(&self, channels: &[String]) -> Result<Vec<DenseRange>, LedgerError> {
+    pub async fn dense_ranges(
+        &self,
+        channels: &[String],
+        rule: DensityRule,
+    ) -> Result<Vec<DenseRange>, LedgerError> {
         let query = sqlx::query_as!(
             DenseRange,
             r#"
@@ -86,8 +93,8 @@ impl Ledger {
             MAX_DILUTION,
             MAX_SCANNED,
             SAMPLE,
-            MIN_DENSITY,
-            MIN_NUMBERS,
+            rule.min_density,
+            rule.min_numbers,
             MAX_RANGES,
         );
         self.fetch_all(query).await

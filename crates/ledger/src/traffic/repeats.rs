@@ -2,7 +2,7 @@
 //!
 //! One process searches for them and records the result, which every process reads.
 //!
-//! A loop is normally reported within two minutes of reaching `MIN_COPIES`. The search compares the same fields as the
+//! A loop is normally reported within two minutes of reaching `min_copies`. The search compares the same fields as the
 //! check for duplicates, so metadata and email headers may differ.
 
 use std::collections::HashMap;
@@ -16,12 +16,6 @@ use crate::retention::tombstone::Tombstone;
 use crate::suppression::key::ListKey;
 use crate::{Ledger, LedgerError, seconds};
 
-/// The period in which copies are counted.
-pub const REPEAT_WINDOW: Duration = Duration::from_mins(10);
-
-/// Fewer copies may be an impatient person who keeps pressing "send again".
-const MIN_COPIES: i64 = 20;
-
 /// How many of the newest notifications are grouped by recipient. No index has the recipient, or the time of sending.
 const SAMPLE: i64 = 20_000;
 
@@ -32,10 +26,18 @@ const MAX_RECIPIENTS: i64 = 10;
 /// How many of one recipient's newest messages are compared.
 const MAX_COMPARED: i32 = 500;
 
-/// Bounds the content that is read for one recipient, once twice [`MIN_COPIES`] messages have been read.
+/// Bounds the content that is read for one recipient, once twice [`RepeatRule::min_copies`] messages have been read.
 const MAX_COMPARED_BYTES: i64 = 1 << 20;
 
-/// A message that one recipient was sent too often within [`REPEAT_WINDOW`].
+/// When a message is repeated.
+#[derive(Clone, Copy, Debug)]
+pub struct RepeatRule {
+    /// The period in which copies are counted.
+    pub window: Duration,
+    pub min_copies: i64,
+}
+
+/// A message that one recipient was sent too often within [`RepeatRule::window`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepeatedMessage {
     pub channel: String,
@@ -55,11 +57,11 @@ struct SentMessage {
 
 impl Ledger {
     /// Searches all channels for repeated messages, and records each channel's latest.
-    pub async fn detect_repeated_messages(&self) -> Result<(), LedgerError> {
-        for ids in self.messages_to_frequent_recipients().await? {
+    pub async fn detect_repeated_messages(&self, rule: RepeatRule) -> Result<(), LedgerError> {
+        for ids in self.messages_to_frequent_recipients(rule).await? {
             let key = self.list_key().await?;
-            let sent = self.recently_sent_contents(&ids).await?;
-            if let Some(repeated) = most_repeated(&key, &sent) {
+            let sent = self.recently_sent_contents(&ids, rule).await?;
+            if let Some(repeated) = most_repeated(&key, &sent, rule.min_copies) {
                 self.record_repeated_message(&repeated).await?;
             }
         }
@@ -83,7 +85,10 @@ impl Ledger {
     }
 
     /// For each recipient who may have been sent enough messages, their ids. Reads no content.
-    async fn messages_to_frequent_recipients(&self) -> Result<Vec<Vec<Uuid>>, LedgerError> {
+    async fn messages_to_frequent_recipients(
+        &self,
+        rule: RepeatRule,
+    ) -> Result<Vec<Vec<Uuid>>, LedgerError> {
         let query = sqlx::query_scalar!(
             r#"select (array_agg(id order by at desc))[1:$4::int] as "ids!"
              from (
@@ -94,8 +99,8 @@ impl Ledger {
                 and $2::bigint <= (select sum(count) from stats_rollup r
                     where seconds = 60 and detail = 0 and r.at > now() - make_interval(mins => 1, secs => $1))
              group by recipient collate "C", channel having count(*) >= $2 order by random() limit $5"#,
-            seconds(REPEAT_WINDOW),
-            MIN_COPIES,
+            seconds(rule.window),
+            rule.min_copies,
             SAMPLE,
             MAX_COMPARED,
             MAX_RECIPIENTS,
@@ -104,7 +109,11 @@ impl Ledger {
     }
 
     /// The notifications among `ids` that were sent within the window, and after any acknowledgement.
-    async fn recently_sent_contents(&self, ids: &[Uuid]) -> Result<Vec<SentMessage>, LedgerError> {
+    async fn recently_sent_contents(
+        &self,
+        ids: &[Uuid],
+        rule: RepeatRule,
+    ) -> Result<Vec<SentMessage>, LedgerError> {
         let query = sqlx::query_as!(
             SentMessage,
             r#"select id as "id!", channel as "channel!", recipient as "recipient!", content as "content!", settled_at as "at!"
@@ -117,8 +126,8 @@ impl Ledger {
                 window newest as (order by settled_at desc, id)) sent
              where position <= $3 or bytes <= $4"#,
             ids,
-            seconds(REPEAT_WINDOW),
-            2 * MIN_COPIES,
+            seconds(rule.window),
+            2 * rule.min_copies,
             MAX_COMPARED_BYTES,
         );
         self.fetch_all(query).await
@@ -142,7 +151,7 @@ impl Ledger {
 }
 
 /// The most frequent of one recipient's messages, if it has enough copies.
-fn most_repeated(key: &ListKey, sent: &[SentMessage]) -> Option<RepeatedMessage> {
+fn most_repeated(key: &ListKey, sent: &[SentMessage], min_copies: i64) -> Option<RepeatedMessage> {
     let mut by_content: HashMap<String, Vec<&SentMessage>> = HashMap::new();
     for message in sent {
         // Tombstones make erased content comparable with content that is still stored.
@@ -160,7 +169,7 @@ fn most_repeated(key: &ListKey, sent: &[SentMessage]) -> Option<RepeatedMessage>
     let identical = by_content.into_values().max_by_key(Vec::len)?;
     let last = identical.iter().max_by_key(|message| message.at)?;
     let copies = i64::try_from(identical.len()).ok()?;
-    (copies >= MIN_COPIES).then(|| RepeatedMessage {
+    (copies >= min_copies).then(|| RepeatedMessage {
         channel: last.channel.clone(),
         copies,
         last_id: last.id,
@@ -202,7 +211,7 @@ mod tests {
             content: content(n),
             at: DateTime::UNIX_EPOCH,
         }));
-        most_repeated(&key(), &sent).map(|repeated| repeated.copies)
+        most_repeated(&key(), &sent, 20).map(|repeated| repeated.copies)
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use chrono::{DateTime, Utc};
 
 use crate::{Ledger, LedgerError};
-use nuncio_domain::health::silence::{DROP_FACTOR, SendHistory, Silence};
 use nuncio_domain::stats::period::{HOUR, floor};
 
 /// The statuses under which statistics count sent messages.
@@ -16,12 +15,36 @@ const SENT: [&str; 6] = [
     "complained",
 ];
 
+/// A channel that is silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Silence {
+    /// The end of its first silent day.
+    pub detected_at: DateTime<Utc>,
+    /// The fewest that it sent on that day of an earlier week.
+    pub usual: u64,
+    /// The silence ends once it sends this many within a day.
+    pub threshold: u64,
+}
+
+/// What a channel has sent.
+#[derive(Clone, Debug, Default)]
+pub struct SendHistory {
+    /// The start of the first hour.
+    pub start: DateTime<Utc>,
+    /// Messages per hour, up to and including the current one.
+    pub hours: Vec<u64>,
+    /// The result of an earlier evaluation, which may predate `start`.
+    pub recorded: Option<Silence>,
+}
+
 impl Ledger {
-    /// The histories up to `until`. Channels that have sent too much within the last day to be silent are omitted.
+    /// The histories up to `until`. A channel is omitted if it has sent too much within the last day to have dropped by
+    /// `drop_factor`.
     pub async fn send_histories(
         &self,
         channels: &[String],
         until: DateTime<Utc>,
+        drop_factor: u64,
     ) -> Result<Vec<(String, SendHistory)>, LedgerError> {
         let start = HOUR.kept_since(until);
         let query = sqlx::query!(
@@ -46,7 +69,7 @@ impl Ledger {
             start,
             floor(until, HOUR.seconds),
             &SENT as &[&str],
-            DROP_FACTOR.cast_signed(),
+            drop_factor.cast_signed(),
         );
         let count = |count: i64| u64::try_from(count).unwrap_or_default();
         let histories = self.fetch_all(query).await?.into_iter().map(|row| {
@@ -68,28 +91,23 @@ impl Ledger {
         Ok(histories.collect())
     }
 
-    /// Records the silences that have begun or ended. If a slower process restores one, the next evaluation ends it.
-    pub async fn record_silences(
+    /// Records that a channel is silent, or with `None` that it no longer is.
+    pub async fn record_silence(
         &self,
-        histories: &[(String, SendHistory)],
+        channel: &str,
+        silence: Option<Silence>,
     ) -> Result<(), LedgerError> {
-        for (channel, history) in histories {
-            let silence = history.evaluate();
-            if silence == history.recorded {
-                continue;
-            }
-            let query = sqlx::query!(
+        let query = sqlx::query!(
                 "with ended as (delete from silent_channel where channel = $1 and $2::timestamptz is null)
-                 insert into silent_channel (channel, detected_at, usual, threshold)
-                 select $1, $2, $3, $4 where $2 is not null
-                 on conflict (channel) do update set (detected_at, usual, threshold) = ($2, $3, $4)",
+             insert into silent_channel (channel, detected_at, usual, threshold)
+             select $1, $2, $3, $4 where $2 is not null
+             on conflict (channel) do update set (detected_at, usual, threshold) = ($2, $3, $4)",
                 channel,
                 silence.map(|one| one.detected_at),
                 silence.map(|one| one.usual.cast_signed()),
                 silence.map(|one| one.threshold.cast_signed()),
             );
-            self.execute(query).await?;
-        }
+        self.execute(query).await?;
         Ok(())
     }
 }

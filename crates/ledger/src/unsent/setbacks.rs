@@ -20,21 +20,44 @@
 //! One person counts once, however often they ask. Each message whose recipient nuncio cannot read counts as another
 //! person. In a flood, the count can be too low.
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::named_query::named_query;
 use crate::{Ledger, LedgerError};
 use nuncio_domain::health::balance::{FinalClass, classify_suppressed};
-use nuncio_domain::health::failing_channel::{
-    MAX_WAIT, MIN_DURATION, PERIOD_SECONDS, Reason, Setback, Stage, WINDOW,
-};
+use nuncio_domain::health::failing_channel::{Reason, Stage};
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::NotSent;
 use nuncio_domain::stored_text::response_code;
 use nuncio_settings::channel::ChannelSettings;
 
-/// Each source yields at most this many messages for a half-minute, so a flood costs little and hides no period.
+/// Each source yields at most this many messages for a period, so a flood costs little and hides no period.
 const MAX_PER_PERIOD: i64 = 100;
+
+/// The times by which setbacks are read.
+#[derive(Clone, Copy, Debug)]
+pub struct SetbackPeriods {
+    /// Older setbacks are not read.
+    pub window: TimeDelta,
+    /// A channel is idle once it has sent nothing for this long.
+    pub min_idle: TimeDelta,
+    /// A message that waits for longer has a setback.
+    pub max_wait: TimeDelta,
+    /// Each period of this length is sampled separately.
+    pub period_seconds: i32,
+}
+
+/// A message that has failed, or has waited for longer than [`SetbackPeriods::max_wait`].
+#[derive(Clone, Debug)]
+pub struct Setback {
+    /// A hash of its recipient.
+    pub person: i64,
+    /// When it first failed, or began to wait.
+    pub at: DateTime<Utc>,
+    pub reason: Reason,
+    /// The key of its notification, if it has one.
+    pub key: Option<String>,
+}
 
 /// A channel that has sent nothing for long enough to be failing.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +96,7 @@ impl Ledger {
     pub async fn idle_channels(
         &self,
         channels: &[&ChannelSettings],
+        periods: SetbackPeriods,
     ) -> Result<Vec<IdleChannel>, LedgerError> {
         let names = Vec::from_iter(channels.iter().map(|it| &*it.name));
         let routes = channels.iter().flat_map(|it| {
@@ -87,8 +111,8 @@ impl Ledger {
                 "channels": "text[]" = &names as &[&str],
                 "routed_channels": "text[]" = &routed_channels as &[&str],
                 "routed_providers": "text[]" = &routed_providers as &[&str],
-                "window_seconds": "float8" = WINDOW.as_seconds_f64(),
-                "min_seconds": "float8" = MIN_DURATION.as_seconds_f64(),
+                "window_seconds": "float8" = periods.window.as_seconds_f64(),
+                "min_seconds": "float8" = periods.min_idle.as_seconds_f64(),
             },
             r#"select c.name as "channel!", since as "since!", until as "until!"
              from arg, unnest(arg.channels) c(name),
@@ -119,7 +143,7 @@ impl Ledger {
             .iter()
             .filter_map(|it| Some(&*settings(&it.channel)?.queue));
         let candidates = self
-            .setback_candidates(&idle, &Vec::from_iter(queues))
+            .setback_candidates(&idle, &Vec::from_iter(queues), periods)
             .await?;
         for candidate in candidates {
             let channel = idle.iter_mut().find(|it| it.channel == candidate.channel);
@@ -136,6 +160,7 @@ impl Ledger {
         &self,
         idle: &[IdleChannel],
         queues: &[&str],
+        periods: SetbackPeriods,
     ) -> Result<Vec<SetbackCandidate>, LedgerError> {
         let Some(until) = idle.first().map(|it| it.until) else {
             return Ok(Vec::new());
@@ -147,8 +172,8 @@ impl Ledger {
                 "queues": "text[]" = queues as &[&str],
                 "starts": "timestamptz[]" = &Vec::from_iter(idle.iter().map(|it| it.since)),
                 "until": "timestamptz" = until,
-                "waited_since": "timestamptz" = until - MAX_WAIT,
-                "period_seconds": "int" = PERIOD_SECONDS,
+                "waited_since": "timestamptz" = until - periods.max_wait,
+                "period_seconds": "int" = periods.period_seconds,
                 "max_per_period": "bigint" = MAX_PER_PERIOD,
             },
             r#", scope as materialized (

@@ -11,8 +11,8 @@ use super::{
 };
 use nuncio_domain::evidence::reconciliation::Reconciliation;
 use nuncio_domain::health::balance::ChannelOutcomes;
+use nuncio_domain::health::cohort::Cohort;
 use nuncio_domain::health::outbox::OutboxStatus;
-use nuncio_domain::health::rates::Cohort;
 use nuncio_domain::health::{FindingCode, Level};
 use nuncio_domain::stats::Count;
 

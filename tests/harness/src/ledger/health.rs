@@ -6,6 +6,7 @@ use chrono::{TimeDelta, Utc};
 use nuncio::domain::health::Level;
 use nuncio::domain::health::history::FindingKey;
 use nuncio::domain::health::incident::ChannelState;
+use nuncio::health::findings::repeats;
 use nuncio::health::lifecycle::ProviderState;
 use nuncio::health::lifecycle::{Evaluation, Observation};
 use serde_json::{Value, json};
@@ -103,7 +104,10 @@ pub async fn record_loop(h: &Harness) {
         .unwrap();
     insert(h, 148, "'+442079460018'", 1).await;
     collect(h).await;
-    h.ledger.detect_repeated_messages().await.unwrap();
+    h.ledger
+        .detect_repeated_messages(repeats::RULE)
+        .await
+        .unwrap();
 }
 
 /// Moves the records into the past, under the lock that their writers take.

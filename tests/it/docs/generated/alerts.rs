@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use nuncio::domain::health::failing_channel::Stage;
 use nuncio::domain::health::{FindingCode, Level};
 use nuncio::health::findings::definition::AlertRule;
+use nuncio::health::findings::failing_channels::related_findings;
 use nuncio::health::findings::urgency::Urgency;
 use regex::Captures;
 
@@ -48,7 +49,7 @@ fn shares_page(code: FindingCode) -> bool {
     definition(code).urgency != Urgency::Warning
         && Stage::ALL
             .iter()
-            .any(|stage| stage.related_findings().contains(&code))
+            .any(|stage| related_findings(*stage).contains(&code))
 }
 
 fn finding_rules(code: FindingCode) -> impl Iterator<Item = String> {

@@ -147,7 +147,13 @@ fn consecutive_numbers_are_a_dense_range_until_it_is_blocked_and_a_campaign_is_n
         insert(&h, 300, "'+44740012' || 1000 + n", 5).await;
         let found = async || {
             let channels = ["sms".to_owned()];
-            let ranges = h.ledger.dense_ranges(&channels).await.unwrap().into_iter();
+            let rule = nuncio::health::findings::pumping::RULE;
+            let ranges = h
+                .ledger
+                .dense_ranges(&channels, rule)
+                .await
+                .unwrap()
+                .into_iter();
             Vec::from_iter(ranges.map(|range| format!("{} {}", range.prefix, range.numbers)))
         };
         collect(&h).await;

@@ -337,7 +337,12 @@ async fn a_delivery_resend_is_shown_counted_and_reconciled_at_both_providers() {
     assert_eq!(shop.listed("sent_twice").await, json!([]));
     let cohorts = shop
         .ledger
-        .cohorts(&["sms".into()], &["sms".into()], &[])
+        .cohorts(
+            &["sms".into()],
+            &["sms".into()],
+            &[],
+            nuncio::health::findings::rates::PERIODS,
+        )
         .await
         .unwrap()
         .cohorts;

@@ -219,7 +219,11 @@ async fn asking_again_after_a_failed_route_uses_the_spare_which_counts_as_a_resc
     ledger.catch_up_stats().await.unwrap();
     for (provider, expected) in [("sms", [2, 2, 0, 0]), ("spare", [2, 1, 2, 1])] {
         let (channels, providers) = (["sms".to_owned()], [provider.to_owned()]);
-        let recent = ledger.cohorts(&channels, &providers, &[]).await.unwrap();
+        let periods = nuncio::health::findings::rates::PERIODS;
+        let recent = ledger
+            .cohorts(&channels, &providers, &[], periods)
+            .await
+            .unwrap();
         let sums = recent.cohorts.iter().fold([0; 4], |[a, b, c, d], it| {
             [
                 a + it.sent,

@@ -65,7 +65,7 @@ pub struct RouteProfiles(pub BTreeMap<DeliveryRoute, RouteProfile>);
 pub struct RouteProfile {
     /// Of the requests that did not fail promptly, those without a prompt delivery.
     lateness: Trend,
-    /// Of all requests, the failures that a resend could hide from the [rates](super::rates).
+    /// Of all requests, the failures that a resend could hide from the rates.
     failures: Trend,
     /// When the latest promptly delivered request was accepted.
     prompt_at: DateTime<Utc>,

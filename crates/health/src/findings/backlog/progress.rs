@@ -4,7 +4,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::status::StatusSnapshot;
 use nuncio_config::ConfiguredNames;
-use nuncio_domain::health::rates::Cohort;
+use nuncio_domain::health::cohort::Cohort;
 
 /// A stop without a known end is assumed to last this much longer.
 pub const EXPIRY_HORIZON: TimeDelta = TimeDelta::hours(1);

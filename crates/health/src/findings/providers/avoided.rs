@@ -4,6 +4,7 @@ use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_domain::recipient::destination::describe_route;
@@ -96,9 +97,9 @@ fn route(
 fn finding(provider: &str, scope: &str, details: RichText) -> HealthFinding {
     let name = format::name(provider);
     let headline = format!("Provider {name} is avoided{scope}");
-    let command = format!("nuncio providers try {name}");
+    let command = Step::TryProvider(provider.to_owned());
     HealthFinding {
         provider: Some(provider.to_owned()),
-        ..HealthFinding::with_times(FindingCode::ProviderAvoided, headline, details, command)
+        ..HealthFinding::new(FindingCode::ProviderAvoided, headline, details, command)
     }
 }

@@ -5,6 +5,7 @@ use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
 use crate::status::health::HealthData;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
 use nuncio_ledger::doubt::evidence::EvidenceStatus;
@@ -41,35 +42,31 @@ fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> 
     all
 }
 
-pub(crate) fn rejected_credentials(status: &EvidenceStatus) -> Option<HealthFinding> {
+fn rejected_credentials(status: &EvidenceStatus) -> Option<HealthFinding> {
     let (provider, since) = (&status.provider, status.credentials_rejected_since?);
-    let text = [
-        format!("{provider} rejects its credentials"),
-        "It has accepted no message for an hour, and failed two tests. It cannot send when it is needed: replace its key.".to_owned(),
-        "nuncio check".to_owned(),
-    ];
+    let headline = format!("{provider} rejects its credentials");
+    let details = "It has accepted no message for an hour, and failed two tests. It cannot send when it is needed: replace its key.";
     Some(HealthFinding {
         provider: Some(provider.clone()),
         since: Some(since),
-        ..HealthFinding::new(FindingCode::CredentialsRejected, text)
+        ..HealthFinding::new(
+            FindingCode::CredentialsRejected,
+            headline,
+            details,
+            Step::Check,
+        )
     })
 }
 
 /// An acknowledgement lasts until the restriction changes, since staging may use a sandbox.
-pub(crate) fn restricted_account(
-    status: &EvidenceStatus,
-    health: &HealthData,
-) -> Option<HealthFinding> {
+fn restricted_account(status: &EvidenceStatus, health: &HealthData) -> Option<HealthFinding> {
     let (provider, (why, since)) = (&status.provider, status.restriction.as_ref()?);
     let code = FindingCode::AccountRestricted;
-    let text = [
-        format!("The account of {provider} is restricted"),
-        format!("It reaches no customer, because {why}."),
-        "nuncio check".to_owned(),
-    ];
+    let headline = format!("The account of {provider} is restricted");
+    let details = format!("It reaches no customer, because {why}.");
     (health.acknowledged_at(code, None, Some(provider)) < Some(*since)).then(|| HealthFinding {
         provider: Some(provider.clone()),
         since: Some(*since),
-        ..HealthFinding::new(code, text)
+        ..HealthFinding::new(code, headline, details, Step::Check)
     })
 }

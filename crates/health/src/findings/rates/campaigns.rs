@@ -1,28 +1,21 @@
 //! When to pause a campaign that is going out.
 
+use super::RATES;
 use crate::findings::HealthFinding;
 use crate::status::StatusSnapshot;
+use crate::step::Step;
 use nuncio_config::ConfiguredNames;
 use nuncio_config::purpose::Purpose;
-use nuncio_domain::health::FindingCode;
-use nuncio_domain::health::rates::Cohort;
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
-
-/// The start of the command that [`StatusSnapshot::advise_pause`] gives a finding.
-pub(crate) const PAUSE_COMMAND: &str = "nuncio pause";
 
 impl StatusSnapshot {
     /// Makes a pause the command of a finding about failed deliveries, refusals or complaints, if most of those at its
     /// provider come from a campaign that has more to send. The campaign can be what makes other channels fail, as when
     /// it reaches a carrier's daily cap.
-    pub(crate) fn advise_pause(&self, names: &ConfiguredNames, finding: &mut HealthFinding) {
-        #[expect(clippy::wildcard_enum_match_arm, reason = "cohorts count only these")]
-        let failures: fn(&Cohort) -> u64 = match finding.code {
-            FindingCode::Bounces => |it| it.bounced,
-            FindingCode::Complaints => |it| it.complained,
-            FindingCode::Undelivered => |it| it.undelivered,
-            FindingCode::Refusals => |it| it.refused,
-            _ => return,
+    pub(super) fn advise_pause(&self, names: &ConfiguredNames, finding: &mut HealthFinding) {
+        let rate = RATES.into_iter().find(|it| it.code == finding.code);
+        let Some(failures) = rate.and_then(|it| it.campaign_failures) else {
+            return;
         };
         let caused_by = |counts: &&ChannelCounts| -> u64 {
             let own = self.health.cohorts.iter().filter(|it| {
@@ -45,10 +38,10 @@ impl StatusSnapshot {
             .stop_of(names, channel)
             .is_some_and(|it| it.pause.is_some());
         if is_marketing(names, channel) && has_more && !is_paused {
-            finding.command = format!(
-                "{PAUSE_COMMAND} --channel {channel} --reason {}",
-                finding.code
-            );
+            finding.command = Step::Pause {
+                channel: channel.clone(),
+                reason: finding.code,
+            };
         }
     }
 }
@@ -63,6 +56,8 @@ pub(crate) fn is_marketing(names: &ConfiguredNames, channel: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use nuncio_domain::health::FindingCode;
+    use nuncio_domain::health::cohort::Cohort;
 
     #[test]
     fn a_campaign_with_most_failures_and_more_to_send_is_to_be_paused() {
@@ -94,11 +89,12 @@ mod tests {
             let mut finding = HealthFinding {
                 provider: Some("a".into()),
                 country: Some("US".into()),
-                ..HealthFinding::new(FindingCode::Undelivered, Default::default())
+                ..HealthFinding::new(FindingCode::Undelivered, "", "", Step::Check)
                     .on_channel("codes", 20)
             };
             status.advise_pause(&names, &mut finding);
-            let is_advised = finding.command == "nuncio pause --channel news --reason undelivered";
+            let is_advised =
+                finding.command.to_string() == "nuncio pause --channel news --reason undelivered";
             assert_eq!(is_advised, expected, "{undelivered:?} {country} {waiting}");
         }
     }

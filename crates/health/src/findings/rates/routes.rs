@@ -10,14 +10,16 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 
+use super::rule::MAX_COUNTRIES;
 use crate::findings::HealthFinding;
-use crate::findings::finding::{percent, timestamp};
+use crate::findings::finding::percent;
 use crate::status::health::HealthData;
+use crate::step::{Condition, Since, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;
-use nuncio_domain::health::rates::MAX_COUNTRIES;
 use nuncio_domain::health::route::trend::Episode;
 use nuncio_domain::recipient::destination::{self, OTHER};
+use nuncio_domain::stats::Dimension;
 use nuncio_output::format::{self, number};
 
 /// Omits what was acknowledged, on any channel.
@@ -100,23 +102,24 @@ fn finding(
             ),
         )
     };
-    let command = format!(
-        "nuncio stats --since {} --provider {name} --by error",
-        timestamp(since)
-    );
-    let mut finding = HealthFinding {
+    let mut conditions = vec![
+        Condition::Since(Since::At(since)),
+        Condition::Provider(provider.to_owned()),
+        Condition::By(Dimension::Error),
+    ];
+    if destination.contains('.') {
+        conditions.push(Condition::Domain(destination.to_owned()));
+    } else if destination != OTHER {
+        conditions.push(Condition::Country(destination.to_owned()));
+    }
+    let finding = HealthFinding::new(code, headline, details, Step::Stats(conditions));
+    HealthFinding {
         provider: Some(provider.to_owned()),
         count,
         total,
         since: Some(since),
-        ..HealthFinding::new(code, [headline, details, command]).at_destination(destination)
-    };
-    for (flag, value) in [("country", &finding.country), ("domain", &finding.domain)] {
-        finding
-            .command
-            .extend(value.iter().map(|value| format!(" --{flag} {value}")));
+        ..finding.at_destination(destination)
     }
-    finding
 }
 
 impl HealthFinding {

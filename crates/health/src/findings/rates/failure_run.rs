@@ -6,8 +6,8 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::Level;
-use super::rates::Sample;
+use super::rule::Sample;
+use nuncio_domain::health::Level;
 
 /// How far back a run is followed.
 pub const LOOKBACK: TimeDelta = TimeDelta::days(7);

@@ -3,15 +3,17 @@
 use chrono::{DateTime, TimeDelta, Utc};
 use fastrand::Rng;
 
-use super::FindingCode::{
+use super::losses::{has_too_many_losses, has_too_many_refusals, is_dropped};
+use super::{rates, receipts, silence};
+use nuncio_domain::health::FindingCode::{
     self, Dropped, IntakeRefused, ReceiptsStopped, Refusals, Silent, Undelivered, Unsent,
 };
-use super::balance::{ChannelOutcomes, FinalGroup, has_too_many_refusals};
-use super::rates::{self, Cohort};
-use super::receipts::ReceiptHistory;
-use super::silence::{SendHistory, Silence};
-use crate::phase::Phase;
-use crate::policy::Policy;
+use nuncio_domain::health::balance::{ChannelOutcomes, FinalGroup};
+use nuncio_domain::health::cohort::Cohort;
+use nuncio_domain::phase::Phase;
+use nuncio_domain::policy::Policy;
+use nuncio_ledger::doubt::evidence::ReceiptHistory;
+use nuncio_ledger::traffic::silence::{SendHistory, Silence};
 
 /// In hours.
 const DAY: usize = 24;
@@ -122,13 +124,14 @@ impl Shop {
             .iter()
             .flat_map(|hour| &hour.routes);
         let cohorts = Vec::from_iter(week.filter(|one| one.sent + one.refused > 0).cloned());
-        let rates = rates::evaluate(&cohorts, &[], &[], time(now), |_| true);
+        let rates = rates::tests::evaluate(&cohorts, &[], time(now));
         let mut codes = Vec::from_iter(rates.iter().map(|one| one.code));
         let receipts = ReceiptHistory {
             has_worked: true,
             ..ReceiptHistory::default()
         };
-        let missing = receipts.evaluate(&Vec::from_iter(&cohorts), time(now), |_| None);
+        let missing =
+            receipts::judge_history(&receipts, &Vec::from_iter(&cohorts), time(now), |_| None);
         codes.extend(missing.map(|(code, _)| code));
 
         let day = &self.hours[now - DAY..now];
@@ -165,12 +168,12 @@ impl Shop {
             route_refusals: 0,
             peak_hour: day.iter().map(|hour| hour.expired).max().unwrap(),
         };
-        codes.extend(outcomes.has_too_many_losses().then_some(Unsent));
+        codes.extend(has_too_many_losses(&outcomes).then_some(Unsent));
         codes.extend(
             outcomes
                 .groups
                 .iter()
-                .filter(|one| outcomes.is_dropped(one))
+                .filter(|one| is_dropped(&outcomes, one))
                 .map(|_| Dropped),
         );
         let refusals = [(
@@ -186,7 +189,7 @@ impl Shop {
             hours: self.hours[kept..now].iter().map(sent).chain([0]).collect(),
             recorded: self.silence,
         };
-        self.silence = history.evaluate();
+        self.silence = silence::judge(&history);
         codes.extend(self.silence.map(|_| Silent));
         codes
     }

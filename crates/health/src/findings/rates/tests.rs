@@ -1,8 +1,25 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::rates::{Cohort, MAX_COUNTRIES, MAX_WINDOW, OpenRate, RULES, Rescues, evaluate};
+use super::RATES;
+use super::rule::{MAX_COUNTRIES, MAX_WINDOW, RateFinding};
+use crate::findings::receipts::{STOPPED, stopped_by_rate};
+use crate::status::health::HealthData;
+use nuncio_domain::health::cohort::{Cohort, Rescues};
+use nuncio_ledger::traffic::cohorts::OpenRate;
 
 const NOW: DateTime<Utc> = DateTime::UNIX_EPOCH;
+
+/// Applies every rate.
+pub fn evaluate<'a>(
+    cohorts: &'a [Cohort],
+    open: &[OpenRate],
+    now: DateTime<Utc>,
+) -> Vec<RateFinding<'a>> {
+    let rates = RATES.into_iter().chain([STOPPED]);
+    rates
+        .flat_map(|it| it.evaluate(cohorts, &[], open, now))
+        .collect()
+}
 
 /// Messages without receipts, sent `age` minutes ago.
 fn sent(age: i64, country: &str, sent: u64) -> Cohort {
@@ -26,16 +43,14 @@ fn reported(age: i64, country: &str, delivered: u64, undelivered: u64) -> Cohort
 }
 
 fn findings(cohorts: &[Cohort]) -> Vec<String> {
-    let found = evaluate(cohorts, &[], &[], NOW, |_| true)
-        .into_iter()
-        .map(|one| {
-            let (code, sample) = (one.code.as_str(), one.sample);
-            let (level, country) = (
-                sample.level.as_str(),
-                one.country.or(one.domain).unwrap_or("all"),
-            );
-            format!("{level} {code} {country} {}/{}", sample.count, sample.total)
-        });
+    let found = evaluate(cohorts, &[], NOW).into_iter().map(|one| {
+        let (code, sample) = (one.code.as_str(), one.sample);
+        let (level, country) = (
+            sample.level.as_str(),
+            one.country.or(one.domain).unwrap_or("all"),
+        );
+        format!("{level} {code} {country} {}/{}", sample.count, sample.total)
+    });
     found.collect()
 }
 
@@ -98,7 +113,7 @@ fn a_finding_ends_when_newer_messages_arrive_or_its_window_has_passed() {
 
 #[test]
 fn an_open_finding_keeps_its_level_until_a_recovery_or_for_a_day() {
-    use super::Level::{Critical, Warning};
+    use nuncio_domain::health::Level::{Critical, Warning};
     for code in ["undelivered", "refusals"] {
         for (age, country, level, successes, is_critical) in [
             (1440, "FR", Critical, 19, true),
@@ -123,7 +138,7 @@ fn an_open_finding_keeps_its_level_until_a_recovery_or_for_a_day() {
                 since: failed.start,
             };
             let cohorts = [failed, reported(300, "FR", successes, 0)];
-            let found = evaluate(&cohorts, &[], &[open], NOW, |_| true);
+            let found = evaluate(&cohorts, &[open], NOW);
             assert_eq!(
                 found.iter().any(|it| it.sample.level == Critical),
                 is_critical,
@@ -202,7 +217,9 @@ fn missing_receipts_are_reported_only_for_routes_that_had_them() {
     let before = reported(70, "DE", 100, 0);
     let mut cohorts = vec![before.clone(), sent(30, "DE", 50), sent(30, "US", 900)];
     assert_eq!(findings(&cohorts), ["warning receipts_stopped all 50/50"]);
-    assert!(evaluate(&cohorts, &[], &[], NOW, |_| false).is_empty());
+    let mut health = HealthData::default();
+    health.cohorts.clone_from(&cohorts);
+    assert!(stopped_by_rate(&health, NOW, |_| false).is_empty());
     cohorts.push(reported(0, "DE", 20, 0));
     assert_healthy(&cohorts);
     assert_healthy(&[before.clone(), sent(30, "US", 900)]);
@@ -212,11 +229,12 @@ fn missing_receipts_are_reported_only_for_routes_that_had_them() {
 #[test]
 fn the_manual_states_every_rule() {
     let manual = nuncio_test_files::read("runbook.md");
-    for rule in RULES {
+    let rates = RATES.into_iter().chain([STOPPED]);
+    for (code, rule) in rates.flat_map(|it| it.rules.iter().map(move |rule| (it.code, rule))) {
         assert!(rule.window <= MAX_WINDOW);
         let row = format!(
             "| `{}` | {} | {} % | {} | {} h |",
-            rule.code.as_str(),
+            code.as_str(),
             rule.level.as_str(),
             (rule.share * 10_000.0).round() / 100.0,
             rule.min_count,
