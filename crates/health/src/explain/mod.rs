@@ -209,7 +209,7 @@ impl Explanation {
             entries => Some(entries?),
         };
         let category = names.category_of(&row.channel);
-        let orphaned = describe_missing_config(row, names);
+        let orphaned = describe_missing_config(&row, names);
         let closed_provider = outages.provider(&row.provider).map(describe_provider);
         let over_budget_until = budget_delay(ledger, names, &row).await?;
         let is_held = orphaned.is_some()
