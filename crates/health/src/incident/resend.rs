@@ -1,7 +1,5 @@
 //! Which incidents have left messages that an operator can still resend.
 
-use uuid::Uuid;
-
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::incident::Incident;
 use nuncio_ledger::{Ledger, LedgerError};

@@ -460,7 +460,8 @@ fn a_campaign_that_bounces_is_to_be_paused_while_more_of_it_waits() {
             posted_command(&at_domain).is_some(),
             expected.contains("pause")
         );
-        let command = bounces.and_then(posted_command).expect("a command");
+        let posted = bounces.and_then(posted_command).expect("a step");
+        let command = crate::step::Step::from(posted).to_string();
         assert!(command.starts_with(expected), "{purpose}: {command}");
     }
 }
