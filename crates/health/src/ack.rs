@@ -124,7 +124,7 @@ impl AckRequest<'_> {
         };
         let codes = FindingCode::ALL
             .into_iter()
-            .filter(|code| definition(code).is_acknowledgeable);
+            .filter(|code| definition(*code).is_acknowledgeable);
         let codes = Vec::from_iter(codes.map(FindingCode::as_str)).join(", ");
         Err(OpsError::Usage(format!(
             "{problem}; these can be acknowledged: {codes}"

@@ -225,7 +225,7 @@ impl<'a> Stage<'a> {
                     return None;
                 }
                 let code = FindingCode::from_name(one["code"].as_str()?)
-                    .filter(|code| definition(code).is_acknowledgeable)?;
+                    .filter(|code| definition(*code).is_acknowledgeable)?;
                 let flags = ["channel", "provider"]
                     .map(|flag| Some(format!(" --{flag} {}", one[flag].as_str()?)));
                 let flags = String::from_iter(flags.into_iter().flatten());

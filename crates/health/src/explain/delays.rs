@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, Utc};
 
-use crate::status::OVERDUE_AFTER;
+use crate::findings::backlog::overdue::OVERDUE_AFTER;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
 use nuncio_ledger::query::row::Row;

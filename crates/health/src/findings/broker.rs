@@ -191,7 +191,7 @@ fn dead_letters(dead: &QueueDepth) -> HealthFinding {
         "RabbitMQ moved them to {queue}, so they are not in the ledger. Its reasons are a length limit (maxlen), a TTL (expired), crashing workers (delivery_limit) and another consumer (rejected). A redrive reports which applied."
     );
     let command = Step::Redrive {
-        channel: dead.channel.clone(),
+        channel: dead.channel.to_string(),
     };
     HealthFinding::new(FindingCode::DeadLetters, headline, details, command)
         .on_channel(&dead.channel, dead.messages.into())

@@ -1,10 +1,11 @@
 //! Findings about notifications that are in doubt or parked.
 
+use crate::findings::backlog::overdue::OVERDUE_AFTER;
 use crate::findings::definition::define;
 use crate::findings::finding::notifications;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
-use crate::status::{OVERDUE_AFTER, StatusSnapshot};
+use crate::status::StatusSnapshot;
 use crate::step::{Condition, PhaseFilter, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode;

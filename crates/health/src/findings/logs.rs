@@ -2,11 +2,12 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
+use crate::findings::backlog::overdue::OVERDUE_AFTER;
 use crate::findings::definition::define;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
+use crate::status::StatusSnapshot;
 use crate::status::health::HealthData;
-use crate::status::{OVERDUE_AFTER, StatusSnapshot};
 use crate::step::{Since, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::reconciliation::Reconciliation;

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::{Evaluation, Observation};
 use nuncio_domain::health::Level::{Critical, Warning};
-use nuncio_domain::health::history::{FindingChange, FindingEvent, FindingKey};
+use nuncio_domain::health::history::{FindingChange, FindingKey};
 
 /// `C` is critical, `W` a warning and `N` no finding. In lower case, the evaluation has not read the finding's source.
 fn evaluation(letter: char) -> Evaluation {

@@ -2,8 +2,9 @@
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::{OVERDUE_AFTER, StatusSnapshot};
+use super::StatusSnapshot;
 use crate::findings::HealthFinding;
+use crate::findings::backlog::overdue::OVERDUE_AFTER;
 use crate::lifecycle::FaultSign;
 use crate::lifecycle::QUIET_PERIOD;
 use crate::next_step::needing_operator;

@@ -12,7 +12,7 @@ mod faults;
 pub(crate) mod gaps;
 pub(crate) mod health;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, Utc};
 
 use self::faults::FaultData;
 use self::health::{HealthData, read_expiries};
@@ -38,9 +38,6 @@ use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_ops::offers::{self, ResendOffer};
 use nuncio_ops::outages::Outages;
 use nuncio_ops::queues::QueueDepths;
-
-/// Busy workers do not explain a notification that has been due for longer than this.
-pub(crate) const OVERDUE_AFTER: TimeDelta = TimeDelta::minutes(5);
 
 /// A part of a [`StatusSnapshot`], named after the field it fills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -70,7 +70,7 @@ fn every_finding_has_an_alert_rule() {
 fn every_critical_finding_pages() {
     let codes = FindingCode::ALL
         .into_iter()
-        .filter(|code| definition(code).urgency != Urgency::Warning);
+        .filter(|code| definition(*code).urgency != Urgency::Warning);
     // Each is an installation of its own.
     let series = codes.clone().flat_map(|code| {
         let finding = format!(r#"code="{code}",level="critical",channel="sms",provider="a""#);

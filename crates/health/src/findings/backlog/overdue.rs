@@ -17,7 +17,7 @@ use crate::findings::finding::notifications;
 use crate::findings::rates::campaigns::is_marketing;
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
-use crate::status::{OVERDUE_AFTER, StatusSnapshot};
+use crate::status::StatusSnapshot;
 use crate::step::{Condition, PhaseFilter, Step};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::FindingCode::Overdue;
@@ -25,6 +25,9 @@ use nuncio_domain::health::Level::{Critical, Warning};
 use nuncio_ledger::traffic::channel_stats::ChannelCounts;
 use nuncio_output::format::{self, number};
 use nuncio_output::rich_text::{RichText, text};
+
+/// Busy workers do not explain a notification that has been due for longer than this.
+pub(crate) const OVERDUE_AFTER: TimeDelta = TimeDelta::minutes(5);
 
 /// The `cause` of a finding about messages in RabbitMQ.
 pub const IN_QUEUE: &str = "queue";
@@ -40,7 +43,7 @@ const STALLED_AFTER: TimeDelta = TimeDelta::minutes(2);
 
 pub(in crate::findings) const SUBJECT: Subject = Subject {
     definitions: &[define(
-        FindingCode::Overdue,
+        Overdue,
         Urgency::ByRule,
         "Messages are overdue",
         "runbook.md#task-a-backlog-drains-slowly",

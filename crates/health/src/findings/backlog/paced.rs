@@ -6,8 +6,9 @@
 use chrono::TimeDelta;
 use serde::Serialize;
 
+use crate::findings::backlog::overdue::OVERDUE_AFTER;
 use crate::findings::backlog::progress::Progress;
-use crate::status::{OVERDUE_AFTER, StatusSnapshot};
+use crate::status::StatusSnapshot;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::health::paced::PacedBacklog;
 use nuncio_ledger::traffic::channel_stats::MAX_COUNTED;
