@@ -49,8 +49,9 @@
 //! - **An incident** opens with its first member, and has the level of its most urgent one. The members have already
 //!   waited, so it does not wait again. Without a fault, it also closes with its member.
 //! - **The incident of a fault**, such as a provider's outage, keeps its highest level, and is over only when its
-//!   recovery is proven. A provider proves it by accepting a message. If a route's failures merely become too old for
-//!   the rates, its incident expires after 5 minutes.
+//!   recovery is proven. A provider proves it by accepting a message. If another cause replaces its own, the new
+//!   incident waits for that proof instead. If a route's failures merely become too old for the rates, its incident
+//!   expires after 5 minutes.
 //! - **Messages in doubt** are mostly settled without an operator, so their incident is logged only once it needs one.
 //!   It can last for weeks, and so it is the one fault that is downgraded.
 //!

@@ -10,7 +10,7 @@
 //! provider's takes those that name the provider. It also takes those that name only a channel, if the provider is that
 //! channel's first, or the channel has no healthy provider. None of them ends before the provider has recovered.
 //!
-//! Each [cause](super::ownership) of a provider's or a route's failure has its own incident, which is posted once however
+//! Each [cause](nuncio_domain::health::incident::ownership) of a provider's or a route's failure has its own incident, which is posted once however
 //! often the causes alternate. An incident ends 5 minutes after another cause has replaced its own.
 //!
 //! `channel_failing` shares an incident with the findings that report its commonest reason, and makes that incident
@@ -22,36 +22,22 @@
 //!
 //! The decisions depend on the findings' records, not on their changes, because a stored finding may have no incident.
 
-use std::mem::discriminant;
-
 use chrono::{DateTime, TimeDelta, Utc};
 use uuid::Uuid;
 
+use super::Evaluation;
 use super::attention::request_attention;
-use super::incidents::{
-    add_backlogs, add_gap, add_provider_state, add_sign, advance, follow_members,
-};
+use super::incidents::{add_gap, advance, follow_members};
 use super::machine::Evidence;
 use super::members::{is_continued_by, is_ledger_gap};
 use super::signs::{covers, explains, is_shown_by};
-use super::{Evaluation, FaultSign};
 use crate::findings::failing_channels::related_findings;
-use nuncio_domain::health::FindingCode::{self, *};
+use nuncio_domain::health::FindingCode::ChannelFailing;
 use nuncio_domain::health::Level;
 use nuncio_domain::health::alert::DATABASE_UNREACHABLE;
 use nuncio_domain::health::history::{FindingChange, FindingKey, FindingRecord};
 use nuncio_domain::health::incident::fault::Fault;
 use nuncio_domain::health::incident::{Incident, IncidentFinding, PendingDecisions};
-
-/// The findings whose `since` is their first failure. That of the others is the start of a fixed period.
-const DATED: [FindingCode; 6] = [
-    ChannelFailing,
-    ResendsWaiting,
-    Undelivered,
-    LateDelivery,
-    Deferred,
-    Refusals,
-];
 
 /// The doubt about an outage's first request can be recorded this long before the outage's first failure is.
 const DOUBT_LEAD_TIME: TimeDelta = TimeDelta::minutes(1);
@@ -383,138 +369,5 @@ impl Evaluation {
             && (has_spread || explains(new, key, earlier.began_at))
             && !new.has_other_cause(earlier.cause.as_ref())
             && !(earlier.is_over() && earlier.has_other_cause(new.cause.as_ref()))
-    }
-
-    /// The incident that a finding begins, without an id. With a `sign` it is that of a fault.
-    fn open(&self, first: &FindingRecord, sign: Option<&FaultSign>) -> Incident {
-        let code = FindingCode::from_name(&first.key.code);
-        let is_dated = code.is_some_and(|code| DATED.contains(&code));
-        let since = sign
-            .and_then(|sign| sign.since)
-            .or(first.tracking.counted_since.filter(|_| is_dated));
-        let key = sign.map_or_else(|| first.key.clone(), FaultSign::incident_key);
-        let mut incident = Incident::new(
-            Uuid::nil(),
-            key,
-            first.level,
-            since.unwrap_or(first.began_at),
-        );
-        incident.fault = sign.map(|sign| sign.fault.clone());
-        incident.cause = sign.and_then(|sign| sign.cause.clone());
-        if let Some(provider) = incident
-            .failing_provider()
-            .and_then(|name| self.providers.get(name))
-        {
-            incident.began_at = incident
-                .began_at
-                .min(provider.failing_since.unwrap_or(first.began_at));
-        }
-        self.refresh(&mut incident);
-        incident
-    }
-
-    fn update_command(&self, incident: &mut Incident) {
-        let leading = self
-            .commands
-            .iter()
-            .filter(|(key, _)| incident.findings.iter().any(|it| it.key == *key))
-            .min_by_key(|(key, _)| incident.is_symptom(&key.code));
-        if let Some((_, command)) = leading {
-            incident.step.clone_from(command);
-        }
-    }
-
-    /// Updates an incident's cause, and the channels whose messages it counts.
-    fn refresh(&self, incident: &mut Incident) {
-        if let Some(provider) = incident
-            .failing_provider()
-            .and_then(|name| self.providers.get(name))
-        {
-            add_provider_state(incident, provider);
-        } else if matches!(incident.fault, Some(Fault::Database | Fault::Broker)) {
-            add_backlogs(incident, &self.backlogs);
-        } else if let Some(channel) = &incident.key.channel
-            && incident.key.code == ChannelFailing.as_str()
-        {
-            incident.channels.entry(channel.clone()).or_default();
-        }
-        if let Some(account) = incident
-            .key
-            .provider
-            .as_ref()
-            .and_then(|it| self.accounts.get(it))
-        {
-            incident.account = Some(account.clone());
-        }
-        let reason = incident
-            .findings
-            .iter()
-            .map(|it| &it.key)
-            .chain([&incident.key])
-            .filter(|key| !self.is_of_other_cause(incident, key))
-            .find_map(|key| self.failure_reasons.get(key));
-        if let Some(reason) = reason {
-            incident.failure_reason = Some(reason.clone());
-        }
-        // The most urgent finding comes first, and its cause wins.
-        for sign in self.signs.iter().rev() {
-            if is_shown_by(incident, sign) {
-                add_sign(incident, sign);
-            }
-        }
-    }
-
-    /// The level that a finding gives one of its incidents. `None` if it is gone, or now shows only other faults of that kind.
-    fn level_for(&self, incident: &Incident, record: &FindingRecord) -> Option<Level> {
-        let Some(fault) = &incident.fault else {
-            return Some(record.level);
-        };
-        if self.is_of_other_cause(incident, &record.key) {
-            return None;
-        }
-        // The most urgent level sorts first.
-        let current = self.findings.get(&record.key)?.level.max(record.level);
-        // A level that can fall follows the record, which does not flap.
-        let level = if incident.is_channel_doubt() {
-            record.level
-        } else {
-            current
-        };
-        let mut signs = self.signs_of(&record.key);
-        signs.retain(|sign| {
-            discriminant(&sign.fault) == discriminant(fault)
-                || sign.fault.is_doubt() && fault.is_doubt()
-        });
-        let own = signs.iter().filter(|sign| is_shown_by(incident, sign));
-        own.map(|sign| level.max(sign.max_level))
-            .min()
-            .or(signs.is_empty().then_some(level))
-    }
-
-    /// The faults that a finding shows.
-    pub(super) fn signs_of(&self, key: &FindingKey) -> Vec<FaultSign> {
-        let failing = self.providers.iter().find(|(_, it)| {
-            key.code == ChannelFailing.as_str()
-                && it.failing_since.is_some()
-                && key
-                    .channel
-                    .as_ref()
-                    .is_some_and(|name| it.channels.contains_key(name))
-        });
-        let failing = failing.map(|(name, _)| Fault::Provider {
-            provider: name.clone(),
-        });
-        self.signs
-            .iter()
-            .filter(|sign| sign.finding == *key)
-            .cloned()
-            .chain(Fault::of_key(key).or(failing).map(|fault| {
-                let provider = fault.provider().and_then(|name| self.providers.get(name));
-                FaultSign {
-                    cause: provider.and_then(|it| it.cause.clone()),
-                    ..FaultSign::new(fault, key.clone())
-                }
-            }))
-            .collect()
     }
 }

@@ -173,6 +173,33 @@ pub(super) fn explains(incident: &Incident, key: &FindingKey, appeared_at: DateT
 }
 
 impl Evaluation {
+    /// The faults that a finding shows.
+    pub(super) fn signs_of(&self, key: &FindingKey) -> Vec<FaultSign> {
+        let failing = self.providers.iter().find(|(_, it)| {
+            key.code == ChannelFailing.as_str()
+                && it.failing_since.is_some()
+                && key
+                    .channel
+                    .as_ref()
+                    .is_some_and(|name| it.channels.contains_key(name))
+        });
+        let failing = failing.map(|(name, _)| Fault::Provider {
+            provider: name.clone(),
+        });
+        self.signs
+            .iter()
+            .filter(|sign| sign.finding == *key)
+            .cloned()
+            .chain(Fault::of_key(key).or(failing).map(|fault| {
+                let provider = fault.provider().and_then(|name| self.providers.get(name));
+                FaultSign {
+                    cause: provider.and_then(|it| it.cause.clone()),
+                    ..FaultSign::new(fault, key.clone())
+                }
+            }))
+            .collect()
+    }
+
     /// Whether a finding now reports another cause than the incident's. A channel's commonest reason or loss may be
     /// older than the incident, so it counts only once that is over.
     pub(super) fn is_of_other_cause(&self, incident: &Incident, key: &FindingKey) -> bool {
