@@ -264,11 +264,15 @@ impl Claimer {
             Route::Probe(_) => 1,
             Route::Unavailable(_) => return None,
         };
-        let slots = self.lane.take_slots(limit, stop);
-        tokio::time::timeout(SLOT_TIMEOUT, slots)
-            .await
-            .ok()
-            .flatten()
+        let began = Instant::now();
+        let slots = tokio::time::timeout(SLOT_TIMEOUT, self.lane.take_slots(limit, stop));
+        let mut slots = slots.await.ok().flatten()?;
+        // A queued row costs four more statements. The claimers must not wait for each other's slots.
+        if limit <= self.lane.channel.concurrency / CLAIMS {
+            let wait = SLOT_TIMEOUT.saturating_sub(began.elapsed());
+            self.lane.top_up(&mut slots, limit, wait).await;
+        }
+        Some(slots)
     }
 }
 

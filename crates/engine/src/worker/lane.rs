@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -249,16 +249,24 @@ impl Lane {
     pub async fn take_slots_for(&self, max: usize, stop: &CancellationToken) -> Option<Slots> {
         let mut slots = self.take_slots(max, stop).await?;
         let enough = max.min(self.channel.concurrency / 4);
-        if !slots.are_reserved() && slots.count() < enough && !self.settler.has_slow_responses() {
-            let missing = enough - slots.count();
-            let missing = u32::try_from(missing).unwrap_or(u32::MAX);
-            let more = self.slots.clone().acquire_many_owned(missing);
-            if let Ok(Ok(more)) = tokio::time::timeout(LINGER, more).await {
-                slots.permits.merge(more);
-            }
+        if self.top_up(&mut slots, enough, LINGER).await {
             self.fill_up(&mut slots.permits, max);
         }
         Some(slots)
+    }
+
+    /// Waits at most `wait` until there are `enough` slots. Returns `false` at once if there are, or if no more are to be
+    /// expected in that time.
+    pub(crate) async fn top_up(&self, slots: &mut Slots, enough: usize, wait: Duration) -> bool {
+        let missing = u32::try_from(enough.saturating_sub(slots.count())).unwrap_or(u32::MAX);
+        if missing == 0 || slots.are_reserved() || self.settler.has_slow_responses() {
+            return false;
+        }
+        let more = self.slots.clone().acquire_many_owned(missing);
+        if let Ok(Ok(more)) = tokio::time::timeout(wait, more).await {
+            slots.permits.merge(more);
+        }
+        true
     }
 
     /// Like [`Lane::take_slots`], without reservations: for claims that will make no request.
