@@ -1,10 +1,11 @@
 //! Intake for callers that wait for the result: the HTTP API and outboxes. Submissions that arrive during a claim are
 //! batched into the next one.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -12,6 +13,7 @@ use super::batch::{IngestResult, Ingester, MAX_BATCH_BYTES, WITHDRAWN};
 use super::cancel::is_cancellation;
 use super::progress::{SliceProgress, WaitingCaller};
 use super::raw::RawMessage;
+use crate::worker::LINGER;
 use crate::worker::lane::{Lane, Route};
 use crate::worker::slots::Slots;
 use nuncio_ledger::claim::copies::ticket::Ticket;
@@ -22,6 +24,13 @@ pub const MAX_BATCH: usize = 500;
 
 /// Concurrent claims per channel, so that a message need not wait for another's commit.
 pub const CLAIMS: usize = 2;
+
+/// A claim with this many submissions shows that more are about to arrive. With fewer callers, waiting would only make
+/// them take turns.
+const BUSY_SUBMISSIONS: usize = 4;
+
+/// This many messages are worth a commit at any time.
+const LARGE_BATCH: usize = 16;
 
 /// Submissions are dropped after this long without [`SliceProgress`]. Their callers have timed out and will retry.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -77,6 +86,8 @@ pub struct Claimer {
     inbox: async_channel::Receiver<Submission>,
     intake: Ingester,
     progress: Arc<SliceProgress>,
+    /// Held during a claim of [`BUSY_SUBMISSIONS`]. It only affects the size of batches.
+    busy: Arc<Mutex<()>>,
     /// `None` if this process does not send. Then, and once it is cancelled, all rows are queued for other workers.
     sends_until: Option<CancellationToken>,
 }
@@ -91,11 +102,13 @@ impl Submissions {
     ) -> (Self, [Claimer; CLAIMS]) {
         let (outbox, inbox) = async_channel::bounded(MAX_BATCH);
         let progress = Arc::<SliceProgress>::default();
+        let busy = Arc::<Mutex<()>>::default();
         let claimers = [(); CLAIMS].map(|()| Claimer {
             lane: lane.clone(),
             inbox: inbox.clone(),
             intake: intake(),
             progress: progress.clone(),
+            busy: busy.clone(),
             sends_until: sends_until.cloned(),
         });
         let submissions = Self {
@@ -157,14 +170,8 @@ impl Claimer {
     #[nuncio_runtime::boxed]
     pub async fn run(self, stop: CancellationToken) {
         while let Some(Ok(first)) = stop.run_until_cancelled(self.inbox.recv()).await {
-            let mut count = first.messages.len();
-            let mut batch = vec![first];
-            while count < MAX_BATCH
-                && let Ok(next) = self.inbox.try_recv()
-            {
-                count += next.messages.len();
-                batch.push(next);
-            }
+            let mut batch = gather(first, &self.inbox, &self.busy).await;
+            let _busy = (batch.len() >= BUSY_SUBMISSIONS).then(|| self.busy.try_lock());
             // Their callers have given up, and would not expect them to be sent much later.
             batch.retain(|it| Instant::now() < self.progress.deadline(it.submitted_at, MAX_WAIT));
             while let Some(first) = batch.first() {
@@ -276,6 +283,32 @@ impl Claimer {
     }
 }
 
+/// Adds the waiting submissions to `first`. A small batch also gathers those that arrive until the `busy` claim ends, for at
+/// most [`LINGER`]: a statement costs Postgres as much as a dozen more rows in it.
+async fn gather(
+    first: Submission,
+    inbox: &async_channel::Receiver<Submission>,
+    busy: &Mutex<()>,
+) -> Vec<Submission> {
+    let mut turn = pin!(tokio::time::timeout(LINGER, busy.lock()));
+    let mut count = first.messages.len();
+    let mut batch = vec![first];
+    while count < MAX_BATCH {
+        let next = match inbox.try_recv() {
+            Ok(next) => next,
+            Err(_) if count >= LARGE_BATCH => break,
+            Err(_) => tokio::select! {
+                biased;
+                _ = &mut turn => break,
+                Ok(next) = inbox.recv() => next,
+            },
+        };
+        count += next.messages.len();
+        batch.push(next);
+    }
+    batch
+}
+
 /// How many leading messages fit into one claim.
 fn fitting(messages: &[RawMessage]) -> usize {
     let mut bytes = 0;
@@ -288,7 +321,34 @@ fn fitting(messages: &[RawMessage]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
+    use crate::intake::envelope::Envelope;
+
+    #[tokio::test]
+    async fn only_a_small_batch_waits_and_only_for_a_busy_claim() {
+        let submission = || Submission {
+            messages: vec![RawMessage::new(Vec::new(), 0, Envelope::default(), false)],
+            submitted_at: Instant::now(),
+            has_deadline: true,
+            reply: oneshot::channel().0,
+        };
+        for (is_busy, count, taken_at_once) in [
+            (false, 1, Some(1)),
+            (false, 3, Some(3)),
+            (true, LARGE_BATCH - 1, None),
+            (true, LARGE_BATCH + 1, Some(LARGE_BATCH + 1)),
+        ] {
+            let ((outbox, inbox), busy) = (async_channel::unbounded(), Mutex::new(()));
+            let _claim = is_busy.then(|| busy.try_lock());
+            for _ in 1..count {
+                assert!(outbox.try_send(submission()).is_ok());
+            }
+            let batch = gather(submission(), &inbox, &busy).now_or_never();
+            assert_eq!(batch.map(|it| it.len()), taken_at_once, "{count}");
+        }
+    }
 
     #[tokio::test]
     async fn a_submission_that_shutdown_drops_does_not_blame_the_database() {

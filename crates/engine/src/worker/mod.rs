@@ -33,4 +33,4 @@ use std::time::Duration;
 
 /// How long a statement waits for rows that are certain to come: about the one commit that it saves. Longer would leave
 /// slots idle; shorter would not gather a batch.
-const LINGER: Duration = Duration::from_millis(1);
+pub(crate) const LINGER: Duration = Duration::from_millis(1);
