@@ -34,8 +34,8 @@ const LATEST_REFUSALS: usize = 20;
 
 /// Except for crashes, each part is read only while the rest of the snapshot suggests its fault.
 #[derive(Default)]
-pub(super) struct FaultData {
-    pub doubts: Doubts,
+pub(crate) struct FaultData {
+    pub(super) doubts: Doubts,
     route_results: Vec<RouteResult>,
     pub failed_minutes: Vec<FailedMinute>,
 }

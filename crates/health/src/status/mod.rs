@@ -97,7 +97,7 @@ pub struct StatusSnapshot {
     pub events: Vec<WaitingEvents>,
     pub health: HealthData,
     /// Loaded with `Health`. Crashes need `Stuck` or `Channels` before that.
-    faults: FaultData,
+    pub(crate) faults: FaultData,
     /// Loaded with `Health`.
     pub database: Option<DatabaseStatus>,
     /// Loaded with `Health`, and with `Blocked` if a channel is stopped.

@@ -1,5 +1,5 @@
 use super::*;
-use nuncio_domain::health::rates::Cohort;
+use nuncio_domain::health::cohort::Cohort;
 use nuncio_ledger::availability::failure_runs::FailureRun;
 use nuncio_ledger::incident::faults::FailedMinute;
 
