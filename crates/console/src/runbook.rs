@@ -8,7 +8,6 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 use serde_json::json;
 
 use super::render::page::{ConsoleError, ConsolePage, accepts, wants_json};
-use nuncio_health::findings::definition;
 
 const RUNBOOK: &str = include_str!("../../../runbook.md");
 
@@ -101,6 +100,7 @@ fn without_aliases<'a>(lines: impl Iterator<Item = &'a str>) -> String {
 mod tests {
     use super::*;
     use nuncio_domain::health::FindingCode;
+    use nuncio_health::findings::definition;
 
     #[test]
     fn every_task_that_a_finding_or_the_runbook_links_to_is_served_alone() {
