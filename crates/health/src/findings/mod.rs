@@ -3,7 +3,7 @@
 //!
 //! Each subject has one file, with the thresholds of its findings, their definitions, and a function that evaluates them
 //! on a [`StatusSnapshot`] without any I/O. `nuncio status`, the console, the posts and the metrics all report the result
-//! of [`StatusSnapshot::findings`], so they cannot disagree. [`events`] is a short example.
+//! of [`StatusSnapshot::findings`], so they cannot disagree. `events.rs` is a short example.
 
 pub mod backlog;
 mod broker;
