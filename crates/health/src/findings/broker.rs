@@ -111,10 +111,15 @@ fn evaluate(status: &StatusSnapshot, _: &ConfiguredNames) -> Vec<HealthFinding> 
 
 fn blocked_queue(channel: &str, queue: &str) -> HealthFinding {
     let headline = format!("An unreadable message blocks the queue of {channel}");
-    let details = "One of its properties, such as `correlation_id`, or a header's name is not UTF-8. It closes the connection of each \
-         worker that receives it, so more workers do not help. A policy with a `delivery-limit` makes RabbitMQ dead-letter it. \
-         For another virtual host than `/`, see the runbook. A classic queue has no such limit: remove its first \
-         message in RabbitMQ's management UI.";
+    let details = text![
+        "One of its properties, such as `correlation_id`, or a header's name is not UTF-8. It closes the connection of each \
+         worker that receives it, so more workers do not help. A policy with a `delivery-limit` makes RabbitMQ dead-letter it. ",
+        RichText::by_interface(
+            "Add `-p VHOST` to the command for another virtual host than `/`.",
+            "For another virtual host than `/`, see the runbook."
+        ),
+        " A classic queue has no such limit: remove its first message in RabbitMQ's management UI.",
+    ];
     let command = Step::LimitDeliveries {
         queue: queue.to_owned(),
     };
@@ -202,4 +207,16 @@ pub(super) fn is_queue_blocked(status: &StatusSnapshot, channel: &str) -> bool {
     status.health.broker_incidents.iter().any(|(one, _)| {
         one.code == FindingCode::QueueBlocked && one.channel.as_deref() == Some(channel)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_command_line_names_the_flag_for_a_virtual_host() {
+        let details = blocked_queue("sms", "nuncio.sms").details;
+        assert!(details.to_string().contains("`-p VHOST`"));
+        assert!(!details.for_console().contains("-p "));
+    }
 }

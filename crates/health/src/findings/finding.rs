@@ -46,7 +46,7 @@ pub struct HealthFinding {
     /// The start of the period that the counts cover.
     pub since: Option<DateTime<Utc>>,
     pub headline: String,
-    /// The console shows this too, so it names no command-line flag.
+    /// The console shows this too, so a flag belongs in [`RichText::by_interface`].
     pub details: RichText,
     /// What to do next. JSON has it as a command.
     pub command: Step,

@@ -27,8 +27,7 @@ pub const POSSIBLE_LOSSES: &str = "Messages, cancellations and opt-outs from tha
 
 const HOW_TO_DECIDE: &str = "Workers mark as sent what a provider's log has. An at-least-once channel sends the rest as \
     possible duplicates, and an at-most-once channel waits for you. Once you have repeated the gap's cancellations and \
-    opt-outs, send the rest. If no producer uses `reschedule` in the gap or the hour after it, first release the \
-    scheduled messages, as the runbook describes.";
+    opt-outs, send the rest";
 
 pub(super) const SUBJECT: Subject = Subject {
     definitions: &[
@@ -72,7 +71,11 @@ fn gap_finding(gaps: &GapStatus, now: DateTime<Utc>) -> Option<HealthFinding> {
         describe_periods(gaps, now),
         describe_held(gaps),
         describe_unlisted(gaps),
-        " If no write was lost at all, the runbook shows how to release everything instead."
+        " If no write was lost at all, ",
+        RichText::by_interface(
+            "use `nuncio restored --nothing-lost`.",
+            "the runbook shows how to release everything instead."
+        ),
     ];
     let command = if count > 0 {
         Step::SendRest
@@ -114,16 +117,24 @@ fn describe_unlisted(gaps: &GapStatus) -> String {
     Vec::from_iter(sentences).concat()
 }
 
-fn describe_held(gaps: &GapStatus) -> String {
+fn describe_held(gaps: &GapStatus) -> RichText {
     if gaps.held.is_empty() {
-        return String::new();
+        return RichText::default();
     }
     let counts = gaps
         .held
         .iter()
         .map(|(channel, count)| format!("{} on {channel}", format_count(*count)));
     let counts = Vec::from_iter(counts).join(", ");
-    format!(" Held because they may have been sent: {counts}. {HOW_TO_DECIDE}")
+    text![
+        format!(" Held because they may have been sent: {counts}. {HOW_TO_DECIDE}"),
+        RichText::by_interface(format!(" with `{}`", Step::SendRest), ""),
+        ". If no producer uses `reschedule` in the gap or the hour after it, first release the scheduled messages",
+        RichText::by_interface(
+            " with `nuncio restored --nothing-rescheduled`.",
+            ", as the runbook describes."
+        ),
+    ]
 }
 
 /// A gap's times and its possible losses, for a post.
@@ -188,9 +199,15 @@ mod tests {
         ] {
             assert!(details.contains(part), "{part:?}: {details}");
         }
-        assert!(
-            !details.contains("--"),
-            "the console shows a flag: {details}"
-        );
+    }
+
+    #[test]
+    fn only_the_command_line_names_the_flags_that_release_a_gap() {
+        let details = finding(&[1], &[("sms", 2)]).unwrap().details;
+        for flag in ["--send-rest", "--nothing-rescheduled", "--nothing-lost"] {
+            assert!(details.to_string().contains(flag), "{flag}: {details}");
+        }
+        let in_console = details.for_console();
+        assert!(!in_console.contains("--"), "{in_console}");
     }
 }
