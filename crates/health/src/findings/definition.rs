@@ -25,7 +25,7 @@ pub struct Definition {
     pub critical_alert: Option<AlertRule>,
 }
 
-/// The kind of a [`Source`](nuncio_domain::health::history::Source) that not every evaluation has.
+/// The kind of a [`Source`](crate::lifecycle::Source) that not every evaluation has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Input {
     /// A process misses the finding, or rates it lower, if it does not measure the queues.

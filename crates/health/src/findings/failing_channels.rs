@@ -79,7 +79,7 @@ fn evaluate(status: &StatusSnapshot, names: &ConfiguredNames) -> Vec<HealthFindi
 }
 
 impl StatusSnapshot {
-    pub(crate) fn failing_channel(
+    fn failing_channel(
         &self,
         names: &ConfiguredNames,
         counts: &ChannelCounts,

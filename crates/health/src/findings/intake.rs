@@ -20,7 +20,7 @@
 
 use super::urgency::MIN_FAILURES;
 use crate::findings::definition::define;
-use crate::findings::losses::has_too_many_refusals;
+use crate::findings::losses::{INVALID_RECIPIENTS, LOSSES};
 use crate::findings::urgency::Urgency;
 use crate::findings::{HealthFinding, Subject};
 use crate::status::StatusSnapshot;
@@ -232,6 +232,14 @@ fn refused(refusals: &ChannelRefusals) -> Option<HealthFinding> {
         total,
         ..finding.on_channel(channel, count)
     })
+}
+
+/// Whether the finding `intake_refused` applies to these counts by reason.
+pub(super) fn has_too_many_refusals(reasons: &[(String, u64)], accepted: u64) -> bool {
+    let refused: u64 = reasons.iter().map(|(_, count)| count).sum();
+    let invalid = reasons.iter().find(|(reason, _)| reason == "bad_recipient");
+    let (invalid, total) = (invalid.map_or(0, |(_, count)| *count), accepted + refused);
+    INVALID_RECIPIENTS.is_reached(invalid, total) || LOSSES.is_reached(refused - invalid, total)
 }
 
 #[cfg(test)]

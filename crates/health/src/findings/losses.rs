@@ -33,13 +33,13 @@ use nuncio_output::format::{self, number};
 const MAX_CAUSES: usize = 3;
 
 /// A healthy day has a few losses.
-const LOSSES: Tolerance = Tolerance {
+pub(super) const LOSSES: Tolerance = Tolerance {
     count: 3,
     percent: 1,
 };
 
 /// Every list has invalid recipients, whether the provider, the intake or `regions` detects them.
-const INVALID_RECIPIENTS: Tolerance = Tolerance {
+pub(super) const INVALID_RECIPIENTS: Tolerance = Tolerance {
     count: 5,
     percent: 10,
 };
@@ -48,13 +48,13 @@ const INVALID_RECIPIENTS: Tolerance = Tolerance {
 const MANY_LOST: u64 = 10;
 
 /// A healthy day stays below this count, or below this share of the channel's messages.
-struct Tolerance {
+pub(super) struct Tolerance {
     count: u64,
     percent: u64,
 }
 
 impl Tolerance {
-    const fn is_reached(&self, count: u64, total: u64) -> bool {
+    pub(super) const fn is_reached(&self, count: u64, total: u64) -> bool {
         count >= self.count && count * 100 >= total * self.percent
     }
 }
@@ -258,12 +258,4 @@ fn unreported(outcomes: &ChannelOutcomes, refusals: bool) -> u64 {
         .filter(|one| one.is_refusal() == refusals)
         .map(|group| group.count)
         .sum()
-}
-
-/// Whether the finding `intake_refused` applies to these counts by reason.
-pub(crate) fn has_too_many_refusals(reasons: &[(String, u64)], accepted: u64) -> bool {
-    let refused: u64 = reasons.iter().map(|(_, count)| count).sum();
-    let invalid = reasons.iter().find(|(reason, _)| reason == "bad_recipient");
-    let (invalid, total) = (invalid.map_or(0, |(_, count)| *count), accepted + refused);
-    INVALID_RECIPIENTS.is_reached(invalid, total) || LOSSES.is_reached(refused - invalid, total)
 }

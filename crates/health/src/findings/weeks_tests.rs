@@ -3,7 +3,8 @@
 use chrono::{DateTime, TimeDelta, Utc};
 use fastrand::Rng;
 
-use super::losses::{has_too_many_losses, has_too_many_refusals, is_dropped};
+use super::intake::has_too_many_refusals;
+use super::losses::{has_too_many_losses, is_dropped};
 use super::{rates, receipts, silence};
 use nuncio_domain::health::FindingCode::{
     self, Dropped, IntakeRefused, ReceiptsStopped, Refusals, Silent, Undelivered, Unsent,
