@@ -6,6 +6,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
@@ -17,7 +18,6 @@ use nuncio_engine::intake::batch::Ingested;
 use nuncio_engine::intake::copies::max_smtp_recipients;
 use nuncio_engine::intake::decode::Rejection;
 use nuncio_engine::intake::submit::SubmitError::{self, LedgerUnavailable};
-use nuncio_engine::worker::attachments::run_blocking;
 use nuncio_ledger::claim::Claim;
 use nuncio_ledger::claim::copies::ticket::Ticket;
 
@@ -29,6 +29,10 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long the reply to a retry waits for the id that the first reply had.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Smaller emails are parsed on their connection's task, which is faster than handing them to another thread. Parts of the
+/// parser take quadratic time, so 128 KiB of malformed headers would block other tasks for far too long.
+const MAX_INLINE_BYTES: usize = 8 << 10;
 
 const MAYBE_STORED: &str =
     "the database did not confirm the email; retry with the same Idempotency-Key or Message-ID";
@@ -93,9 +97,8 @@ impl SmtpServer {
             unstuff(&mut data);
             message::read(&data, &transaction)
         };
-        let panicked = |_| Rejection::new("fault_of_nuncio", "the email could not be parsed");
-        let mut message =
-            run_blocking(size, || catch_unwind(AssertUnwindSafe(read))).map_err(panicked)??;
+        let panicked = || Rejection::new("fault_of_nuncio", "the email could not be parsed");
+        let mut message = run_parser(size, read).await.ok_or_else(panicked)??;
 
         let ticket = Ticket::default();
         message.ticket = Some(ticket.clone());
@@ -128,7 +131,37 @@ impl SmtpServer {
     }
 }
 
+/// Runs `parse` on an email of this size. Returns `None` if it panics.
+async fn run_parser<T: Send + 'static>(
+    bytes: usize,
+    parse: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    if bytes <= MAX_INLINE_BYTES {
+        catch_unwind(AssertUnwindSafe(parse)).ok()
+    } else {
+        spawn_blocking(parse).await.ok()
+    }
+}
+
 fn not_stored(cause: SubmitError) -> Reply {
     let text = format!("{cause}; nothing was stored, so retry later");
     Reply::new(451, "4.3.0", text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_small_email_is_parsed_on_the_runtime_and_no_panic_escapes() {
+        let runtime = thread::current().id();
+        for (bytes, is_inline) in [(4 << 10, true), (16 << 10, false)] {
+            let parser = run_parser(bytes, || thread::current().id()).await;
+            assert_eq!(parser.map(|it| it == runtime), Some(is_inline), "{bytes}");
+            let panicked = run_parser::<()>(bytes, || panic!("a fault in the parser")).await;
+            assert_eq!(panicked, None, "{bytes}");
+        }
+    }
 }
