@@ -48,17 +48,26 @@ fn another_cause_after_a_recovery_has_its_own_incident() {
 }
 
 #[test]
-fn a_cause_that_changes_without_a_recovery_is_posted_once_however_often_it_alternates() {
-    let route = |code| format!("refusals/sms/twilio! >* refused:{code}");
-    let provider = |code| format!("{DOWN} refusals:{code} overdue/sms!");
-    for (first, second, began) in [(route(1), route(2), 11), (provider(1), provider(2), 10)] {
-        let mut steps = vec![(11, &*first)];
-        steps.extend((20..=30).map(|at| (at, if at % 2 == 0 { &*second } else { &*first })));
-        assert_eq!(
-            causes(&steps),
-            [format!("1 {began} [12, 35]"), "2 20 [20]".to_owned()]
-        );
-    }
+fn a_routes_refusals_are_posted_once_for_each_code_however_often_those_alternate() {
+    let [first, second] = [1, 2].map(|code| format!("refusals/sms/twilio! >* refused:{code}"));
+    let mut steps = vec![(11, &*first)];
+    steps.extend((20..=30).map(|at| (at, if at % 2 == 0 { &*second } else { &*first })));
+    assert_eq!(causes(&steps), ["1 11 [12, 35]", "2 20 [20]"]);
+}
+
+#[test]
+fn a_provider_whose_errors_vary_is_posted_once_until_it_recovers() {
+    let errors = [
+        "credentials:401",
+        "timeout:",
+        "credentials:401",
+        "refusals:1",
+        "account:403",
+    ]
+    .map(|cause| format!("{DOWN} {cause} overdue/sms!"));
+    let mut steps = Vec::from_iter((11..).step_by(7).zip(errors.iter().map(String::as_str)));
+    steps.push((50, "accepted"));
+    assert_eq!(causes(&steps), ["403 10 [12, 55]"]);
 }
 
 #[test]

@@ -10,8 +10,8 @@
 //! provider's takes those that name the provider. It also takes those that name only a channel, if the provider is that
 //! channel's first, or the channel has no healthy provider. None of them ends before the provider has recovered.
 //!
-//! Each [cause](nuncio_domain::health::incident::ownership) of a provider's or a route's failure has its own incident, which is posted once however
-//! often the causes alternate. An incident ends 5 minutes after another cause has replaced its own.
+//! Each [cause](nuncio_domain::health::incident::ownership) of a failure has its own incident. An incident ends 5 minutes
+//! after another cause has replaced its own, and causes that alternate faster are posted once each.
 //!
 //! `channel_failing` shares an incident with the findings that report its commonest reason, and makes that incident
 //! critical: it joins `no_worker` if the messages wait, and `refusals` if the provider refuses them. Whichever comes

@@ -6,9 +6,9 @@
 //! due before it ended.
 //!
 //! Among the messages that can be resent, an incident has only those that it [owns](Incident::owns). A fault is recognized
-//! after its first failures, so those with its error code count from a day before it began if they were refused, which is
-//! as long as a channel would offer them, and from 15 minutes before if they were not delivered. Refusals also count until
-//! the incident closes, 5 minutes after its recovery. What an operator has dismissed or an earlier incident has stays out.
+//! after its first failures, so those with its error code count from 15 minutes before it began, and from a day before if
+//! their channel offers them. Refusals also count until the incident closes, 5 minutes after its recovery. What an operator
+//! has dismissed or an earlier incident has stays out.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -96,6 +96,11 @@ impl Ledger {
         };
         let (provider, to) = incident.route().unzip();
         let (code_provider, code) = incident.error_code().unzip();
+        // An incident is dated back, and until it was recorded its messages were part of their channel's offer.
+        let recorded_at = incident
+            .changes
+            .first()
+            .map_or(incident.began_at, |it| it.at);
         let process = match &incident.fault {
             Some(Fault::Crash { process }) => Some(process),
             Some(_) | None => None,
@@ -120,6 +125,8 @@ impl Ledger {
                 "code_provider": "text" = code_provider,
                 "cause_code": "text" = code,
                 "offer_code": "text" = OFFER_CODE,
+                "offering_channels": "text[]" = &self.offers.channels,
+                "recorded": "timestamptz" = recorded_at,
                 "doubtful_ids": "uuid[]" = doubtful.as_deref(),
                 "only_id": "uuid" = only,
                 "only_failures": "bool" = search == Search::Failures,
@@ -207,8 +214,9 @@ impl Ledger {
                             and settled_at between greatest(arg.began - interval '1 day', closed_at)
                                 and coalesce(arg.ended, now()) + interval '5 minutes'
                             and (settled_at < arg.began or greatest(accepted_at, send_at) > arg.ended)
+                            and (channel = any(arg.offering_channels) or settled_at >= arg.began - interval '15 minutes')
                             and not exists (select from acknowledgement a where a.code = arg.offer_code
-                                and a.channel = e.channel and a.at between e.settled_at and arg.began)
+                                and a.channel = e.channel and a.at between e.settled_at and arg.recorded)
                         order by settled_at desc limit arg.max_nearby)
                     union (select notification_id from receipt_code
                         where delivery = 'undelivered' and provider = arg.code_provider
@@ -293,6 +301,8 @@ impl Ledger {
                     provider: &row.provider,
                     codes,
                     is_in_period: row.is_in_period,
+                    has_channel_offer: row.delivery.is_none()
+                        && self.offers.channels.contains(&row.channel),
                 });
                 let message = AffectedMessage {
                     id: row.id,

@@ -165,6 +165,8 @@ async fn failures_at_other_providers(
             .filter_map(|name| Some(names.channels.get(name)?.kind)),
     );
     let (mut shifted, mut messages) = (incident.clone(), Vec::new());
+    // Another vendor has other codes for the same cause.
+    shifted.selects_by_cause = false;
     for other in names.providers.keys().filter(|name| *name != provider) {
         shifted.fault = Some(Fault::Route {
             provider: other.clone(),

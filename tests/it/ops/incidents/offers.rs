@@ -1,11 +1,20 @@
 //! A channel's offer to resend the failed messages that no incident has.
 
+use chrono::TimeDelta;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::shop::Shop;
 use crate::harness::ledger::harness;
 use crate::harness::ledger::stats::{Sent, collect};
 use crate::harness::{HttpClient, execute, recipient};
+use nuncio_domain::health::FindingCode;
+use nuncio_domain::health::Level;
+use nuncio_domain::health::history::{FindingEvent, FindingKey};
+use nuncio_domain::health::incident::cause::Cause;
+use nuncio_domain::health::incident::fault::Fault;
+use nuncio_domain::health::incident::{ChannelState, Incident, IncidentChange};
+use nuncio_domain::message::identity::notification_id;
 
 const RESEND: &str = "resolve --channel orders --phase offered --resend --reason TEXT";
 const ACK: &str = "ack offered --channel orders --reason TEXT";
@@ -186,4 +195,50 @@ async fn an_incident_resends_the_refusals_before_its_beginning_but_no_dismissed_
         "select array_agg(key order by key) = '{dismissed,other}' from entry where phase = 'failed'",
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_channels_offer_an_incident_has_its_whole_period_and_looks_back_only_briefly() {
+    let mut shop = Shop::open("format = 'slack'", "").await;
+    for key in ["old", "recent"] {
+        order(&mut shop, key, key, Some(NO_ROUTE)).await;
+    }
+    let age = "update entry set settled_at = settled_at - interval '1 hour' where key = 'old';
+        update error_detail set at = settled_at from entry where id = notification_id";
+    shop.pass(0, age).await;
+    // This ledger knows no channel that makes offers.
+    let ledger = harness(&shop.world).ledger;
+    let began_at = ledger.now().await.unwrap();
+    order(&mut shop, "other", "other", Some(UNKNOWN)).await;
+    let mut incident = Incident {
+        fault: Some(Fault::Route {
+            provider: "twilio".into(),
+            destination: None,
+        }),
+        cause: Some(Cause::of_route(FindingCode::Refusals, Some("21612"))),
+        channels: [("orders".into(), ChannelState::default())].into(),
+        ..Incident::new(
+            Uuid::nil(),
+            FindingKey::default(),
+            Level::Critical,
+            began_at,
+        )
+    };
+    let [recent, other] = ["recent", "other"].map(|key| notification_id("orders", key));
+    let found = ledger.failed_messages(&incident).await.unwrap();
+    assert!(
+        found.len() == 2 && found.contains(&recent) && found.contains(&other),
+        "{found:?}"
+    );
+
+    // An operator dismisses the offer after the first failure, but before the incident is recorded.
+    let dismissal = ledger.acknowledge_offer("orders", None, "offer", "ann", "unwanted");
+    dismissal.await.unwrap();
+    incident.changes.push(IncidentChange {
+        event: FindingEvent::Began,
+        at: began_at + TimeDelta::hours(1),
+        level: Level::Critical,
+        highest_level: Level::Critical,
+    });
+    assert_eq!(ledger.failed_messages(&incident).await.unwrap(), [other]);
 }

@@ -55,6 +55,9 @@ pub struct Incident {
     /// Its provider or route now fails for another cause, which has its own incident.
     #[serde(default)]
     pub is_superseded: bool,
+    /// It has the failures of its [cause](Self::owns). An incident of 0.10.0 has all those of its period.
+    #[serde(default)]
+    pub selects_by_cause: bool,
     pub level: Level,
     pub highest_level: Level,
     /// Those of the finding with its key. A crash counts the messages that were in flight.
@@ -157,6 +160,7 @@ impl Incident {
             is_tolerated: false,
             is_intermittent: false,
             is_superseded: false,
+            selects_by_cause: true,
             level,
             highest_level: level,
             count: 0,

@@ -1,12 +1,11 @@
 //! Which failures are an incident's own. The same rule separates incidents, and selects the messages that each resends.
 //!
-//! A refusal's cause is the vendor's code. Timeouts, lost connections and error statuses alternate within one outage,
-//! so they are one cause. So are the codes of a failing route's receipts, until that route recovers.
+//! The cause of a refusal of single messages is the vendor's code. A failing provider's errors vary from one request to
+//! the next, as do the codes of a failing route's receipts, so these count as one cause until the recovery.
 
 use super::Incident;
 use super::cause::{Cause, CauseKind, plain_code};
 use super::fault::Fault;
-use crate::health::FindingCode;
 use crate::health::failing_channel::Stage;
 
 /// Causes that share no code and differ in their class need different repairs.
@@ -38,6 +37,8 @@ pub struct MessageFailure<'a> {
     pub codes: Vec<String>,
     /// It was due before the incident's end, and failed after its beginning.
     pub is_in_period: bool,
+    /// Its channel offers to resend it if no incident does.
+    pub has_channel_offer: bool,
 }
 
 impl Incident {
@@ -51,10 +52,16 @@ impl Incident {
         if codes.is_some_and(|(own, other)| is_same_code(own, other)) {
             return false;
         }
+        // A run of refusals has a status in place of a code that is not a number, so that cannot be compared.
+        if let (CauseKind::Refusals, CauseKind::Refused)
+        | (CauseKind::Refused, CauseKind::Refusals) = (own.kind, other.kind)
+        {
+            return codes.is_some_and(|(own, other)| is_numeric(own) && is_numeric(other));
+        }
         match (class(own.kind), class(other.kind)) {
             (None, _) | (_, None) | (Some(CauseClass::Outage), Some(CauseClass::Outage)) => false,
-            (Some(own), Some(CauseClass::Delivery))
-                if own != CauseClass::Refusal && !self.is_over() =>
+            (own, other)
+                if !self.is_over() && ![own, other].contains(&Some(CauseClass::Refusal)) =>
             {
                 false
             }
@@ -66,6 +73,7 @@ impl Incident {
     #[must_use]
     pub fn error_code(&self) -> Option<(&str, &str)> {
         match (&self.fault, &self.cause, &self.failure_reason) {
+            _ if !self.selects_by_cause => None,
             (Some(fault), Some(cause), _) if class(cause.kind)? != CauseClass::Outage => {
                 fault.provider().zip(cause.code.as_deref())
             }
@@ -76,7 +84,7 @@ impl Incident {
         }
     }
 
-    /// Whether a message failed for its cause, and so belongs to its resend rather than to another.
+    /// Whether a message belongs to its resend: it failed for its cause, or in its period with nothing else to offer it.
     #[must_use]
     pub fn owns(&self, failure: &MessageFailure<'_>) -> bool {
         let code = self.error_code();
@@ -89,40 +97,29 @@ impl Incident {
         if !failure.is_in_period {
             return false;
         }
-        let kind = match (&self.fault, &self.cause) {
-            (Some(Fault::Database | Fault::Broker), _) => {
-                return failure.kind == FailureKind::AttemptsExhausted;
-            }
-            // It has left the failing provider for a spare.
-            (Some(fault), _) if fault.provider().is_some_and(|it| it != failure.provider) => {
+        let provider = self.fault.as_ref().and_then(Fault::provider);
+        let is_at_spare = provider.is_some_and(|it| it != failure.provider);
+        if !self.selects_by_cause || is_at_spare {
+            return true;
+        }
+        let kind = self.cause.as_ref().map(|it| it.kind);
+        let is_refusal = match failure.kind {
+            // No channel offers these, but beside an incident of refusals they have their own.
+            FailureKind::Undelivered => return kind != Some(CauseKind::Refused),
+            FailureKind::Refused | FailureKind::AttemptsExhausted if !failure.has_channel_offer => {
                 return true;
             }
-            (_, Some(cause)) => cause.kind,
-            (_, None) => return code.is_none(),
+            FailureKind::Refused => true,
+            FailureKind::AttemptsExhausted => false,
         };
-        match (class(kind), failure.kind) {
-            (None, _)
-            | (Some(CauseClass::Outage | CauseClass::Account), FailureKind::AttemptsExhausted)
-            | (Some(CauseClass::Delivery), FailureKind::Undelivered) => true,
-            (Some(CauseClass::Delivery), FailureKind::AttemptsExhausted) => {
-                kind == CauseKind::Deferred
+        match (&self.fault, kind.and_then(class)) {
+            (Some(Fault::Database | Fault::Broker), _) | (_, Some(CauseClass::Outage)) => {
+                !is_refusal
             }
-            (Some(CauseClass::Account | CauseClass::Refusal), FailureKind::Refused) => {
-                code.is_none()
-            }
-            // The outage has absorbed the finding, so no other incident offers these.
-            (Some(CauseClass::Outage | CauseClass::Account), FailureKind::Undelivered) => {
-                let codes = [FindingCode::Undelivered, FindingCode::ResendsWaiting];
-                self.findings
-                    .iter()
-                    .any(|it| codes.iter().any(|code| code.as_str() == it.key.code))
-                    || code.is_none() && matches!(kind, CauseKind::Credit | CauseKind::Suspended)
-            }
-            (Some(CauseClass::Outage | CauseClass::Delivery), FailureKind::Refused)
-            | (
-                Some(CauseClass::Refusal),
-                FailureKind::AttemptsExhausted | FailureKind::Undelivered,
-            ) => false,
+            (_, Some(CauseClass::Account)) => !is_refusal || code.is_none(),
+            (_, Some(CauseClass::Refusal)) => is_refusal && code.is_none(),
+            (_, Some(CauseClass::Delivery)) => !is_refusal && kind == Some(CauseKind::Deferred),
+            (_, None) => code.is_none(),
         }
     }
 }
@@ -154,6 +151,10 @@ fn is_same_code(a: &str, b: &str) -> bool {
         plain_code(status.unwrap_or(code))
     });
     a == b
+}
+
+fn is_numeric(code: &str) -> bool {
+    code.chars().all(|c| c.is_ascii_digit() || c == '.')
 }
 
 #[cfg(test)]
@@ -203,8 +204,12 @@ mod tests {
         for (own, other, expected) in [
             ("credentials 20003", "refused 21408", [true; 2]),
             ("credentials 20003", "refused", [true; 2]),
-            ("credentials 20003", "refusals 21606", [true; 2]),
-            ("credentials 20003", "status 502", [true; 2]),
+            ("credentials 20003", "refusals 21606", [false, true]),
+            ("credentials 20003", "status 502", [false, true]),
+            ("credentials 401", "account 403", [false, true]),
+            ("refusals 21606", "refused 21408", [true; 2]),
+            ("refusals 400", "refused MessageRejected", [false; 2]),
+            ("refused 21408", "refusals", [false; 2]),
             ("refused 21408", "refused 21612", [true; 2]),
             ("refused 21408", "undelivered 30008", [true; 2]),
             ("undelivered 30008", "refused 21408", [true; 2]),
@@ -247,8 +252,9 @@ mod tests {
             ("database", Exhausted, "twilio", "", [true, false]),
             ("undelivered 30008", Undelivered, "twilio", "30005", [true, false]),
             ("suspended", Undelivered, "twilio", "30002", [true, false]),
+            ("credentials 20003", Undelivered, "twilio", "30008", [true, false]),
+            ("database", Undelivered, "twilio", "30008", [true, false]),
             ("credentials 20003", Refused, "twilio", "21408", [false; 2]),
-            ("credentials 20003", Undelivered, "twilio", "30008", [false; 2]),
             ("status 502", Refused, "twilio", "21408", [false; 2]),
             ("refused 21408", Refused, "twilio", "21612", [false; 2]),
             ("refused 21408", Undelivered, "twilio", "30008", [false; 2]),
@@ -264,9 +270,37 @@ mod tests {
                     provider,
                     codes: vec![code.to_owned()],
                     is_in_period,
+                    has_channel_offer: true,
                 })
             });
             assert_eq!(found, expected, "{own}: {kind:?} {provider} {code}");
         }
+    }
+
+    fn refusal(code: &str, is_in_period: bool, has_channel_offer: bool) -> MessageFailure<'static> {
+        MessageFailure {
+            kind: FailureKind::Refused,
+            provider: "twilio",
+            codes: vec![code.to_owned()],
+            is_in_period,
+            has_channel_offer,
+        }
+    }
+
+    #[test]
+    fn an_incident_keeps_the_other_failures_of_its_period_if_their_channel_has_no_offer() {
+        for own in ["refused 21408", "status 502", "channel", "database"] {
+            let found = [true, false].map(|it| incident(own).owns(&refusal("21612", it, false)));
+            assert_eq!(found, [true, false], "{own}");
+        }
+    }
+
+    #[test]
+    fn an_incident_of_an_earlier_release_owns_exactly_the_failures_of_its_period() {
+        let mut record = serde_json::to_value(incident("refused 21408")).unwrap();
+        record.as_object_mut().unwrap().remove("selects_by_cause");
+        let stored: Incident = serde_json::from_value(record).unwrap();
+        assert!(stored.owns(&refusal("21612", true, true)));
+        assert!(!stored.owns(&refusal("21408", false, true)));
     }
 }
