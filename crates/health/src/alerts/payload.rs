@@ -13,7 +13,7 @@ const SUPPRESS_EMBEDS: u32 = 1 << 2;
 
 impl Post {
     /// `None` without `alerts.format`.
-    pub fn body(&self, alerts: &AlertsConfig) -> Option<Value> {
+    pub(super) fn body(&self, alerts: &AlertsConfig) -> Option<Value> {
         let line = self
             .link
             .as_ref()
@@ -54,18 +54,41 @@ impl Post {
 
     /// Source: <https://github.com/PagerDuty/developer-docs/tree/main/docs/events-API-v2>.
     fn pagerduty_event(&self, text: &str, alerts: &AlertsConfig) -> Value {
-        let is_resolved = match self.event {
-            FindingEvent::Began | FindingEvent::Escalated => false,
-            // Only a resolved alert can page again.
-            FindingEvent::Downgraded => alerts.queue.level == Level::Critical,
-            FindingEvent::Ended | FindingEvent::Expired => true,
-        };
         json!({
             "routing_key": alerts.routing_key.as_ref().map(|key| key.get().expose_secret().to_owned()),
-            "event_action": if is_resolved { "resolve" } else { "trigger" },
+            "event_action": pagerduty_action(self.event, alerts.queue.level),
             "dedup_key": format!("nuncio-{}", self.key),
             "payload": { "summary": text, "source": "nuncio", "severity": self.level.map_or("info", Level::as_str) },
             "links": Value::from_iter(self.link.iter().map(|href| json!({ "href": href, "text": "View incident" }))),
         })
+    }
+}
+
+/// `least` is the destination's level.
+fn pagerduty_action(event: FindingEvent, least: Level) -> &'static str {
+    match event {
+        FindingEvent::Ended | FindingEvent::Expired => "resolve",
+        // Only a resolved alert can page again.
+        FindingEvent::Downgraded if least == Level::Critical => "resolve",
+        FindingEvent::Began | FindingEvent::Escalated | FindingEvent::Downgraded => "trigger",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_is_resolved_when_its_incident_ends_expires_or_falls_below_the_pagers_level() {
+        for (event, expected) in [
+            (FindingEvent::Began, ["trigger", "trigger"]),
+            (FindingEvent::Escalated, ["trigger", "trigger"]),
+            (FindingEvent::Downgraded, ["trigger", "resolve"]),
+            (FindingEvent::Ended, ["resolve", "resolve"]),
+            (FindingEvent::Expired, ["resolve", "resolve"]),
+        ] {
+            let actions = [Level::Warning, Level::Critical].map(|it| pagerduty_action(event, it));
+            assert_eq!(actions, expected, "{event}");
+        }
     }
 }
