@@ -46,17 +46,13 @@ impl LocalLog {
                 }
             }
             for change in changes.for_pagers.iter().filter(|_| alerts.is_pager()) {
-                // The next repeat replaces this one.
-                let is_repeat = change.event == FindingEvent::Began;
-                self.push(
-                    &alerts.queue,
-                    change,
-                    if is_repeat {
-                        REPEAT_AFTER
-                    } else {
-                        MAX_ALERT_AGE
-                    },
-                );
+                // A beginning is a repeated trigger, which the next one replaces.
+                let max_age = if change.event == FindingEvent::Began {
+                    REPEAT_AFTER
+                } else {
+                    MAX_ALERT_AGE
+                };
+                self.push(&alerts.queue, change, max_age);
             }
         }
     }

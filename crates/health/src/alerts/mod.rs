@@ -1,4 +1,4 @@
-//! Posts to the webhook of `[alerts]`: by incident in the form of a service, or else by finding.
+//! Posts to the destinations of `[alerts]`: incidents in a service's format, or findings if there is no `format`.
 
 pub mod local_log;
 mod payload;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-pub use self::post::Post;
+use self::post::Post;
 use crate::causes;
 use crate::step::Step;
 use nuncio_config::AlertsConfig;
@@ -22,11 +22,11 @@ use nuncio_provider::client::Client;
 use nuncio_settings::url::PostgresUrl;
 
 /// The limit for one request. Chat servers respond within a second or two.
-pub const POST_TIMEOUT: Duration = Duration::from_secs(10);
+const POST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The request without `alerts.format`. The finding is nested, because Mattermost reads a top-level `channel` as the
 /// place to post in, and rejects a `type` that it does not know.
-pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Value {
+fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Value {
     let gap = incident
         .and_then(|it| it.gap)
         .filter(|_| change.finding.ended_at.is_none());
@@ -51,7 +51,7 @@ pub fn finding_body(change: &FindingChange, incident: Option<&Incident>) -> Valu
 }
 
 /// Identifies a deployment by the address and name of its database. Credentials and options change, and are left out.
-pub fn deployment_key(database_url: &str) -> String {
+fn deployment_key(database_url: &str) -> String {
     let address = PostgresUrl::parse(database_url).map(|url| {
         let options = &url.options;
         let database = options.get_database().unwrap_or(options.get_username());
@@ -72,7 +72,7 @@ pub async fn post_test(alerts: &AlertsConfig) -> Result<(), String> {
 
 /// The error has neither the URL nor the response, which may quote it.
 #[nuncio_runtime::boxed]
-pub async fn send(client: &Client, alerts: &AlertsConfig, body: &Value) -> Result<(), String> {
+async fn send(client: &Client, alerts: &AlertsConfig, body: &Value) -> Result<(), String> {
     let request = Request::post(alerts.url.get(), "application/json", body.to_string());
     match client.status(request, POST_TIMEOUT).await {
         Ok(200..300) => Ok(()),

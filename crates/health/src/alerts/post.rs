@@ -16,7 +16,7 @@ use nuncio_domain::health::incident::{Incident, IncidentChange};
 use nuncio_domain::health::posted_step::PostedStep;
 use nuncio_domain::health::{FindingCode, Level};
 
-pub struct Post {
+pub(super) struct Post {
     /// The same for all posts about one incident.
     pub(super) key: String,
     pub(super) event: FindingEvent,
@@ -29,7 +29,7 @@ pub struct Post {
 
 impl Post {
     /// `console` is `console.url`.
-    pub fn of_incident(
+    pub(super) fn of_incident(
         incident: &Incident,
         change: IncidentChange,
         cost: Option<&IncidentCost>,
@@ -95,7 +95,7 @@ impl Post {
     }
 
     /// For a process that cannot use the ledger. All those of a `deployment` share the key, and so one page.
-    pub fn of_local(change: &FindingChange, deployment: &str, host: &str) -> Self {
+    pub(super) fn of_local(change: &FindingChange, deployment: &str, host: &str) -> Self {
         let remedy = match change.finding.ended_at {
             Some(_) => String::new(),
             None => crate::remedy::of_finding(&change.finding.key) + " ",
