@@ -7,7 +7,8 @@ use chrono::{DateTime, Utc};
 
 use super::{FullReport, ProviderReport};
 use nuncio_domain::evidence::reconciliation::{
-    Finding, FindingKind, Reconciliation, ReconciliationStatus, ReconciliationTotal,
+    Finding, FindingKind, LimitationReason, Reconciliation, ReconciliationStatus,
+    ReconciliationTotal,
 };
 use nuncio_output::format::{self, number};
 use nuncio_output::table::{align_right, indented, table};
@@ -23,6 +24,20 @@ pub(super) fn render(full: &FullReport) -> String {
     worst_first.sort_by_key(|it| Reverse(it.report.status));
     let reports: Vec<String> = worst_first.into_iter().map(provider).collect();
     reports.join("\n")
+}
+
+/// The flags for a limitation's remedy. Its text has none, because it is stored and the console shows it too.
+const fn flags(reason: LimitationReason, from_file: bool) -> Option<&'static str> {
+    match (reason, from_file) {
+        (LimitationReason::NoListing, _) => Some("--file"),
+        (LimitationReason::NotCovered, true) => {
+            Some("--since, --until, --proof-zone and --proof-complete")
+        }
+        (LimitationReason::Ambiguous, true) => {
+            Some("--proof-column to=COLUMN or id=COLUMN, and --region")
+        }
+        _ => None,
+    }
 }
 
 pub(super) fn utc(at: DateTime<Utc>) -> String {
@@ -72,6 +87,9 @@ fn provider(ProviderReport { report, findings }: &ProviderReport) -> String {
             0 => writeln!(text, "  - {}", limitation.detail),
             count => writeln!(text, "  - {} ({})", limitation.detail, number(count)),
         };
+        if let Some(flags) = flags(limitation.reason, report.from_file) {
+            let _ = writeln!(text, "    Related options: {flags}.");
+        }
     }
     text += &segment_differences(&report.totals);
     if !report.totals.is_empty() {

@@ -40,6 +40,6 @@ pub(super) const fn code(error: &OpsError) -> u8 {
         | OpsError::Redrive(_)
         | OpsError::Unprotected(_)
         | OpsError::Terminal(_) => COULD_NOT_RUN,
-        OpsError::Usage(_) | OpsError::Config(_) => USAGE,
+        OpsError::Usage(_) | OpsError::Options(_) | OpsError::Config(_) => USAGE,
     }
 }

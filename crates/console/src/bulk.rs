@@ -183,7 +183,7 @@ async fn plan_page(
         reason: text(form, "reason", "The reason")?,
     };
     let mut plan = bulk::plan(&console.ledger, &console.names, &request).await?;
-    let mut unsearched = Vec::new();
+    let mut unsearched = RichText::default();
     if let Some(mut scope) = scope {
         let (filter, channels) = (&request.filter, &console.sources.channels);
         plan.quarantined = QuarantinedMatches::find(ledger, names, channels, filter).await?;
@@ -197,7 +197,7 @@ async fn plan_page(
         };
         let remaining = Box::pin(scope.finish(None, &selection)).await?;
         if !remaining.is_empty() {
-            unsearched.extend(remaining.render().lines().map(str::to_owned));
+            unsearched = remaining.render();
         }
     }
     plan.require_complete_file()?;
@@ -228,7 +228,7 @@ async fn plan_page(
         skips_ended: (!bulk::covers_ended(&request.filter)).then_some(SKIPS_ENDED),
         in_broker: plan.in_broker,
         quarantined: &plan.quarantined.ids,
-        unsearched,
+        unsearched: Vec::from_iter(unsearched.to_string().lines().map(str::to_owned)),
         outboxes: &console.names.outboxes,
         file: plan.file.as_ref().map(|report| FileSection {
             report,
@@ -252,7 +252,9 @@ async fn plan_page(
         more_groups: groups.len().saturating_sub(MAX_GROUPS),
         samples: samples.map(|change| list::row(&change.row)).collect(),
     };
-    Ok(ConsolePage::new("plan", title, page).with_context(context! { is_unproven }))
+    let remaining = unsearched.for_console();
+    let remaining = Serde(Vec::from_iter(remaining.lines()));
+    Ok(ConsolePage::new("plan", title, page).with_context(context! { is_unproven, remaining }))
 }
 
 /// Reads the logs for everything that a gap holds. A page cannot wait for them to settle, so the plan says when they will.

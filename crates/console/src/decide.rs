@@ -47,7 +47,7 @@ pub(super) async fn one(
                 row,
                 &form,
                 StatusCode::BAD_REQUEST,
-                error.detail(),
+                &error.detail(),
             )
             .await;
         }
@@ -149,6 +149,11 @@ pub(super) fn label(remedy: Remedy) -> &'static str {
         Remedy::AsNew => "“As new”",
         Remedy::LiftBounces => "“Lift their bounces”",
         Remedy::SuppressedBy => "“Suppressed by”",
+        Remedy::ApplyExport => "`nuncio reconcile` in a shell",
+        Remedy::ReadLogs => "“Decide from the provider’s log”",
+        Remedy::TrustLog => "“It lists every message”",
+        Remedy::SendRest => "“Send the rest” on the overview",
+        Remedy::WithoutLog => "“Send without the log of”",
     }
 }
 

@@ -75,6 +75,11 @@ pub enum Remedy {
     AsNew,
     LiftBounces,
     SuppressedBy,
+    ApplyExport,
+    ReadLogs,
+    TrustLog,
+    SendRest,
+    WithoutLog,
 }
 
 impl Remedy {
@@ -88,6 +93,11 @@ impl Remedy {
             Self::AsNew => "--as-new",
             Self::LiftBounces => "--lift-bounces",
             Self::SuppressedBy => "--suppressed-by",
+            Self::ApplyExport => "`nuncio reconcile --full --provider NAME --file FILE`",
+            Self::ReadLogs => "`nuncio resolve --proof-listing`",
+            Self::TrustLog => "--proof-complete",
+            Self::SendRest => "`nuncio restored --send-rest`",
+            Self::WithoutLog => "--without-log",
         }
     }
 }
@@ -122,6 +132,11 @@ impl Declined {
                     Remedy::AsNew => "If you know that it was not",
                     Remedy::LiftBounces => "If the bounces were false",
                     Remedy::SuppressedBy => "To select that cause",
+                    Remedy::ApplyExport => "To apply an export first",
+                    Remedy::ReadLogs => "To read every provider's log instead",
+                    Remedy::TrustLog => "If it is complete by now",
+                    Remedy::SendRest => "To send them without that log",
+                    Remedy::WithoutLog => "To name that provider and send them as counted copies",
                 };
                 format!("{text} {purpose}, use {}.", label(*remedy))
             })

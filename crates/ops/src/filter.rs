@@ -15,9 +15,11 @@ use nuncio_domain::recipient::{country, destination};
 use nuncio_domain::send::failure;
 use nuncio_domain::send::outcome::Doubt;
 use nuncio_engine::intake::summary::MessageSummary;
+use nuncio_import::field::Field;
 use nuncio_import::region::Regions;
 use nuncio_ledger::query::filter::{Filter, Moment, Subset};
 use nuncio_output::format;
+use nuncio_output::rich_text::text;
 use nuncio_output::terminal::shell_quote;
 use nuncio_toml::values::unknown_name;
 
@@ -349,11 +351,16 @@ pub(crate) fn take_flags(filter: &Filter) -> String {
 pub fn normalize(mut filter: Filter, names: &ConfiguredNames) -> Result<Filter, OpsError> {
     time::check_order(filter.since, filter.until)?;
     if filter.ended_since.is_some() && !filter.has_only_failures() {
-        return Err(OpsError::Usage(
-            "--ended-since needs --phase with final phases other than sent, or --delivery with undelivered, bounced or \
-             complained. For other notifications, --since selects by the time of acceptance"
-                .to_owned(),
-        ));
+        return Err(OpsError::Options(text![
+            Field::EndedSince,
+            " needs ",
+            Field::Phase,
+            " with final phases other than sent, or ",
+            Field::Delivery,
+            " with undelivered, bounced or complained. For other notifications, ",
+            Field::Since,
+            " selects by the time of acceptance"
+        ]));
     }
     if matches!(filter.subset, Some(Subset::Lost | Subset::Stopped)) {
         let select = |applies: fn(&ChannelSettings) -> bool| {
@@ -468,8 +475,8 @@ fn add_phase(filter: &mut Filter, name: &str) -> Result<(), String> {
 fn phase(text: &str) -> Result<Phase, String> {
     if text.contains("doubt") {
         return Err(
-            "there is no such phase: notifications in doubt are sending or parked. Use --stuck for those that need \
-             attention, or --cause for one cause, such as timeout"
+            "there is no such phase: notifications in doubt are sending or parked. Use the filter \"stuck\" for those \
+             that need attention, or \"cause\" for one cause, such as timeout"
                 .to_owned(),
         );
     }

@@ -50,6 +50,7 @@ use nuncio_config::{Broker, ConfigErrors};
 use nuncio_engine::broker::connection::BrokerError;
 use nuncio_engine::broker::dead_letters::RedriveError;
 use nuncio_ledger::LedgerError;
+use nuncio_output::rich_text::RichText;
 
 /// Refuses an operation on RabbitMQ if there is no broker. `instead` says what applies then.
 pub fn require_broker(broker: &Broker, instead: &str) -> Result<(), OpsError> {
@@ -100,6 +101,9 @@ pub enum OpsError {
     /// Conflicting arguments, or an unknown name.
     #[error("{0}")]
     Usage(String),
+    /// A usage error that names options, which each interface shows in its own terms.
+    #[error("{0}")]
+    Options(RichText),
     /// The configuration is invalid for this operation.
     #[error(transparent)]
     Config(#[from] ConfigErrors),

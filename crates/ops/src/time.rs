@@ -9,7 +9,9 @@ use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, TimeDelta, Utc};
 
 use super::OpsError;
 use nuncio_domain::duration;
+use nuncio_import::field::Field;
 use nuncio_ledger::query::filter::Moment;
+use nuncio_output::rich_text::text;
 
 /// Longer durations are typos, and eventually overflow a Postgres interval.
 const MAX_DURATION: Duration = Duration::from_hours(100 * 366 * 24);
@@ -167,10 +169,12 @@ pub fn check_order(since: Option<Moment>, until: Option<Moment>) -> Result<(), O
         .zip(until)
         .is_some_and(|(since, until)| until.at(now) <= since.at(now))
     {
-        true => Err(OpsError::Usage(
-            "--until is not after --since. A time without a date means its most recent occurrence"
-                .to_owned(),
-        )),
+        true => Err(OpsError::Options(text![
+            Field::Until,
+            " is not after ",
+            Field::Since,
+            ". A time without a date means its most recent occurrence"
+        ])),
         false => Ok(()),
     }
 }

@@ -262,7 +262,7 @@ impl<'a> BulkOutcome<'a> {
             if self.is_complete() && !self.args.shared.dry_run {
                 text += "Nothing that matches is left to send.\n";
             }
-            text += &remaining.render();
+            text += &remaining.render().to_string();
             if self.key_warning.is_some() && !self.args.in_advance {
                 text += "Keys that matched nothing in the ledger or in RabbitMQ are not stopped. If their messages have yet to arrive, run `nuncio cancel` with --in-advance.\n";
             }

@@ -87,7 +87,8 @@ async fn stop_on_the_queued_list_also_stops_what_is_in_doubt_or_in_quarantine() 
     .await;
     wait_until("the page says what may remain", async || {
         let page = console.get("/decisions/2", &ann).await.text;
-        page.contains("nuncio pause --channel sms").then_some(())
+        page.contains("To stop them, first pause sms.")
+            .then_some(())
     })
     .await;
     assert_eq!(world.row("sms", "news/doubt").await.phase, Unconfirmed);

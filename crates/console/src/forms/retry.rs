@@ -9,38 +9,6 @@ use serde_json::Value;
 use super::form::SubmittedForm;
 use super::list_query::is_filter_field;
 
-/// The flags that messages about a bulk decision name, each with the start of its label in `parts/bulk.html`, and
-/// those that errors of a list's filter name.
-const FIELD_LABELS: [(&str, &str); 20] = [
-    ("--rest", "The rest"),
-    ("--proof-complete", "It lists every message"),
-    ("--without-log", "Send without the log of"),
-    ("--proof-made", "When it was created"),
-    ("--proof-zone", "Time zone"),
-    ("--proof-status", "Status meanings"),
-    ("--proof-column", "Columns"),
-    ("--proof-tolerance", "How far its times may be off"),
-    ("--proof-dates", "Date order"),
-    ("--proof-lines", "Number of lines"),
-    ("--region", "Region"),
-    ("--encoding", "Encoding"),
-    ("--provider", "Provider"),
-    ("--phase", "Phase"),
-    ("--cause", "Cause"),
-    ("--since", "Since"),
-    ("--until", "Until"),
-    ("--delivery", "Delivery"),
-    ("--ended-since", "Sent or ended since"),
-    ("--stuck", "stuck"),
-];
-
-/// Names the form's fields in a message that was written for the command line. It takes text, not HTML.
-pub fn with_field_labels(text: &str) -> String {
-    let relabel =
-        |text: String, (flag, label): (&str, &str)| text.replace(flag, &format!("“{label}”"));
-    FIELD_LABELS.into_iter().fold(text.to_owned(), relabel)
-}
-
 /// Submitted values by field name. `metadata` is a list, and the values of other repeated fields are joined.
 pub fn form_values<'f>(
     fields: impl Iterator<Item = (&'f str, &'f str)>,
@@ -80,43 +48,46 @@ pub fn reason_form(form: &SubmittedForm, action: &str, button: &str) -> minijinj
 
 #[cfg(test)]
 mod tests {
-    use super::FIELD_LABELS;
-    use nuncio_ledger::operator::decisions::Action;
+    use nuncio_import::field::Field;
+    use nuncio_output::rich_text::RichText;
 
-    /// Finds the flags in the string literals of the code behind a bulk decision.
     #[test]
     fn every_option_that_a_bulk_error_names_has_a_field() {
+        use Field::{
+            Column, Complete, Dates, LeaveRest, Lines, Made, Phase, Provider, Region, Rest, Since,
+            Status, Tolerance, Until, WithoutLog, Zone,
+        };
         let form = include_str!("../parts/bulk.html");
+        assert!(!form.contains("--"));
+        for field in [
+            Column, Complete, Dates, LeaveRest, Lines, Made, Phase, Provider, Region, Rest, Since,
+            Status, Tolerance, Until, WithoutLog, Zone,
+        ] {
+            let label = RichText::from(field).for_console();
+            assert!(form.contains(label.trim_matches(['“', '”'])), "{label}");
+        }
+    }
+
+    /// Nothing translates a flag in a string for the console.
+    #[test]
+    fn messages_about_files_name_options_only_as_fields() {
         let source = nuncio_test_files::root().join("crates");
-        let mut checked = 0;
-        for directory in ["ops/src/bulk", "import/src/proof", "import/src/sheet"] {
+        for directory in ["import/src/proof", "import/src/sheet", "ops/src/bulk"] {
             for entry in source.join(directory).read_dir().expect("a directory") {
                 let path = entry.expect("an entry").path();
                 let code = std::fs::read_to_string(&path).unwrap_or_default();
-                let lines = code.lines().filter(|line| !line.trim().starts_with("//"));
-                // A whole command line is not an option of the form.
-                let lines = lines
-                    .filter_map(|line| line.split("`nuncio ").next()?.split("`journalctl ").next());
-                for word in lines.flat_map(|line| line.split([' ', '"', '('])) {
-                    let Some(flag) = word.strip_prefix("--") else {
-                        continue;
-                    };
-                    let mut flag = flag.split(|c: char| c != '-' && !c.is_ascii_lowercase());
-                    let name = flag.next().unwrap_or_default().replace('-', "_");
-                    let has_field = form.contains(&format!("name=\"{name}\""))
-                        && FIELD_LABELS
-                            .iter()
-                            .any(|(flag, label)| word.starts_with(flag) && form.contains(label));
-                    // Each decision has a form of its own on the list.
-                    let is_decision = Action::from_name(&name).is_some();
-                    assert!(
-                        has_field || is_decision || name.is_empty(),
-                        "{word} in {path:?}"
-                    );
-                    checked += 1;
-                }
+                let flag = code.lines().find(|line| {
+                    // A command is no option of the form, and only the command line prints the offer to trust a log.
+                    let is_exempt = ["//", "`nuncio ", "`journalctl ", "To trust the log"]
+                        .iter()
+                        .any(|it| line.contains(it));
+                    !is_exempt && (line.contains(" --") || line.contains("\"--"))
+                });
+                assert!(
+                    flag.is_none() || path.ends_with("tests.rs"),
+                    "{flag:?} in {path:?}"
+                );
             }
         }
-        assert!(checked > 10, "only {checked} flags were found");
     }
 }

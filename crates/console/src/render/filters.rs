@@ -7,7 +7,6 @@ use minijinja::{Environment, HtmlEscape, State, context};
 use super::control::Control;
 use super::links::href;
 use crate::access::guard::LOGIN;
-use crate::forms::retry::with_field_labels;
 use nuncio_domain::evidence::log_record::Cost;
 use nuncio_health::step::Step;
 use nuncio_output::{format, typed};
@@ -19,7 +18,6 @@ pub fn add_to(environment: &mut Environment<'static>) {
     environment.add_filter("markup", |text: Value| rich_text(&text, |_| true));
     environment.add_filter("commands", |text: Value| rich_text(&text, is_command));
     environment.add_filter("verbatim", |text: Value| rich_text(&text, |_| false));
-    environment.add_filter("field_labels", field_labels);
     environment.add_filter("control", control);
     environment.add_filter("number", number);
     environment.add_filter("money", money);
@@ -80,17 +78,8 @@ fn since(state: &State<'_, '_>, at: Value) -> Value {
 /// - `commands`: nuncio, but it may quote a user anywhere, as an error message does.
 /// - `verbatim`: anybody, such as a line of the history.
 fn rich_text(text: &Value, is_code: fn(&str) -> bool) -> Result<Value, minijinja::Error> {
-    render_text(text, is_code, escape)
-}
-
-/// `prose` turns what is neither code nor verbatim into HTML.
-fn render_text(
-    text: &Value,
-    is_code: fn(&str) -> bool,
-    prose: fn(&str) -> String,
-) -> Result<Value, minijinja::Error> {
     if let Some(plain) = text.as_str() {
-        return Ok(Value::from_safe_string(with_code(plain, is_code, prose)));
+        return Ok(Value::from_safe_string(with_code(plain, is_code)));
     }
     let mut html = String::new();
     for fragment in text.try_iter()? {
@@ -99,7 +88,7 @@ fn render_text(
         html += &match read(&fragment.get_attr("at")?) {
             Some(at) => element(at, text),
             None if fragment.get_attr("is_verbatim")?.is_true() => HtmlEscape(text).to_string(),
-            None => with_code(text, is_code, prose),
+            None => with_code(text, is_code),
         };
     }
     Ok(Value::from_safe_string(html))
@@ -109,29 +98,16 @@ fn is_command(text: &str) -> bool {
     text.starts_with("nuncio ")
 }
 
-/// Like the filter `commands`, for a message beside a form.
-fn field_labels(text: Value) -> Result<Value, minijinja::Error> {
-    render_text(&text, is_command, escape_with_labels)
-}
-
 /// How the console offers a step. Empty if there is none.
 fn control(state: &State<'_, '_>, step: Value) -> Value {
     let control = typed::read::<Step>(&step).map(|step| Control::new(step, now(state)));
     control.map_or_else(|| context! {}, |it| Serde(it).into())
 }
 
-fn escape(text: &str) -> String {
-    HtmlEscape(text).to_string()
-}
-
-fn escape_with_labels(text: &str) -> String {
-    escape(&with_field_labels(text))
-}
-
-fn with_code(mut text: &str, is_code: fn(&str) -> bool, prose: fn(&str) -> String) -> String {
+fn with_code(mut text: &str, is_code: fn(&str) -> bool) -> String {
     let mut html = String::new();
     while let Some((before, after)) = text.split_once('`') {
-        html += &prose(before);
+        html += &HtmlEscape(before).to_string();
         text = after;
         match after.split_once('`').filter(|(code, _)| is_code(code)) {
             Some((code, rest)) => {
@@ -141,7 +117,7 @@ fn with_code(mut text: &str, is_code: fn(&str) -> bool, prose: fn(&str) -> Strin
             None => html.push('`'),
         }
     }
-    html + &prose(text)
+    html + &HtmlEscape(text).to_string()
 }
 
 /// "12,345", or "10,000+" for a count that was capped at `max`.
@@ -252,16 +228,6 @@ mod tests {
             rendered("{{ text|markup }}", BTreeMap::from([("text", &text)])),
             "Use the preview"
         );
-    }
-
-    #[test]
-    fn flags_become_labels_except_in_commands() {
-        let text = json!({ "text": "use --since, `nuncio list --since 1h` or --until" });
-        assert_eq!(
-            rendered("{{ text|field_labels }}", text),
-            "use “Since”, <code>nuncio list --since 1h</code> or “Until”"
-        );
-        assert!(!include_str!("../parts/bulk.html").contains("--"));
     }
 
     #[test]

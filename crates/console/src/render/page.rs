@@ -13,6 +13,7 @@ use crate::access::auth::{AuthMethod, ConsoleUser};
 use nuncio_config::console::ConsoleRole;
 use nuncio_ledger::LedgerError;
 use nuncio_ops::OpsError;
+use nuncio_output::rich_text::RichText;
 
 /// How soon the browser should update a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -189,13 +190,13 @@ pub fn redirect(path: &str) -> Response {
 #[derive(Clone, Debug)]
 pub struct ConsoleError {
     status: StatusCode,
-    detail: String,
+    detail: RichText,
     /// The name and context of a component that lets the operator correct the request.
     form: Option<(&'static str, minijinja::Value)>,
 }
 
 impl ConsoleError {
-    pub fn new(status: StatusCode, detail: impl Into<String>) -> Self {
+    pub fn new(status: StatusCode, detail: impl Into<RichText>) -> Self {
         let detail = detail.into();
         Self {
             status,
@@ -212,8 +213,8 @@ impl ConsoleError {
         self
     }
 
-    pub fn detail(&self) -> &str {
-        &self.detail
+    pub fn detail(&self) -> String {
+        self.detail.for_console()
     }
 
     pub fn is_bad_request(&self) -> bool {
@@ -224,7 +225,7 @@ impl ConsoleError {
         Self::new(StatusCode::NOT_FOUND, detail)
     }
 
-    pub fn bad_request(detail: impl Into<String>) -> Self {
+    pub fn bad_request(detail: impl Into<RichText>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
     }
 }
@@ -245,6 +246,7 @@ impl From<OpsError> for ConsoleError {
         match error {
             OpsError::Ledger(error) => error.into(),
             OpsError::Usage(message) => Self::bad_request(message),
+            OpsError::Options(message) => Self::bad_request(message),
             OpsError::Unreachable(_)
             | OpsError::Unsure { .. }
             | OpsError::Open(_)
@@ -261,7 +263,7 @@ impl From<OpsError> for ConsoleError {
 struct ErrorPage<'a> {
     status: u16,
     title: &'a str,
-    detail: &'a str,
+    detail: &'a RichText,
 }
 
 impl IntoResponse for ConsoleError {

@@ -41,10 +41,12 @@ pub use self::owner::{MESSAGE_ID_FIELD, Owner, RelayMatcher, RelayedEmail};
 use self::queue::Queue;
 use self::sources::LogSources;
 use self::syslog::Clock;
+use super::field::Field;
 use super::proof::{Zone, normalize_recipient};
 use super::sheet::lines::Lines;
 use nuncio_domain::evidence::export_summary::ExportSummary;
 use nuncio_domain::evidence::receipt::Delivery;
+use nuncio_output::rich_text::{RichText, text};
 
 /// Lines per page.
 const PAGE_LINES: usize = 10_000;
@@ -140,12 +142,16 @@ pub fn read_all(log: &[u8], now: DateTime<Utc>) -> io::Result<(Vec<RelayRecord>,
 
 impl PostfixLog<'_> {
     /// How the log is read, for the operator.
-    pub(crate) fn describe(&self) -> String {
-        match self.is_zone_assumed() {
-            true => "a Postfix log, with times in this machine's zone (--proof-zone sets another)",
-            false => "a Postfix log",
+    pub(crate) fn describe(&self) -> RichText {
+        if self.is_zone_assumed() {
+            text![
+                "a Postfix log, with times in this machine's zone (",
+                Field::Zone,
+                " sets another)"
+            ]
+        } else {
+            "a Postfix log".into()
         }
-        .to_owned()
     }
 
     /// Whether a time without a zone was read in this machine's.

@@ -7,8 +7,10 @@ use super::recipients::{KnownRecipients, is_national};
 use super::status_columns::StatusColumns;
 use super::table::{ExportTable, send_key};
 use super::times::{TimeParts, parse_time_parts};
+use crate::field::Field;
 use crate::sheet::headings::squash;
 use crate::sheet::rows::is_rounded;
+use nuncio_output::rich_text::{RichText, text};
 
 pub(super) const SENDERS: [&str; 11] = [
     "from",
@@ -125,7 +127,7 @@ impl ExportColumns {
         hints: &ProofOptions,
         known_recipients: &KnownRecipients,
         direction: Option<usize>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RichText> {
         let all = || 0..table.columns.len();
         let key = hints.column_or(table, ColumnRole::Key, || send_keys(table))?;
         let from = hints.column_or(table, ColumnRole::From, || table.find(&SENDERS))?;
@@ -326,7 +328,7 @@ pub(super) fn time_rank(name: &str) -> TimeRank {
         .map_or(TimeRank::Unspecified, |(rank, _)| *rank)
 }
 
-fn times(table: &ExportTable, taken: &[Option<usize>]) -> Result<Vec<usize>, String> {
+fn times(table: &ExportTable, taken: &[Option<usize>]) -> Result<Vec<usize>, RichText> {
     let of = |matches: fn(&TimeParts) -> bool| -> Vec<usize> {
         let columns = (0..table.columns.len()).filter(|index| !taken.contains(&Some(*index)));
         let is_match = |index: &usize| {
@@ -348,12 +350,14 @@ fn times(table: &ExportTable, taken: &[Option<usize>]) -> Result<Vec<usize>, Str
     match best[..] {
         [one] => return Ok(vec![one]),
         [first, second, ..] => {
-            return Err(format!(
-                "{} and {} both have times: select the send time, such as --proof-column time={}",
-                table.columns[first],
-                table.columns[second],
-                first + 1,
-            ));
+            return Err(text![
+                format!(
+                    "{} and {} both have times: select the send time, such as ",
+                    table.columns[first], table.columns[second]
+                ),
+                Field::Column,
+                format!(" time={}", first + 1)
+            ]);
         }
         [] => {}
     }

@@ -13,6 +13,7 @@ use nuncio_domain::phase::Phase;
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::reconcile::test_messages::TestMessageIds;
 use nuncio_ledger::restore::report::RecordedGap;
+use nuncio_output::rich_text::RichText;
 
 /// What the ledger and the configuration know about a file's period.
 #[derive(Default)]
@@ -37,7 +38,7 @@ pub struct LedgerContext {
     /// The notifications whose queue ids are in a relay's log.
     pub listed: HashSet<Uuid>,
     /// Why those do not show that the relay keeps Message-IDs.
-    pub message_id_problem: Option<&'static str>,
+    pub message_id_problem: Option<RichText>,
 }
 
 impl LedgerContext {

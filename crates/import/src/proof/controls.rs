@@ -4,7 +4,9 @@
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::{Covers, Period, ProofFile, request_period};
+use crate::field::Field;
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::{RichText, text};
 
 /// At most one part in this many of a file's period counts as its edge.
 const EDGE_DIVISOR: i32 = 10;
@@ -29,7 +31,7 @@ impl Controls {
         (start, end): Period,
         controls: &[(Period, bool)],
         delay: TimeDelta,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RichText> {
         let edge = file.late_tolerance().min((end - start) / EDGE_DIVISOR);
         // The file's period as it is, and by the ledger's clock. The delay is an estimate, so only the overlap is certain.
         let (start, end) = (start.max(start - delay), end.min(end - delay));
@@ -54,11 +56,18 @@ impl Controls {
             .filter(|((first, last), _)| after < *last && *first < before)
             .count();
         if has_hole || (inside > 0 && verified == 0) {
-            return Err(format!(
-                "it lacks {inside} of the {} notifications that the provider confirmed in the same period. Get an unfiltered \
-                 export, or use --rest leave. If its times are off, use --proof-zone or --proof-tolerance",
-                inside + listed.len()
-            ));
+            return Err(text![
+                format!(
+                    "it lacks {inside} of the {} notifications that the provider confirmed in the same period. Get \
+                 an unfiltered export, or use ",
+                    inside + listed.len()
+                ),
+                Field::LeaveRest,
+                ". If its times are off, use ",
+                Field::Zone,
+                " or ",
+                Field::Tolerance
+            ]);
         }
         Ok(Self {
             listed: verified,

@@ -11,11 +11,10 @@ use uuid::Uuid;
 
 use super::recipients::normalize_recipient;
 use super::{ProofFile, ProofOptions, request_period};
+use crate::field::Field;
 use nuncio_domain::evidence::matching::MAX_CLOCK_SKEW;
 use nuncio_ledger::query::row::Row;
-
-const NO_SHARED_PERIOD: &str = "one relay's log ends before another's starts. If one replaced the other, pass their \
-    lines separately. If lines were lost, use --rest leave";
+use nuncio_output::rich_text::{RichText, text};
 
 /// A file's sort order, which shows where it may be truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,26 +72,28 @@ impl Coverage {
         hints: &ProofOptions,
         settle: TimeDelta,
         is_dense: bool,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RichText> {
         if let Some(line) = file.broken.first() {
             let defect = match file.relay {
                 Some(_) => "is damaged, has another form or reports a loss",
                 None => "is damaged, has more cells than the header, or a quote that is not closed",
             };
-            return Err(format!("line {line} {defect}, so lines may be missing"));
+            return Err(format!("line {line} {defect}, so lines may be missing").into());
         }
         let lines = file.records();
         if let Some(expected) = hints
             .lines
             .filter(|expected| ![lines, lines + file.inbound].contains(expected))
         {
-            return Err(format!(
-                "it has {lines} message records, and not {expected}"
-            ));
+            return Err(format!("it has {lines} message records, and not {expected}").into());
         }
         let ends = file.covered_period();
         if file.relay.is_some() && ends.is_none() {
-            return Err(NO_SHARED_PERIOD.to_owned());
+            return Err(text![
+                "one relay's log ends before another's starts. If one replaced the other, pass their lines \
+                 separately. If lines were lost, use ",
+                Field::LeaveRest
+            ]);
         }
         let times = ends.filter(|_| file.without_times.is_none());
         let stated = hints.made_at.or(file.made_at);
@@ -101,10 +102,13 @@ impl Coverage {
             (Some(stated), None) => stated,
             (None, Some((_, last))) => last,
             (None, None) => {
-                let why = file.without_times.as_deref().unwrap_or_default();
-                return Err(format!(
-                    "its period is unknown: {why}. Or give its export time with --proof-made"
-                ));
+                let why = file.without_times.clone().unwrap_or_default();
+                return Err(text![
+                    "its period is unknown: ",
+                    why,
+                    ". Or give its export time with ",
+                    Field::Made
+                ]);
             }
         };
         let sorted = match hints.lines {
@@ -114,10 +118,11 @@ impl Coverage {
         };
         let dense = (is_dense && times.is_some()).then_some(Sorted::Dense);
         let sorted = sorted.or(dense).ok_or_else(|| {
-            format!(
-                "its {lines} lines are unsorted, so truncation cannot be detected: give the provider's line count \
-                 with --proof-lines"
-            )
+            text![
+                format!("its {lines} lines are unsorted, "),
+                "so truncation cannot be detected: give the provider's line count with ",
+                Field::Lines
+            ]
         })?;
         // "04:12" is all of that minute.
         let mut all = file.lines.iter().filter_map(|line| line.at);

@@ -7,6 +7,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use super::{ExportLine, Period, ProofFile};
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::evidence::matching::MAX_CLOCK_SKEW;
+use nuncio_output::rich_text::RichText;
 
 /// What a listing knows about itself, and a file does not.
 pub struct ListedLog {
@@ -19,7 +20,7 @@ pub struct ListedLog {
     /// The provider has returned every record, and all were readable.
     pub is_whole: bool,
     /// Why nothing follows from what it lacks.
-    pub problem: Option<&'static str>,
+    pub problem: Option<RichText>,
 }
 
 impl ProofFile {

@@ -47,6 +47,7 @@ pub use self::stream::{ExportFormat, RecordStream};
 pub(crate) use self::table::send_key;
 pub(crate) use self::times::parse_time;
 pub use self::times::{DateOrder, Zone, zone};
+use crate::field::Field;
 use crate::memory::file_budget;
 use crate::postfix::{self, Detected};
 pub use coverage::{Coverage, Covers};
@@ -55,13 +56,19 @@ use nuncio_domain::evidence::matching::MAX_CLOCK_SKEW;
 pub use nuncio_domain::evidence::matching::Period;
 use nuncio_domain::evidence::receipt::{Delivery, FailureCause};
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::{RichText, text};
 use nuncio_provider::facts::VendorFacts;
 use nuncio_provider::listing::ExportedStatus;
 use recipients::KnownRecipients;
 pub use recipients::{fuzzy, normalize_recipient};
 
 /// Why a Postfix log is refused for a provider.
-pub const NOT_A_RELAY: &str = "is a Postfix log, which is evidence only for a provider of kind smtp: select one with --provider";
+pub fn not_a_relay() -> RichText {
+    text![
+        "is a Postfix log, which is evidence only for a provider of kind smtp: select one with ",
+        Field::Provider
+    ]
+}
 
 /// The memory for a decision about an export, in bytes, if the process has that much: about two million lines.
 const MAX_MEMORY: usize = 1 << 30;
@@ -178,11 +185,11 @@ impl ExportLine {
 pub struct ProofFile {
     pub lines: Vec<ExportLine>,
     /// Descriptions of the columns that were read.
-    pub read: Vec<String>,
+    pub read: Vec<RichText>,
     /// The export time, if a title gives it.
     pub made_at: Option<DateTime<Utc>>,
     /// Why its send times are unknown, if they are.
-    pub without_times: Option<String>,
+    pub without_times: Option<RichText>,
     /// Malformed lines, which may have swallowed others.
     pub broken: Vec<u64>,
     /// The time is that of the delivery, perhaps long after the request.
@@ -221,14 +228,14 @@ impl ProofFile {
         files: Vec<Box<dyn BufRead + '_>>,
         hints: &ProofOptions,
         rows: &[Row],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RichText> {
         match detect(files, hints)? {
             Detected::Postfix(log) => Self::read_relay_log(*log, hints, rows),
             Detected::Other(lines) => Self::read_export(ExportReader::open(lines, hints, rows)?),
         }
     }
 
-    fn read_export(mut reader: ExportReader<'_>) -> Result<Self, String> {
+    fn read_export(mut reader: ExportReader<'_>) -> Result<Self, RichText> {
         let (mut file, mut stamps, mut memory) = (Self::default(), Vec::new(), 0);
         let max_memory = reader
             .hints
@@ -271,15 +278,22 @@ impl ProofFile {
                 stamps.push(reader.stamp(row));
             }
             if memory > max_memory {
-                return Err(format!(
-                    "is too large for one decision after {} lines. Export a shorter period, or compare it with \
-                     `nuncio reconcile --full --file`, which takes any length",
-                    file.lines.len()
-                ));
+                return Err(text![
+                    format!(
+                        "is too large for one decision after {} lines. ",
+                        file.lines.len()
+                    ),
+                    "Export a shorter period, or compare it with ",
+                    RichText::by_interface(
+                        "`nuncio reconcile --full --file`",
+                        "`nuncio reconcile` in a shell"
+                    ),
+                    ", which takes any length"
+                ]);
             }
         }
         if file.lines.is_empty() {
-            return Err("has no lines about outbound messages".to_owned());
+            return Err("has no lines about outbound messages".into());
         }
         // Any line may show the order of day and month.
         let times = reader.time_reader(&stamps);
@@ -289,11 +303,12 @@ impl ProofFile {
         let unparsed = file.lines.iter().find(|line| line.at.is_none());
         let now = reader.requested.iter().map(|row| row.now).max();
         Ok(Self {
-            read: reader.describe_columns(),
+            read: Vec::from_iter(reader.describe_columns().into_iter().map(RichText::from)),
             made_at: reader.table.made_at(now, |stamp| times.read(stamp)),
             without_times: times
                 .problem
-                .or(unparsed.map(|line| format!("line {} has no readable time", line.number))),
+                .or(unparsed
+                    .map(|line| format!("line {} has no readable time", line.number).into())),
             times_are_late: reader.times_are_late(),
             queue_wait: reader.queue_wait(),
             has_ids: reader.id.is_some(),

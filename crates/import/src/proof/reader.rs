@@ -11,6 +11,7 @@ use super::status_columns::remove_inbound;
 use super::table::{ExportTable, RemainingRows, UNKNOWN_FORMAT, send_key};
 use super::times::{TimeParts, parse_time_parts};
 use super::{ColumnRole, ExportStatus, ProofOptions, amounts};
+use crate::field::Field;
 use crate::sheet::headings::squash;
 use crate::sheet::lines::Lines;
 use crate::sheet::rows::{SheetRow, is_rounded};
@@ -19,6 +20,7 @@ use nuncio_domain::evidence::matching::plain;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::send::error_code;
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::{RichText, text};
 use nuncio_provider::listing::{ExportCells, ExportedStatus};
 
 /// The statuses of opens and clicks.
@@ -59,7 +61,7 @@ impl<'a> ExportReader<'a> {
         lines: Lines<'a>,
         hints: &'a ProofOptions,
         requested: &'a [Row],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RichText> {
         let (mut table, mut rest) = ExportTable::open(lines).map_err(|error| error.to_string())?;
         let direction = remove_inbound(&mut table, hints)?;
         while table.rows.is_empty() && !rest.is_finished {
@@ -71,7 +73,7 @@ impl<'a> ExportReader<'a> {
             mem::swap(&mut table.rows, &mut table.inbound);
         }
         if table.rows.is_empty() {
-            return Err("has no lines about messages".to_owned());
+            return Err("has no lines about messages".into());
         }
         let recipients =
             KnownRecipients::of(requested.iter().map(|row| &*row.recipient), hints.region);
@@ -108,19 +110,20 @@ impl<'a> ExportReader<'a> {
     }
 
     /// Fails if neither `id` nor another column could tie a line to a notification.
-    pub(super) fn require_identity(&self, id: Option<usize>) -> Result<(), String> {
+    pub(super) fn require_identity(&self, id: Option<usize>) -> Result<(), RichText> {
         match id.or(self.columns.key).or(self.columns.to) {
             Some(_) => Ok(()),
-            None if self.table.columns.len() == 1 => Err(UNKNOWN_FORMAT.to_owned()),
-            None => Err(format!(
-                "has neither ids nor recipients that can be recognized: select a column, such as --proof-column id=1. There are {}",
-                self.table.columns
-            )),
+            None if self.table.columns.len() == 1 => Err(UNKNOWN_FORMAT.into()),
+            None => Err(text![
+                "has neither ids nor recipients that can be recognized: select a column, such as ",
+                Field::Column,
+                format!(" id=1. There are {}", self.table.columns)
+            ]),
         }
     }
 
     /// Moves to the next page, or at first to the first. `false` after the last.
-    pub(super) fn next_page(&mut self) -> Result<bool, String> {
+    pub(super) fn next_page(&mut self) -> Result<bool, RichText> {
         if !mem::replace(&mut self.has_started, true) {
             return Ok(true);
         } else if self.rest.is_finished {
@@ -151,11 +154,14 @@ impl<'a> ExportReader<'a> {
                 &filled,
             );
             if let Some(&index) = columns.statuses.indexes.first().filter(|_| !had_status) {
-                return Err(format!(
-                    "{} is empty in the first lines. If it is the delivery status, use --proof-column status={}",
-                    table.columns[index],
-                    index + 1
-                ));
+                return Err(text![
+                    format!(
+                        "{} is empty in the first lines. If it is the delivery status, use ",
+                        table.columns[index]
+                    ),
+                    Field::Column,
+                    format!(" status={}", index + 1)
+                ]);
             }
         }
         self.detect_events();
@@ -192,7 +198,7 @@ impl<'a> ExportReader<'a> {
     ///
     /// # Errors
     /// If an intact row has an unknown status.
-    pub(super) fn parse_page(&self) -> Result<Vec<ParsedRow<'_>>, String> {
+    pub(super) fn parse_page(&self) -> Result<Vec<ParsedRow<'_>>, RichText> {
         let (mut parsed, mut unknown) = (Vec::new(), BTreeMap::new());
         for row in &self.table.rows {
             match self.parse_row(row) {

@@ -18,6 +18,7 @@ use nuncio_domain::evidence::matching::MAX_CLOCK_SKEW;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::RichText;
 
 /// What a relay's log has besides [`ProofFile::lines`].
 #[derive(Default)]
@@ -55,7 +56,7 @@ impl ProofFile {
         mut log: PostfixLog<'_>,
         hints: &ProofOptions,
         rows: &[Row],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RichText> {
         let ids = rows
             .iter()
             .map(|row| (row.id, normalize_recipient(&row.recipient)));

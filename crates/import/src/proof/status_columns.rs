@@ -6,9 +6,11 @@ use std::collections::{BTreeMap, HashSet};
 use super::statuses::{ExportStatus, is_status_heading, is_status_word, parse_status};
 use super::table::ExportTable;
 use super::{ColumnRole, ProofOptions};
+use crate::field::Field;
 use crate::sheet::rows::SheetRow;
 use nuncio_domain::evidence::matching::plain;
 use nuncio_output::format;
+use nuncio_output::rich_text::{RichText, text};
 
 /// Stands for a missing status, in errors and in `--proof-status`.
 const EMPTY: &str = "(empty)";
@@ -32,7 +34,7 @@ impl StatusColumns {
         table: &ExportTable,
         hints: &ProofOptions,
         free: &[usize],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RichText> {
         let free = || {
             free.iter()
                 .copied()
@@ -51,12 +53,19 @@ impl StatusColumns {
         if indexes.is_empty()
             && let Some(index) = free().find(|index| may_be_status(table, *index, hints))
         {
-            return Err(format!(
-                "{} may be the delivery status. If it is, use --proof-column status={}; if the file has no status and lists \
-                 only sent messages, use --proof-column status=none",
-                table.columns[index],
-                index + 1,
-            ));
+            return Err(text![
+                format!(
+                    "{} may be the delivery status. If it is, use ",
+                    table.columns[index]
+                ),
+                Field::Column,
+                format!(
+                    " status={}; if the file has no status and lists only sent messages, use ",
+                    index + 1
+                ),
+                Field::Column,
+                " status=none"
+            ]);
         }
         Ok(Self { indexes, severity })
     }
@@ -66,7 +75,7 @@ impl StatusColumns {
         &self,
         table: &ExportTable,
         unknown: &BTreeMap<&str, usize>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RichText> {
         let Some(first) = unknown.keys().next().map(|word| format::name(word)) else {
             return Ok(());
         };
@@ -78,11 +87,15 @@ impl StatusColumns {
             .indexes
             .iter()
             .map(|index| table.columns[*index].to_string());
-        Err(format!(
-            "unknown status in {}: {}. Define each one, such as --proof-status \"{first}=sent\" or \"{first}=failed\"",
-            columns.collect::<Vec<_>>().join(" or "),
-            list.collect::<Vec<_>>().join(", "),
-        ))
+        Err(text![
+            format!(
+                "unknown status in {}: {}. Define each one, such as ",
+                columns.collect::<Vec<_>>().join(" or "),
+                list.collect::<Vec<_>>().join(", ")
+            ),
+            Field::Status,
+            format!(" \"{first}=sent\" or \"{first}=failed\"")
+        ])
     }
 
     /// A failure in any column counts. The error is an unknown word.
@@ -147,7 +160,7 @@ fn may_be_status(table: &ExportTable, index: usize, hints: &ProofOptions) -> boo
 pub(super) fn remove_inbound(
     table: &mut ExportTable,
     hints: &ProofOptions,
-) -> Result<Option<usize>, String> {
+) -> Result<Option<usize>, RichText> {
     let column = hints.column_or(table, ColumnRole::Direction, || {
         // "IN" and "MT" are also country codes.
         let is_direction = |cell: &str| cell.len() > 3 && is_inbound(cell).is_some();
@@ -162,10 +175,14 @@ pub(super) fn remove_inbound(
         .cells(index)
         .find(|(_, cell)| is_inbound(cell).is_none())
     {
-        return Err(format!(
-            "line {line} has the unknown direction \"{}\". To read all lines as outbound, use --proof-column direction=none",
-            format::name(value)
-        ));
+        return Err(text![
+            format!(
+                "line {line} has the unknown direction \"{}\". To read all lines as outbound, use ",
+                format::name(value)
+            ),
+            Field::Column,
+            " direction=none"
+        ]);
     }
     let inbound = (table.rows).extract_if(.., |row| {
         is_inbound(row.cell(index)) == Some(true) || is_auto_reply(row.cell(index))

@@ -20,6 +20,7 @@ use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::gate::consent::InboundText;
 use nuncio_domain::recipient::without_rcs_prefix;
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::{RichText, text};
 use nuncio_provider::listing::{ExportedStatus, LogPage};
 
 /// A sender with more digits than a short code is a phone number.
@@ -50,11 +51,11 @@ impl<'a> RecordStream<'a> {
         files: Vec<Box<dyn BufRead + 'a>>,
         hints: &'a ProofOptions,
         requested: &'a [Row],
-    ) -> Result<(ExportFormat, Self), String> {
+    ) -> Result<(ExportFormat, Self), RichText> {
         let early = hints.tolerance.unwrap_or(MAX_CLOCK_SKEW);
         let (mut late, mut queue_wait) = (early, TimeDelta::zero());
         let (columns, stream) = match detect(files, hints)? {
-            Detected::Postfix(log) => (vec![log.describe()], Self::Postfix(log)),
+            Detected::Postfix(log) => (vec![log.describe().to_string()], Self::Postfix(log)),
             Detected::Other(lines) => {
                 let export = ExportStream::new(ExportReader::open(lines, hints, requested)?)?;
                 if export.reader.times_are_late() {
@@ -74,7 +75,7 @@ impl<'a> RecordStream<'a> {
     }
 
     /// The next page, or `None` after the last, and the counts so far.
-    pub fn next_page(&mut self) -> Result<(Option<LogPage>, ExportSummary), String> {
+    pub fn next_page(&mut self) -> Result<(Option<LogPage>, ExportSummary), RichText> {
         match self {
             Self::Export(export) => Ok((export.next_page()?, export.summary.clone())),
             Self::Postfix(log) => {
@@ -105,12 +106,12 @@ pub struct ExportStream<'a> {
 struct Unreadable;
 
 impl<'a> ExportStream<'a> {
-    fn new(mut reader: ExportReader<'a>) -> Result<Self, String> {
+    fn new(mut reader: ExportReader<'a>) -> Result<Self, RichText> {
         reader.require_identity(reader.id)?;
         reader.columns.ids = Vec::from_iter(reader.id);
         let times = page_times(&reader);
         if let Some(problem) = times.problem {
-            return Err(format!("has no usable send times: {problem}"));
+            return Err(text!["has no usable send times: ", problem]);
         }
         let ExportReader { table, columns, .. } = &reader;
         let sender = columns.from.or_else(|| table.find_sparse(&SENDERS));
@@ -137,7 +138,7 @@ impl<'a> ExportStream<'a> {
 
     /// The next page, or `None` after the last. A line is unreadable without a time, or if it identifies neither a
     /// message nor a recipient.
-    fn next_page(&mut self) -> Result<Option<LogPage>, String> {
+    fn next_page(&mut self) -> Result<Option<LogPage>, RichText> {
         if !self.reader.next_page()? {
             return Ok(None);
         }

@@ -11,6 +11,7 @@ fn key(n: u32) -> Uuid {
 
 fn read(text: &str, hints: &ProofOptions) -> Result<ProofFile, String> {
     ProofFile::read(vec![Box::new(text.as_bytes())], hints, &rows(20))
+        .map_err(|error| error.to_string())
 }
 
 #[test]
@@ -65,7 +66,8 @@ fn an_ambiguous_file_is_refused_with_a_remedy() {
         ""
     );
     let problem = |text: &str| {
-        read(text, &ProofOptions::default()).map(|file| file.without_times.unwrap_or_default())
+        read(text, &ProofOptions::default())
+            .map(|file| file.without_times.unwrap_or_default().to_string())
     };
     let to = "To,Sent\n+447700900000,";
     for (time, expected) in [
@@ -91,7 +93,8 @@ fn covered(lines: impl Iterator<Item = u32>, made: &str) -> Result<Vec<u32>, Str
         ..ProofOptions::default()
     };
     let file = read(&text, &hints)?;
-    let extent = Coverage::of(&file, &hints, TimeDelta::minutes(5), false)?;
+    let extent = Coverage::of(&file, &hints, TimeDelta::minutes(5), false)
+        .map_err(|error| error.to_string())?;
     Ok((0..20)
         .filter(|n| extent.covers(&row(*n)) == Covers::Yes)
         .collect())

@@ -4,7 +4,9 @@ use chrono::{DateTime, Utc};
 
 use super::reader::ExportReader;
 use super::times::{DateOrder, TimeParts, Zone, order_of};
+use crate::field::Field;
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::{RichText, text};
 
 /// How the times of a file are read.
 #[derive(Default)]
@@ -12,7 +14,7 @@ pub(super) struct TimeReader {
     pub(super) order: Option<DateOrder>,
     zone: Option<Zone>,
     /// Why they cannot be read, and the remedy.
-    pub(super) problem: Option<String>,
+    pub(super) problem: Option<RichText>,
 }
 
 impl TimeReader {
@@ -31,7 +33,7 @@ impl ExportReader<'_> {
             })
     }
 
-    fn detect_times(&self, stamps: &[Option<TimeParts>]) -> Result<TimeReader, String> {
+    fn detect_times(&self, stamps: &[Option<TimeParts>]) -> Result<TimeReader, RichText> {
         let column = *self
             .columns
             .time
@@ -54,14 +56,22 @@ impl ExportReader<'_> {
             (None, Err(())) => {
                 // UTC is used only to compare days, never to read a time.
                 let near = order_near_requests(stamps, zone.unwrap_or(Zone::UTC), self.requested);
-                Some(near.ok_or_else(|| format!(
-                    "{name} has dates that may begin with the day or the month: give --proof-dates day-first or month-first"
-                ))?)
+                Some(near.ok_or_else(|| {
+                    text![
+                        format!("{name} has dates that may begin with the day or the month: give "),
+                        Field::Dates,
+                        " day-first or month-first"
+                    ]
+                })?)
             }
         };
-        let problem = zone.is_none().then(|| format!(
-            "{name} has times with a missing or ambiguous zone: give --proof-zone, such as UTC, +01:00 or Europe/Berlin"
-        ));
+        let problem = zone.is_none().then(|| {
+            text![
+                format!("{name} has times with a missing or ambiguous zone: give "),
+                Field::Zone,
+                ", such as UTC, +01:00 or Europe/Berlin"
+            ]
+        });
         Ok(TimeReader {
             order,
             zone,

@@ -9,6 +9,7 @@ use super::BulkRequest;
 use crate::OpsError;
 use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::phase::Phase;
+use nuncio_import::field::Field;
 use nuncio_import::postfix::MESSAGE_ID_FIELD;
 use nuncio_import::proof::{
     LedgerContext, Period, ProofFile, RelayLog, RequestedNotification, normalize_recipient,
@@ -18,18 +19,13 @@ use nuncio_ledger::Ledger;
 use nuncio_ledger::query::export_evidence::{NEARBY, Requested};
 use nuncio_ledger::query::filter::{Filter, Subset};
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::{RichText, text};
 
 /// Ids per query.
 const PAGE_SIZE: usize = 10_000;
 
 /// Fewer for content, which may be large.
 const CONTENT_PAGE_SIZE: usize = 500;
-
-const REWRITTEN_IDS: &str = "the relay replaces Message-IDs, so its log cannot show which emails in doubt it has. \
-    Remove that rule from its header_checks, and use --rest leave for now";
-
-const ERASED_IDS: &str = "keep_content has erased the Message-IDs of the confirmed emails in the log, so nothing shows \
-    that the relay keeps them. Use --rest leave, then decide about the rest without a file";
 
 /// Looks up the lines of a file, and what else was sent in its `period`.
 pub(super) async fn gather(
@@ -135,7 +131,7 @@ async fn check_message_ids(
     ledger: &Ledger,
     log: &RelayLog,
     logged: &HashMap<Uuid, u64>,
-) -> Result<Option<&'static str>, OpsError> {
+) -> Result<Option<RichText>, OpsError> {
     let ids = Vec::from_iter(logged.keys().copied());
     let sent = ledger
         .content_field(&ids, MESSAGE_ID_FIELD)
@@ -147,10 +143,22 @@ async fn check_message_ids(
     let mut rows = ledger.compared_rows(&ids).await?;
     rows.retain(|row| !row.content_erased);
     if rows.is_empty() && !logged.is_empty() {
-        return Ok(Some(ERASED_IDS));
+        return Ok(Some(text![
+            "keep_content has erased the Message-IDs of the confirmed emails in the log, so nothing shows \
+             that the relay keeps them. Use ",
+            Field::LeaveRest,
+            ", then decide about the rest without a file"
+        ]));
     }
     let is_rewritten = |id| sent.get(&id) != logged.get(&id);
-    Ok((rows.iter().any(|row| is_rewritten(row.id))).then_some(REWRITTEN_IDS))
+    Ok(rows.iter().any(|row| is_rewritten(row.id)).then(|| {
+        text![
+            "the relay replaces Message-IDs, so its log cannot show which emails in doubt it has. ",
+            "Remove that rule from its header_checks, and use ",
+            Field::LeaveRest,
+            " for now"
+        ]
+    }))
 }
 
 /// Disjoint periods of acceptance to search. A scheduled campaign was accepted long before the file's period, together

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::listing::{ProviderLogs, describe_hold};
 use crate::OpsError;
+use crate::decision::{Declined, Remedy};
 use nuncio_domain::evidence::absence_hold::{AbsenceHold, HoldReason};
 use nuncio_domain::evidence::controls::AbsenceTrust;
 use nuncio_domain::phase::Phase;
@@ -42,7 +43,17 @@ pub(super) enum Obstacle {
 }
 
 impl Obstacle {
-    pub(super) fn describe(&self) -> String {
+    /// `if_unchecked`: the remedies for a log that says nothing, which depend on the decision.
+    pub(super) fn decline(&self, if_unchecked: &'static [Remedy]) -> Declined {
+        let remedies: &[Remedy] = match self {
+            Self::Sent(_) | Self::Blocked(_) => &[],
+            Self::Unchecked { .. } => if_unchecked,
+            Self::Unproven(_) => &[Remedy::TrustLog],
+        };
+        Declined::new(self.describe(), remedies)
+    }
+
+    fn describe(&self) -> String {
         match self {
             Self::Sent(provider) => {
                 format!(
@@ -56,8 +67,7 @@ impl Obstacle {
                 format::name(provider)
             ),
             Self::Unproven(provider) => format!(
-                "The log of {} lacks them, but nothing shows that it is current, as when a spare is idle. If it is \
-                 complete by now, confirm that with --proof-complete.",
+                "The log of {} lacks them, but nothing shows that it is current, as when a spare is idle.",
                 format::name(provider)
             ),
         }
@@ -118,15 +128,11 @@ impl ProviderLogs {
         listed: &str,
         rows: &[&Row],
         is_complete: bool,
-    ) -> Result<HashMap<Uuid, String>, OpsError> {
+    ) -> Result<HashMap<Uuid, Declined>, OpsError> {
         let found = self.compare_gap(ledger, Some(listed), rows, is_complete);
         let reasons = found.await?.into_iter().filter_map(|(id, obstacles)| {
             let first = obstacles.into_iter().min()?;
-            let mut why = first.describe();
-            if matches!(first, Obstacle::Unchecked { .. }) {
-                why += " To send them without that log, use `nuncio restored --send-rest`.";
-            }
-            Some((id, why))
+            Some((id, first.decline(&[Remedy::ApplyExport, Remedy::SendRest])))
         });
         Ok(reasons.collect())
     }
@@ -225,8 +231,6 @@ fn unlisted(provider: &Provider, doubt: &GapDoubt) -> Obstacle {
     }
     Obstacle::Unchecked {
         provider: provider.name.to_string(),
-        why: format!(
-            "its log cannot be listed. If you have an export, apply it first with `nuncio reconcile --full --provider {name} --file FILE`"
-        ),
+        why: "its log cannot be listed".to_owned(),
     }
 }

@@ -14,17 +14,19 @@ use uuid::Uuid;
 use super::gap::Obstacle;
 use super::{BulkAction, BulkPlan, BulkRequest, MAX_NOTIFICATIONS, PlannedChange, ProviderLogs};
 use crate::OpsError;
-use crate::decision::{Decision, Declined};
+use crate::decision::{Decision, Remedy};
 use crate::restored::require_recorded;
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::evidence::absent_resend::settle_time;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::send::outcome::Doubt;
+use nuncio_import::field::Field;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::query::row::Row;
 use nuncio_output::format::{self, number};
+use nuncio_output::rich_text::text;
 use nuncio_output::{agree, plural};
 
 /// The open rows that are searched for undecided ones. A decided row stays queued until it is due.
@@ -237,11 +239,14 @@ impl GapWaivers {
             return Ok(());
         };
         let known = Vec::from_iter(names.providers.keys().map(|it| format::name(it)));
-        Err(OpsError::Usage(format!(
-            "--without-log names {}, which is not one of the providers: {}",
-            format::name(unknown),
-            known.join(", ")
-        )))
+        Err(OpsError::Options(text![
+            Field::WithoutLog,
+            format!(
+                " names {}, which is not one of the providers: {}",
+                format::name(unknown),
+                known.join(", ")
+            )
+        ]))
     }
 
     /// The most decisive of a row's obstacles that the operator has not waived.
@@ -298,12 +303,8 @@ impl BulkPlan {
             report.count(row.id, obstacles);
             match waivers.remaining(obstacles) {
                 Some(obstacle) => {
-                    let mut why = obstacle.describe();
-                    if matches!(obstacle, Obstacle::Unchecked { .. }) {
-                        why +=
-                            " To send them as counted copies, name that provider in --without-log.";
-                    }
-                    *self.refused.entry(Declined::new(why, &[])).or_default() += 1;
+                    let why = obstacle.decline(&[Remedy::ApplyExport, Remedy::WithoutLog]);
+                    *self.refused.entry(why).or_default() += 1;
                 }
                 // It stays queued, and leaves when it is due.
                 None if row.phase == Phase::Queued => self.changes.push(PlannedChange {

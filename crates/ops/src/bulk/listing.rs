@@ -17,10 +17,12 @@ use nuncio_domain::evidence::matching::{MAX_CLOCK_SKEW, Period};
 use nuncio_domain::message::identity::notification_of;
 use nuncio_domain::phase::Phase;
 use nuncio_engine::worker::limiter::Limiters;
+use nuncio_import::field::Field;
 use nuncio_import::proof::{ListedLog, ProofFile, request_period};
 use nuncio_ledger::Ledger;
 use nuncio_ledger::query::row::Row;
 use nuncio_output::format;
+use nuncio_output::rich_text::text;
 use nuncio_provider::client::Client;
 use nuncio_provider::listing::{LogPage, PageQuery};
 use nuncio_provider::{LookupQuery, Provider};
@@ -40,12 +42,6 @@ const MARGIN_GROWTH: i32 = 12;
 
 /// Records looked up per statement.
 const ROW_BATCH: usize = 2000;
-
-const INCOMPLETE: &str =
-    "the provider withheld records, or some could not be read. Use its export, or --rest leave";
-
-const DISTRUSTED: &str = "the provider has `trust_absence = \"never\"`. If its log is complete by now, confirm that with \
-    --proof-complete; otherwise use --rest leave";
 
 /// Access to the logs of the configured providers. Cheap to clone.
 #[derive(Clone)]
@@ -158,9 +154,19 @@ impl ProviderLogs {
         };
         let is_whole = !log.truncated && log.unreadable == 0;
         let problem = if !is_whole {
-            Some(INCOMPLETE)
+            Some(text![
+                "the provider withheld records, or some could not be read. Use its export, or ",
+                Field::LeaveRest
+            ])
+        } else if provider.trust_absence == AbsenceTrust::Never && !is_complete {
+            Some(text![
+                "the provider has `trust_absence = \"never\"`. If its log is complete by now, confirm that with ",
+                Field::Complete,
+                "; otherwise use ",
+                Field::LeaveRest
+            ])
         } else {
-            (provider.trust_absence == AbsenceTrust::Never && !is_complete).then_some(DISTRUSTED)
+            None
         };
         // A record may be dated before its request.
         let start = start + MAX_CLOCK_SKEW;
@@ -294,7 +300,10 @@ async fn list(pager: LogPager<'_>, period: Range<DateTime<Utc>>) -> Result<LogPa
             return Ok(all);
         }
     }
-    Err(OpsError::Usage(format!(
-        "the log of {name} is too long for this period: narrow the selection with --since and --until"
-    )))
+    Err(OpsError::Options(text![
+        format!("the log of {name} is too long for this period: narrow the selection with "),
+        Field::Since,
+        " and ",
+        Field::Until
+    ]))
 }

@@ -40,6 +40,7 @@ use super::decision::{Decision, Declined, Remedy};
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::Filter;
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::text;
 
 pub struct BulkRequest {
     /// [`plan()`] narrows this to the phases in which the action is possible.
@@ -173,9 +174,12 @@ impl BulkPlan {
             .as_ref()
             .and_then(|file| Some((file.noun(), file.rest_refused.as_ref()?)))
         {
-            Some((noun, why)) => Err(OpsError::Usage(format!(
-                "nothing was changed, because the {noun} is not sufficient evidence for the rest: {why}"
-            ))),
+            Some((noun, why)) => Err(OpsError::Options(text![
+                format!(
+                    "nothing was changed, because the {noun} is not sufficient evidence for the rest: "
+                ),
+                why.clone()
+            ])),
             None => Ok(()),
         }
     }

@@ -16,13 +16,15 @@ use crate::decision::{Decision, Declined};
 use nuncio_config::ConfiguredNames;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::mailbox::sender_key;
-use nuncio_import::proof::{NOT_A_RELAY, ProofFile, ProofOptions, request_period};
+use nuncio_import::field::Field;
+use nuncio_import::proof::{ProofFile, ProofOptions, not_a_relay, request_period};
 use nuncio_import::region::Regions;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::{Filter, Moment};
 use nuncio_ledger::query::row::Row;
 use nuncio_output::format;
+use nuncio_output::rich_text::text;
 use nuncio_resolver::reconcile::{hidden_emails, judge_proof};
 use nuncio_runtime::lock::Mutex;
 
@@ -89,8 +91,8 @@ impl ProofRequest {
             move || ProofFile::read(files.into_iter().map(|it| it as _).collect(), &hints, &rows);
         let file = tokio::task::spawn_blocking(read)
             .await
-            .unwrap_or_else(|error| Err(error.to_string()));
-        file.map_err(|error| OpsError::Usage(format!("{}: {error}", self.name)))
+            .unwrap_or_else(|error| Err(error.to_string().into()));
+        file.map_err(|error| OpsError::Options(text![&*self.name, ": ", error]))
     }
 
     /// The hints, with the creation time, and the channel's region as the default.
@@ -105,9 +107,10 @@ impl ProofRequest {
         hints.region = Regions::select(hints.region, channel.map(String::as_str), names).agreed();
         hints.made_at = self.made.map(|made| made.at(now));
         match hints.made_at > Some(now) {
-            true => Err(OpsError::Usage(
-                "--proof-made is in the future: give the time in UTC".to_owned(),
-            )),
+            true => Err(OpsError::Options(text![
+                Field::Made,
+                " is in the future: give the time in UTC"
+            ])),
             false => Ok(hints),
         }
     }
@@ -164,7 +167,7 @@ pub(super) async fn plan_by_file(
         }
     };
     if file.relay.is_some() && settings.is_some_and(|it| it.kind != "smtp") {
-        return Err(OpsError::Usage(format!("{}: {NOT_A_RELAY}", export.name)));
+        return Err(OpsError::Options(text![&*export.name, ": ", not_a_relay()]));
     }
     let period = file.period().or(requests);
     let mut others = gather(ledger, &provider, &file, period, &rows).await?;
@@ -230,7 +233,10 @@ pub(super) async fn plan_by_file(
             let hold = describe_hold(&hold);
             holds.insert(
                 id,
-                format!("The listing lacks them, but {hold}. Try again later."),
+                Declined::new(
+                    format!("The listing lacks them, but {hold}. Try again later."),
+                    &[],
+                ),
             );
         }
         absent.retain(|row| !holds.contains_key(&row.id));
@@ -238,9 +244,7 @@ pub(super) async fn plan_by_file(
         holds.extend(Box::pin(in_gap).await?);
     }
     for (row, decision) in planned.decisions {
-        let decision = holds
-            .remove(&row.id)
-            .map_or(decision.map_err(str::to_owned), Err);
+        let decision = holds.remove(&row.id).map_or(decision, Err);
         match decision {
             // It stays queued, and leaves when it is due.
             Ok(Decision::Resend) if row.phase == Phase::Queued => {
@@ -252,7 +256,7 @@ pub(super) async fn plan_by_file(
                 })
             }
             Ok(decision) => plan.add(names, request, row, decision),
-            Err(why) => *plan.refused.entry(Declined::new(why, &[])).or_default() += 1,
+            Err(why) => *plan.refused.entry(why).or_default() += 1,
         }
     }
     plan.file = Some(ProofReport {
@@ -277,10 +281,14 @@ async fn select_provider(
     if providers.len() > 1 {
         let mut providers: Vec<String> = providers.into_iter().map(format::name).collect();
         providers.sort_unstable();
-        return Err(OpsError::Usage(format!(
-            "notifications are in doubt at several providers ({}): select the one that the file is from with --provider",
-            providers.join(", ")
-        )));
+        return Err(OpsError::Options(text![
+            format!(
+                "notifications are in doubt at several providers ({}): select the one that the file is from \
+                 with ",
+                providers.join(", ")
+            ),
+            Field::Provider
+        ]));
     }
 
     let provider = providers

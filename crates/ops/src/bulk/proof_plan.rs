@@ -7,33 +7,26 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::decision::Decision;
+use crate::decision::{Decision, Declined, Remedy};
 use nuncio_domain::evidence::log_record::LogRecord;
 use nuncio_domain::phase::Phase;
+use nuncio_import::field::Field;
 use nuncio_import::proof::{
     Controls, Coverage, Covers, ExportStatus, LedgerContext, Period, ProofFile, ProofOptions,
     request_period,
 };
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::{RichText, text};
 use nuncio_resolver::reconcile::{ListingCoverage, LogVerdict, ProofVerdicts};
 
 /// With this many controls, a file may be in any order: a missing part would show.
 const MIN_CONTROLS_IF_UNSORTED: usize = 20;
 
-const UNCONFIRMED: &str = "the provider confirmed no notification in its period, so nuncio cannot check that it is complete. \
-    Publish a message to yourself, and try again once the provider lists that. \
-    If you know that it lists every message of that period, whatever the status, confirm that with --proof-complete; otherwise use --rest leave";
-
-const UNCONFIRMED_LOG: &str = "a relay's log can lose lines without a trace. If these files are the whole log of every \
-    host behind the provider, confirm that with --proof-complete; otherwise use --rest leave";
-
-const UNVERIFIED_ZONE: &str = "its times have no zone, and no confirmed notification shows that they are in this \
-    machine's: give --proof-zone, such as UTC or Europe/Berlin";
-
 const IN_GAP: &str = "They may have been sent during a gap in the ledger, through any provider and under any send key. \
-    Use `nuncio resolve --proof-listing`, which reads every provider's log. Or apply each provider's export with \
-    `nuncio reconcile --full`, then use --resend without a file.";
+    Resend them without a file once each provider's export is applied.";
+
+const IN_GAP_REMEDIES: &[Remedy] = &[Remedy::ApplyExport, Remedy::ReadLogs];
 
 const HIDDEN: &str = "A header of theirs keeps them out of the provider's listing. Use its export.";
 
@@ -56,7 +49,7 @@ pub(super) struct FileEvidence<'e> {
 /// What follows from a file for each notification.
 pub(super) struct FilePlan {
     /// An error says why one of the rest is left alone.
-    pub decisions: Vec<(Row, Result<Decision, &'static str>)>,
+    pub decisions: Vec<(Row, Result<Decision, Declined>)>,
     pub report: ProofReport,
     /// Those that were requested too late to be in the file.
     pub newer: Vec<Uuid>,
@@ -160,7 +153,7 @@ impl FilePlan {
                     .as_ref()
                     .is_some_and(|it| it.may_be_queued(&row)) =>
                 {
-                    plan.decisions.push((row, Err(QUEUED)))
+                    plan.decisions.push((row, Err(Declined::new(QUEUED, &[]))))
                 }
                 _ if only_failures => plan.report.unverified += 1,
                 LogVerdict::Failed { .. } | LogVerdict::Absent => {
@@ -186,7 +179,7 @@ impl FilePlan {
             plan.report.rest_refused = coverage
                 .err()
                 .or(listing.and_then(ListingCoverage::flaw))
-                .or(unconfirmed.map(str::to_owned));
+                .or(unconfirmed);
         }
         plan
     }
@@ -235,9 +228,9 @@ impl FilePlan {
         for row in self.rest.drain(..) {
             let is_absent = self.absent.contains(&row.id);
             let decided = if is_absent && decision == Decision::Resend && in_gap.contains(&row.id) {
-                Err(IN_GAP)
+                Err(Declined::new(IN_GAP, IN_GAP_REMEDIES))
             } else if is_absent && hidden.contains(&row.id) {
-                Err(HIDDEN)
+                Err(Declined::new(HIDDEN, &[]))
             } else {
                 Ok(decision.clone())
             };
@@ -263,11 +256,11 @@ impl CoveredRange<'_> {
 
 impl<'e> FileEvidence<'e> {
     /// `None` if the file has no period or lists only failures. An error says why absence from it proves nothing.
-    fn coverage(&self) -> Result<Option<CoveredRange<'e>>, String> {
+    fn coverage(&self) -> Result<Option<CoveredRange<'e>>, RichText> {
         let (file, found) = (self.file, self.found);
-        let problem = file.listing.as_ref().and_then(|it| it.problem);
-        if let Some(problem) = self.context.message_id_problem.or(problem) {
-            return Err(problem.to_owned());
+        let problem = file.listing.as_ref().and_then(|it| it.problem.as_ref());
+        if let Some(problem) = self.context.message_id_problem.as_ref().or(problem) {
+            return Err(problem.clone());
         }
         if let Some(listing) = &found.listing {
             return Ok(Some(CoveredRange::Listing(listing)));
@@ -395,12 +388,12 @@ pub struct ProofReport {
     #[serde(skip)]
     pub is_listing: bool,
     /// Why `rest` cannot be applied.
-    pub rest_refused: Option<String>,
+    pub rest_refused: Option<RichText>,
     #[serde(skip)]
     pub rest: RestAction,
     /// How each column was interpreted.
     #[serde(skip)]
-    pub read: Vec<String>,
+    pub read: Vec<RichText>,
     /// The times of its first and last messages.
     #[serde(skip)]
     pub times: Option<(DateTime<Utc>, DateTime<Utc>)>,
@@ -412,7 +405,7 @@ pub struct ProofReport {
     pub until: Option<DateTime<Utc>>,
     /// Why lines could not be matched by recipient and time.
     #[serde(skip)]
-    pub without_times: Option<String>,
+    pub without_times: Option<RichText>,
 }
 
 impl ProofReport {
@@ -432,15 +425,31 @@ impl ProofReport {
         file: &ProofFile,
         hints: &ProofOptions,
         uses_absence: bool,
-    ) -> Option<&'static str> {
+    ) -> Option<RichText> {
         let is_checked = self.controls > 0;
         match &file.relay {
-            Some(_) if self.rest == RestAction::Resend && !hints.is_complete => {
-                Some(UNCONFIRMED_LOG)
-            }
+            Some(_) if self.rest == RestAction::Resend && !hints.is_complete => Some(text![
+                "a relay's log can lose lines without a trace. If these files are the whole log of every host \
+                 behind the provider, confirm that with ",
+                Field::Complete,
+                "; otherwise use ",
+                Field::LeaveRest
+            ]),
             _ if !uses_absence || is_checked => None,
-            _ if !hints.is_complete => Some(UNCONFIRMED),
-            Some(log) if log.is_zone_assumed => Some(UNVERIFIED_ZONE),
+            _ if !hints.is_complete => Some(text![
+                "the provider confirmed no notification in its period, so nuncio cannot check that it is \
+                 complete. Publish a message to yourself, and try again once the provider lists that. If you \
+                 know that it lists every message of that period, whatever the status, confirm that with ",
+                Field::Complete,
+                "; otherwise use ",
+                Field::LeaveRest
+            ]),
+            Some(log) if log.is_zone_assumed => Some(text![
+                "its times have no zone, and no confirmed notification shows that they are in this machine's: \
+                 give ",
+                Field::Zone,
+                ", such as UTC or Europe/Berlin"
+            ]),
             Some(_) | None => None,
         }
     }
@@ -471,7 +480,7 @@ impl ProofReport {
             without_times: file
                 .without_times
                 .clone()
-                .or(damage.map(|line| format!("line {line} is damaged")))
+                .or(damage.map(|line| format!("line {line} is damaged").into()))
                 .filter(|_| !found.unmatched.is_empty()),
             sent_twice: found.twice.clone(),
             is_guessed: extent.is_some_and(|it| it.is_guessed),
@@ -485,7 +494,7 @@ impl ProofReport {
 }
 
 /// An unmatched line with a recipient only affects that recipient. One without could be about any notification.
-fn check_unmatched(file: &ProofFile, found: &ProofVerdicts) -> Result<(), String> {
+fn check_unmatched(file: &ProofFile, found: &ProofVerdicts) -> Result<(), RichText> {
     let unmatched = &found.unmatched;
     // Its lines have a Message-ID or a recipient, and so are never about any notification. Its controls are checked.
     if file.relay.is_some() {
@@ -496,10 +505,11 @@ fn check_unmatched(file: &ProofFile, found: &ProofVerdicts) -> Result<(), String
         .as_ref()
         .filter(|_| !unmatched.is_empty())
     {
-        return Err(format!(
-            "{}: {why}",
-            lines(unmatched, "can only be matched by recipient and time")
-        ));
+        return Err(text![
+            lines(unmatched, "can only be matched by recipient and time"),
+            ": ",
+            why.clone()
+        ]);
     }
     let anonymous = file
         .lines
@@ -510,15 +520,29 @@ fn check_unmatched(file: &ProofFile, found: &ProofVerdicts) -> Result<(), String
         .filter(|number| unmatched.binary_search(number).is_ok())
         .collect();
     if !anonymous.is_empty() {
-        return Err(format!(
-            "{}, for lack of a known id or a readable recipient. Use --region or --proof-column to=COLUMN, or --rest leave. Do \
-             not delete lines: their messages would be sent again",
-            lines(&anonymous, "could be about any notification")
-        ));
+        return Err(text![
+            format!(
+                "{}, for lack of a known id or a readable recipient. Use ",
+                lines(&anonymous, "could be about any notification")
+            ),
+            Field::Region,
+            " or ",
+            Field::Column,
+            " to=COLUMN, or ",
+            Field::LeaveRest,
+            ". Do not delete lines: their messages would be sent again"
+        ]);
     }
     if file.broken.is_empty() && unmatched.len() + found.skipped == file.lines.len() {
-        return Err("no line matches a notification. Check that it is the right export; if its times are off, use --proof-zone \
-                    or --proof-tolerance; if none of its senders is recognized, --proof-column from=none".to_owned());
+        return Err(text![
+            "no line matches a notification. Check that it is the right export; if its times are off, use ",
+            Field::Zone,
+            " or ",
+            Field::Tolerance,
+            "; if none of its senders is recognized, ",
+            Field::Column,
+            " from=none"
+        ]);
     }
     Ok(())
 }
@@ -587,8 +611,8 @@ mod tests {
                 Some((_, Ok(Decision::Sent { .. }))) => "sent",
                 Some((_, Ok(Decision::Resend))) => "resend",
                 Some((_, Ok(Decision::Close))) => "close",
-                Some((_, Err(IN_GAP))) => "gap",
-                Some((_, Err(HIDDEN))) => "hidden",
+                Some((_, Err(why))) if *why == Declined::new(IN_GAP, IN_GAP_REMEDIES) => "gap",
+                Some((_, Err(why))) if *why == Declined::new(HIDDEN, &[]) => "hidden",
                 Some((_, other)) => panic!("{other:?}"),
                 None => "-",
             }

@@ -8,10 +8,12 @@ use super::BulkRequest;
 use crate::OpsError;
 use nuncio_domain::evidence::receipt::Delivery;
 use nuncio_domain::phase::Phase;
+use nuncio_import::field::Field;
 use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::filter::{Filter, Subset};
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::text;
 
 /// The size limit of one decision.
 pub const MAX_NOTIFICATIONS: u32 = 100_000;
@@ -114,21 +116,30 @@ pub(super) async fn all_rows(
     };
     if filter.phases.is_empty() {
         let possible: Vec<&str> = possible.iter().map(|phase| phase.as_str()).collect();
-        return Err(OpsError::Usage(format!(
-            "this decision applies only to notifications that are {}: omit --phase",
-            possible.join(" or ")
-        )));
+        return Err(OpsError::Options(text![
+            format!(
+                "this decision applies only to notifications that are {}: omit ",
+                possible.join(" or ")
+            ),
+            Field::Phase
+        ]));
     }
     let rows = ledger.rows(&filter, MAX_NOTIFICATIONS + 1).await?;
     if rows.len() > MAX_NOTIFICATIONS as usize {
         let remedy = if filter.ids.is_some() {
-            "split the file of keys"
+            text!["split the file of keys"]
         } else {
-            "narrow the selection with --since and --until"
+            text![
+                "narrow the selection with ",
+                Field::Since,
+                " and ",
+                Field::Until
+            ]
         };
-        return Err(OpsError::Usage(format!(
-            "more than {MAX_NOTIFICATIONS} notifications match: {remedy}"
-        )));
+        return Err(OpsError::Options(text![
+            format!("more than {MAX_NOTIFICATIONS} notifications match: "),
+            remedy
+        ]));
     }
     Ok(rows)
 }

@@ -13,6 +13,7 @@ use crate::row_table::row_table;
 use nuncio_domain::phase::Phase;
 use nuncio_domain::recipient::country;
 use nuncio_domain::send::outcome::Doubt;
+use nuncio_import::field::Field;
 use nuncio_ledger::operator::decisions::Action;
 use nuncio_ledger::query::row::Row;
 use nuncio_output::rich_text::{RichText, text};
@@ -346,21 +347,25 @@ impl ProofReport {
         let time = |at| RichText::time(at, now);
         let period = (self.times)
             .map(|(first, last)| text![", from ", time(first), " to ", time(last), " (UTC)"]);
-        let mut text = ".\n".to_owned();
+        let mut text = RichText::default();
         if !self.is_listing {
-            text = format!(". Read: {}.\n", self.read.join("; "));
+            text = text.then(". Read: ");
+            for (index, column) in self.read.iter().enumerate() {
+                text = text.then(text![if index > 0 { "; " } else { "" }, column.clone()]);
+            }
         }
+        text = text.then(".\n");
         if self.inbound > 0 {
-            text += &format!(
+            text = text.then(format!(
                 "Inbound lines and automatic replies skipped: {}.\n",
                 self.inbound
-            );
+            ));
         }
         if self.controls > 0 {
-            text += &format!(
+            text = text.then(format!(
                 "It lists the {} in the period that it covers.\n",
                 plural(self.controls, "confirmed notification")
-            );
+            ));
         }
         if !self.others.is_empty() {
             let others = self
@@ -368,56 +373,68 @@ impl ProofReport {
                 .iter()
                 .map(|(phase, count)| format!("{count} {phase}"));
             let others: Vec<String> = others.collect();
-            text += &format!(
+            text = text.then(format!(
                 "It also lists notifications outside this decision: {}.\n",
                 others.join(", ")
-            );
+            ));
         }
         if let count @ 1.. = self.blocked {
-            text += &format!(
+            text = text.then(format!(
                 "{count} were refused because of an opt-out or a filter. They are closed, and never resent.\n"
-            );
+            ));
         }
         if let count @ 1.. = self.undelivered {
-            text += &format!(
-                "{count} were accepted and did not arrive. They are marked as sent and undelivered, so a later --rest \
-                 skips them, and the channel's `resend` setting applies.\n"
-            );
+            text = text.then(text![
+                format!("{count} were accepted and did not arrive. "),
+                "They are marked as sent and undelivered, so a later ",
+                Field::Rest,
+                " skips them, and the channel's `resend` setting applies.\n"
+            ]);
         }
         if let count @ 1.. = self.opt_outs.len() {
-            text += &format!(
+            text = text.then(format!(
                 "The recipients of {count} have opted out, and are put on the suppression list.\n"
-            );
+            ));
         }
         if let count @ 1.. = self.other_opt_outs {
-            text += &format!(
-                "It has {count} opt-outs that are not recorded, because they match no notification or sender of yours, or because \
-                 the file's provider is unknown: name it with --provider\n"
-            );
+            text = text.then(text![
+                format!("It has {count} opt-outs that are not recorded, "),
+                "because they match no notification or sender of yours, ",
+                "or because the file's provider is unknown: name it with ",
+                Field::Provider,
+                "\n"
+            ]);
         }
         if !self.sent_twice.is_empty() {
-            text += &format!(
+            text = text.then(format!(
                 "It lists {} notifications more than once: they were sent twice.\n",
                 self.sent_twice.len()
-            );
+            ));
         }
         if self.is_listing && !self.unclear.is_empty() {
             let count = self.unclear.len();
-            text += &format!(
+            text = text.then(format!(
                 "{count} are unclear: a record may be about them, or about another message to the same recipient.\n"
-            );
+            ));
         } else if !self.unclear.is_empty() {
-            text += &format!(
-                "{} are unclear: a line may be about them, or about another message to the same recipient, or its error \
-                 code is unreadable. If the file's times are off, use --proof-zone or --proof-tolerance; to ignore its \
-                 text, subject or sender, use an option such as --proof-column text=none.\n",
-                self.unclear.len()
-            );
+            text = text.then(text![
+                format!("{} are unclear: ", self.unclear.len()),
+                "a line may be about them, or about another message to the same recipient, ",
+                "or its error code is unreadable. If the file's times are off, use ",
+                Field::Zone,
+                " or ",
+                Field::Tolerance,
+                "; to ignore its text, subject or sender, use an option such as ",
+                Field::Column,
+                " text=none.\n"
+            ]);
         }
         if let Some(why) = &self.without_times {
-            text += &format!(
-                "Some lines can only be matched by recipient and time, which is not possible: {why}.\n"
-            );
+            text = text.then(text![
+                "Some lines can only be matched by recipient and time, which is not possible: ",
+                why.clone(),
+                ".\n"
+            ]);
         }
         let lines = format!("The {} has {} message records", self.noun(), self.lines);
         let mut text = text![lines, period.unwrap_or_default(), text];
@@ -449,10 +466,12 @@ impl ProofReport {
             text = text![text, "Requests after ", time(until), why];
         }
         if skips_newer && self.is_guessed {
-            text = text.then(
-                "The time of its last line is taken as its creation time. If it was created later, give --proof-made, \
-                 and fewer count as newer.\n",
-            );
+            text = text.then(text![
+                "The time of its last line is taken as its creation time. ",
+                "If it was created later, give ",
+                Field::Made,
+                ", and fewer count as newer.\n"
+            ]);
         }
         text
     }

@@ -21,6 +21,7 @@ use nuncio_engine::intake::summary::MessageSummary;
 use nuncio_ledger::claim::cancel::{CancelSource, Cancellation};
 use nuncio_ledger::operator::bulk_action::BulkAction;
 use nuncio_ledger::operator::decisions::BulkDecision;
+use nuncio_output::rich_text::{RichText, text};
 
 /// How long a producer gets to show that it is still publishing matches. A slower one goes unnoticed.
 const ARRIVAL_WAIT: Duration = Duration::from_secs(1);
@@ -42,7 +43,7 @@ impl CancelScope<'_> {
         is_dead: bool,
         decision: &BulkDecision,
         progress: StepProgress<'_>,
-    ) -> Result<Vec<String>, OpsError> {
+    ) -> Result<Vec<RichText>, OpsError> {
         let sources = self
             .sources
             .map_err(|error| OpsError::Usage(error.to_owned()))?;
@@ -78,14 +79,21 @@ impl CancelScope<'_> {
         };
         match take.await {
             Ok((first, second)) => Ok(describe_rest(&first, &second, flag)),
-            Err(OpsError::Redrive(RedriveError::NearDeliveryLimit(_))) => Ok(vec![
-                "Its queue was not read, because the messages in it are close to their delivery limit. Set the matches \
-                 aside with `nuncio quarantine take --force` and the same filter. A repeat cannot read it either, so \
-                 resume once nothing else is reported."
-                    .to_owned(),
-            ]),
-            Err(OpsError::Redrive(error)) => Ok(vec![format!("They could not be read: {error}")]),
-            Err(OpsError::Unreachable(error)) => Ok(vec![format!("They could not be read: {error}")]),
+            Err(OpsError::Redrive(RedriveError::NearDeliveryLimit(_))) => Ok(vec![text![
+                "Its queue was not read, because the messages in it are close to their delivery limit. ",
+                "Set the matches aside with ",
+                RichText::by_interface(
+                    "`nuncio quarantine take --force`",
+                    "a forced `nuncio quarantine take`"
+                ),
+                " and the same filter. A repeat cannot read it either, so resume once nothing else is reported."
+            ]]),
+            Err(OpsError::Redrive(error)) => {
+                Ok(vec![format!("They could not be read: {error}").into()])
+            }
+            Err(OpsError::Unreachable(error)) => {
+                Ok(vec![format!("They could not be read: {error}").into()])
+            }
             Err(error) => Err(error),
         }
     }
@@ -154,24 +162,28 @@ fn is_storable(key: &str) -> bool {
 }
 
 /// `second` has read what arrived during `first`. `flag` makes `quarantine take` read the same queue.
-fn describe_rest(first: &Pass, second: &Pass, flag: &str) -> Vec<String> {
+fn describe_rest(first: &Pass, second: &Pass, flag: &str) -> Vec<RichText> {
     let mut reasons = Vec::new();
     if let unread @ 1.. = first.unread + second.unread {
-        reasons.push(format!(
-            "RabbitMQ did not deliver {unread} of the waiting messages."
-        ));
+        reasons.push(format!("RabbitMQ did not deliver {unread} of the waiting messages.").into());
     }
     if let shared @ 1.. = first.shared + second.shared {
-        reasons.push(format!(
-            "Some recipients of {} match, and others do not. To stop all of them, run `nuncio quarantine take{flag}` with \
-             the same filter, and drop them from the quarantine.",
-            messages(shared)
-        ));
+        reasons.push(text![
+            format!(
+                "Some recipients of {} match, and others do not. ",
+                messages(shared)
+            ),
+            "To stop all of them, run ",
+            RichText::by_interface(
+                format!("`nuncio quarantine take{flag}`"),
+                "`nuncio quarantine take`"
+            ),
+            " with the same filter, and drop them from the quarantine."
+        ]);
     }
     if second.taken > 0 {
-        reasons.push(
-            "Matches were still arriving. Stop the application that publishes them.".to_owned(),
-        );
+        reasons
+            .push("Matches were still arriving. Stop the application that publishes them.".into());
     }
     reasons
 }
@@ -194,7 +206,8 @@ mod tests {
             ((9, 1, 0), (0, 1, 0), Some("recipients of 2 messages")),
             ((9, 0, 0), (1, 0, 0), Some("still arriving")),
         ] {
-            let reasons = describe_rest(&pass(first), &pass(second), "").concat();
+            let reasons = describe_rest(&pass(first), &pass(second), "");
+            let reasons = String::from_iter(reasons.iter().map(RichText::to_string));
             let is_right = expected.map_or(reasons.is_empty(), |part| reasons.contains(part));
             assert!(is_right, "{first:?} {second:?}: {reasons}");
         }

@@ -13,6 +13,7 @@ use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::phase::Phase;
 use nuncio_engine::outbox::count_waiting;
 use nuncio_ledger::query::filter::Filter;
+use nuncio_output::rich_text::{RichText, text};
 use nuncio_output::terminal::shell_quote;
 use nuncio_output::{agree, format};
 
@@ -24,7 +25,7 @@ pub struct Remaining {
     #[serde(flatten)]
     unsearched: Unsearched,
     /// By channel: why a queue that the cancel was to empty of its matches may still hold some.
-    queue_errors: BTreeMap<String, Vec<String>>,
+    queue_errors: BTreeMap<String, Vec<RichText>>,
     /// Matching messages in quarantine that were kept, because they have other recipients too.
     in_quarantine: usize,
     /// The filter matches nothing at all, so it is probably mistyped.
@@ -51,6 +52,9 @@ pub struct Remaining {
     commands: Vec<String>,
     /// To be run after that.
     resume_commands: Vec<String>,
+    /// The channels that those commands name.
+    #[serde(skip)]
+    to_pause: Vec<String>,
 }
 
 /// What a bulk cancel has found in the ledger.
@@ -109,7 +113,8 @@ impl CancelScope<'_> {
             remaining.is_unmatched = !self.matches_anything(selection.about).await?;
         }
         if let Some(id) = decision {
-            let text = (!remaining.is_empty()).then(|| remaining.render());
+            // The console shows the stored text, so it has no commands. A repeat of the cancel prints them.
+            let text = (!remaining.is_empty()).then(|| remaining.render().for_console());
             ledger.finish_cancel(id, &text.unwrap_or_default()).await?;
         }
         Ok(remaining)
@@ -184,7 +189,7 @@ impl CancelScope<'_> {
 impl Remaining {
     /// Whether the filter has matched something, and no match can still be sent.
     pub fn is_empty(&self) -> bool {
-        !self.is_unmatched && self.describe().is_empty()
+        !self.is_unmatched && self.describe().to_string().is_empty()
     }
 
     /// Whether a pause could help. A cancel without `--channel` must not advise stopping unrelated login codes.
@@ -208,6 +213,7 @@ impl Remaining {
         }
         self.has_affected_channel = true;
         if !is_paused {
+            self.to_pause.push(format::name(channel));
             self.commands
                 .push(format!("nuncio pause --channel {name} --reason cancelling"));
             self.resume_commands
@@ -216,8 +222,8 @@ impl Remaining {
     }
 
     /// One line for each place that may hold a match.
-    fn describe(&self) -> String {
-        let mut text = String::new();
+    fn describe(&self) -> RichText {
+        let mut text = RichText::default();
         for (channel, count) in &self.in_ledger {
             let channel = format::name(channel);
             let state = agree(
@@ -225,13 +231,15 @@ impl Remaining {
                 "matches is being sent, or has",
                 "match are being sent, or have",
             );
-            text += &format!("Not stopped: {count} on {channel} that {state} just arrived.\n");
+            text = text.then(format!(
+                "Not stopped: {count} on {channel} that {state} just arrived.\n"
+            ));
         }
         for (channel, count) in &self.unsearched.in_queue {
             let (are, any) = (agree(count, "is", "are"), agree(count, "it", "any of them"));
-            text += &format!(
+            text = text.then(format!(
                 "Not stopped: {count} on {channel} {are} still in RabbitMQ, and {any} may match.\n"
-            );
+            ));
         }
         for (channel, count) in &self.unsearched.in_dead_letters {
             let letters = agree(
@@ -240,20 +248,24 @@ impl Remaining {
                 "are dead letters, and any of them",
             );
             let them = agree(count, "it", "them");
-            text += &format!(
+            text = text.then(format!(
                 "Not stopped: {count} on {channel} {letters} may match. A redrive would send {them}.\n"
-            );
+            ));
         }
         for (channel, errors) in &self.queue_errors {
-            let errors = errors.join(" ");
-            text +=
-                &format!("Not stopped: messages on {channel} that may be in RabbitMQ. {errors}\n");
+            text = text.then(format!(
+                "Not stopped: messages on {channel} that may be in RabbitMQ."
+            ));
+            for error in errors {
+                text = text![text, " ", error.clone()];
+            }
+            text = text.then("\n");
         }
         if let count @ 1.. = self.in_quarantine {
-            text += &format!(
+            text = text.then(format!(
                 "Not stopped: {count} in quarantine with other recipients too, which a release would send. \
                  `nuncio quarantine drop` stops a message for all its recipients.\n"
-            );
+            ));
         }
         for channel in &self.still_consumed {
             let why = if self.unpaused.contains(channel) {
@@ -261,70 +273,78 @@ impl Remaining {
             } else {
                 "It has not yet applied the pause; if this persists, stop that worker."
             };
-            text += &format!(
+            text = text.then(format!(
                 "Not stopped: any messages that a worker has prefetched on {channel}. {why}\n"
-            );
+            ));
         }
         if let Some(error) = &self.unsearched.broker_error {
-            text += &format!(
+            text = text.then(format!(
                 "Not stopped: messages that are still in RabbitMQ. They cannot be counted: {error}\n"
-            );
+            ));
         }
         for (outbox, count) in &self.in_outbox {
             let (are, any) = (agree(count, "is", "are"), agree(count, "it", "any of them"));
             let them = agree(count, "it", "them");
-            text += &format!(
+            text = text.then(format!(
                 "Not stopped: {count} {are} still in the outbox {outbox}, and {any} may match. Let a relay move \
                  {them} to the ledger while the channel is paused.\n"
-            );
+            ));
         }
         for (outbox, error) in &self.outbox_errors {
-            text += &format!(
+            text = text.then(format!(
                 "Not stopped: rows that are still in the outbox {outbox}. They cannot be counted: {error}\n"
-            );
+            ));
         }
         text
     }
 
     /// What remains, and what to do about it.
-    pub fn render(&self) -> String {
+    pub fn render(&self) -> RichText {
         let (mut text, left) = (self.describe(), &self.unsearched);
         if self.is_undecidable && !(left.in_queue.is_empty() && left.in_dead_letters.is_empty()) {
-            text += "A message in RabbitMQ has no provider, due time or time of acceptance yet. To take it out, cancel \
-                     without those filters.\n";
+            text = text.then("A message in RabbitMQ has no provider, due time or time of acceptance yet. To take it out, cancel \
+                     without those filters.\n");
         }
-        if !text.is_empty() && !self.has_affected_channel {
-            text += "For the commands that stop them, repeat this cancel with --channel NAME.\n";
-        } else if !text.is_empty() {
-            // Two blocks: pasted as one, the channel would resume before the cancel is repeated.
-            for (heading, commands) in [
-                ("To stop them, first run", &self.commands),
-                (
-                    "Only after a repeat of this cancel has stopped everything",
-                    &self.resume_commands,
-                ),
-            ] {
-                if !commands.is_empty() {
-                    text += &format!("{heading}:\n  {}\n", commands.join("\n  "));
-                }
+        let has_matches = !text.to_string().is_empty();
+        if has_matches && !self.has_affected_channel {
+            text = text.then(RichText::by_interface(
+                "For the commands that stop them, repeat this cancel with --channel NAME.\n",
+                "To stop them, repeat this cancel for one channel.\n",
+            ));
+        } else if has_matches {
+            if !self.to_pause.is_empty() {
+                text = text.then(self.advise_pause());
             }
-            text += "Repeat this cancel until it lists nothing under \"Not stopped\".\n";
+            text = text.then("Repeat this cancel until it lists nothing under \"Not stopped\".\n");
         }
         if self.is_unmatched {
-            text += "Nothing has matched: check the filter.\n";
+            text = text.then("Nothing has matched: check the filter.\n");
         }
         if self.is_without_broker {
-            let pause = if self.unpaused.is_empty() {
-                ""
-            } else {
-                "run `nuncio pause --channel NAME` and "
-            };
-            text += &format!(
-                "No broker is configured, so no queue was inspected. If the campaign is still arriving, {pause}repeat \
-                 this cancel when it has ended.\n"
-            );
+            text = text.then("No broker is configured, so no queue was inspected. If the campaign is still arriving, ");
+            if !self.unpaused.is_empty() {
+                text = text.then(RichText::by_interface(
+                    "run `nuncio pause --channel NAME` and ",
+                    "pause its channel and ",
+                ));
+            }
+            text = text.then("repeat this cancel when it has ended.\n");
         }
         text
+    }
+
+    /// Two steps: pasted as one block, the channel would resume before the cancel is repeated.
+    fn advise_pause(&self) -> RichText {
+        let (pause, resume) = (
+            self.commands.join("\n  "),
+            self.resume_commands.join("\n  "),
+        );
+        let channels = self.to_pause.join(", ");
+        let later = "Only after a repeat of this cancel has stopped everything";
+        RichText::by_interface(
+            format!("To stop them, first run:\n  {pause}\n{later}:\n  {resume}\n"),
+            &format!("To stop them, first pause {channels}.\n{later}, resume {channels}.\n"),
+        )
     }
 }
 
@@ -357,7 +377,8 @@ mod tests {
             for channel in ["codes", "offers"] {
                 remaining.add_commands(channel, false, &matched.iter().copied().collect());
             }
-            let text = remaining.render();
+            assert!(!remaining.render().for_console().contains("--"));
+            let text = remaining.render().to_string();
             assert!(
                 text.contains("cannot be counted") && !text.contains("codes"),
                 "{text}"
@@ -386,7 +407,8 @@ mod tests {
                     ..Remaining::default()
                 };
                 remaining.add_commands("sms", is_paused, &["sms"].into());
-                let text = remaining.render();
+                assert!(!remaining.render().for_console().contains("--"));
+                let text = remaining.render().to_string();
                 assert_eq!(text.contains("nuncio pause"), !is_paused, "{text}");
                 assert_eq!(remaining.is_empty(), is_without_broker);
             }

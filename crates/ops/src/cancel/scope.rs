@@ -20,6 +20,7 @@ use nuncio_ledger::Ledger;
 use nuncio_ledger::operator::decisions::BulkDecision;
 use nuncio_ledger::operator::pauses::PauseTarget;
 use nuncio_ledger::query::filter::{Filter, Subset};
+use nuncio_output::rich_text::RichText;
 
 /// How long the workers of a paused channel get to store what they have prefetched. They notice a pause within 2 s.
 const MAX_PAUSE_DELAY: Duration = Duration::from_secs(5);
@@ -92,7 +93,7 @@ pub struct CancelScope<'a> {
     pub(super) depths: QueueDepths,
     pub(super) paused: Vec<String>,
     /// By channel: why a queue that was to be read may still hold matches.
-    pub(super) queue_errors: Vec<(String, String)>,
+    pub(super) queue_errors: Vec<(String, RichText)>,
 }
 
 impl<'a> CancelScope<'a> {

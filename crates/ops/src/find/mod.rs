@@ -336,7 +336,11 @@ impl RecipientReport {
         }));
         lines.extend(
             self.warning
-                .map(|warning| format!("Note: {warning}.").into()),
+                .map(|warning| {
+    let in_console = "Note: the ledger has a gap that is not recorded yet, so messages that appear unsent may have \
+                been sent. `nuncio restored` records it.";
+    RichText::by_interface(format!("Note: {warning}."), in_console)
+}),
         );
         lines
     }

@@ -165,14 +165,14 @@ impl ExportCoverage {
     /// Why it does not cover the period, and the remedy.
     fn explain(&self, period: &Range<DateTime<Utc>>) -> String {
         let Some((first, last)) = self.lines else {
-            return "The file has no outbound message. Use --proof-complete if the period had none."
+            return "The file has no outbound message. If the period had none, confirm that the file is complete."
                 .to_owned();
         };
         let [first, last] = [first, last].map(|at| at.format("%Y-%m-%d %H:%M:%S"));
         let rest = match self.is_outside(period) {
-            true => "which is outside the period. Check --since, --until and --proof-zone",
+            true => "which is outside the period. Check the period and the file's time zone",
             false => {
-                "not the rest of the period. Use a file that covers more, a shorter period, or --proof-complete if it has every message"
+                "not the rest of the period. Use a file that covers more or a shorter period, or confirm that it has every message"
             }
         };
         format!("The file covers only {first} to {last} UTC, {rest}.")

@@ -12,8 +12,9 @@ use tokio::sync::{mpsc, oneshot};
 use super::checkpoint::Checkpoint;
 use super::{ReconcileError, ReconcileProgress, Run};
 use nuncio_domain::evidence::export_summary::ExportSummary;
-use nuncio_import::proof::{ExportFormat, NOT_A_RELAY, ProofOptions, RecordStream};
+use nuncio_import::proof::{ExportFormat, ProofOptions, RecordStream, not_a_relay};
 use nuncio_ledger::query::row::Row;
+use nuncio_output::rich_text::RichText;
 use nuncio_provider::Provider;
 use nuncio_provider::listing::LogPage;
 
@@ -22,7 +23,7 @@ pub struct ExportPages {
     pub format: ExportFormat,
     /// The operator confirms that it covers the whole period.
     pub(super) is_complete: bool,
-    pages: mpsc::Receiver<Result<(Option<LogPage>, ExportSummary), String>>,
+    pages: mpsc::Receiver<Result<(Option<LogPage>, ExportSummary), RichText>>,
 }
 
 /// The error if the reader's thread has panicked, which must not look like the end of the file.
@@ -54,7 +55,9 @@ impl ExportPages {
                     Err(error) => Err(format!("file {position}: {error}")),
                 });
             let files: Result<Vec<_>, String> = files.collect();
-            let stream = files.and_then(|files| RecordStream::open(files, &options, &requested));
+            let stream = files.and_then(|files| {
+                RecordStream::open(files, &options, &requested).map_err(|error| error.to_string())
+            });
             let format = stream.as_ref().map(|(format, _)| format.clone());
             let _ = opened.send(format.map_err(Clone::clone));
             if let Ok((_, mut stream)) = stream {
@@ -63,7 +66,7 @@ impl ExportPages {
         });
         let format: ExportFormat = format.await.map_err(|_| READER_FAILED)??;
         if format.is_relay_log && !is_relay {
-            return Err(NOT_A_RELAY.to_owned());
+            return Err(not_a_relay().to_string());
         }
         Ok(Self {
             format,
@@ -84,8 +87,8 @@ impl Run<'_> {
         let (mut keywords, mut outside_period) = (Vec::new(), 0);
         let mut summary = loop {
             let next = file.pages.recv().await;
-            let next = next.unwrap_or_else(|| Err(READER_FAILED.to_owned()));
-            let (page, summary) = next.map_err(ReconcileError::File)?;
+            let next = next.unwrap_or_else(|| Err(READER_FAILED.into()));
+            let (page, summary) = next.map_err(|error| ReconcileError::File(error.to_string()))?;
             let Some(mut page) = page else { break summary };
             keywords.extend(
                 self.keywords_among(std::mem::take(&mut page.inbound))

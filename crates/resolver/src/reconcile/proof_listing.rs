@@ -7,9 +7,11 @@ use uuid::Uuid;
 use super::absence::Absences;
 use super::scope::Scope;
 use nuncio_domain::evidence::absence_hold::HoldReason;
+use nuncio_import::field::Field;
 use nuncio_import::proof::{Covers, request_period};
 use nuncio_ledger::query::row::Row;
 use nuncio_ledger::{Ledger, LedgerError};
+use nuncio_output::rich_text::{RichText, text};
 use nuncio_provider::Provider;
 
 /// What the controls of a listing confirm.
@@ -55,20 +57,25 @@ impl ListingCoverage {
 
     /// Why nothing follows from what it lacks, with the remedy.
     #[must_use]
-    pub fn flaw(&self) -> Option<String> {
+    pub fn flaw(&self) -> Option<RichText> {
         let reason = self.absences.flaw.as_ref()?.reason;
         let missing = self.absences.missing_controls;
         Some(if reason == HoldReason::MissingControl {
-            format!(
-                "it lacks {missing} of the {} notifications that the provider confirmed in the same period. Try again when \
-                 the log has caught up, or use --rest leave",
-                missing + self.controls()
-            )
+            text![
+                format!(
+                    "it lacks {missing} of the {} notifications that the provider confirmed in the same period. Try \
+                 again when the log has caught up, or use ",
+                    missing + self.controls()
+                ),
+                Field::LeaveRest
+            ]
         } else if reason == HoldReason::SimilarRecord {
-            "it has records with no known id and no recipient, which could be about any notification. Use --rest leave"
-                .to_owned()
+            text![
+                "it has records with no known id and no recipient, which could be about any notification. Use ",
+                Field::LeaveRest
+            ]
         } else {
-            format!("{}. Use --rest leave", reason.describe())
+            text![reason.describe(), ". Use ", Field::LeaveRest]
         })
     }
 

@@ -30,7 +30,7 @@ const MAY_BE_QUEUED: &str = "Sent messages are not in the log, but may still be 
     not be fetched by id. Run it again later, through the API.";
 
 const UNIDENTIFIED: &str = "Lines have neither a known id nor a readable recipient, so they may be about any \
-    notification. Use --proof-column to=COLUMN or id=COLUMN, or --region for national numbers.";
+    notification. Select the column of recipients or ids, or give the region of national numbers.";
 
 const UNSETTLED_GAP: &str = "The log may not show recent messages yet, including those from a gap in the ledger. \
     Run it again after";
@@ -367,7 +367,7 @@ fn add_message(total: &mut ReconciliationTotal, record: &StagedRecord) {
 pub(super) const fn explain(reason: LimitationReason) -> &'static str {
     match reason {
         LimitationReason::NoListing => {
-            "This provider's log cannot be listed. Compare its export with --file."
+            "This provider's log cannot be listed. Compare its export instead."
         }
         LimitationReason::ListingFailed => "The log could not be read to its end:",
         LimitationReason::Truncated => {
@@ -389,7 +389,7 @@ pub(super) const fn explain(reason: LimitationReason) -> &'static str {
             "Messages are in flight, or too recent to be in the log. Run it again later, or use an earlier end."
         }
         LimitationReason::NotCovered => {
-            "Notifications were requested outside the time that the records cover, or with a header that hides them from the listing. Use a wider period, --proof-complete for an export that has all of it, or `message_stream` instead of the header."
+            "Notifications were requested outside the time that the records cover, or with a header that hides them from the listing. Use a wider period, confirm that an export has all of it, or use `message_stream` instead of the header."
         }
         LimitationReason::Ambiguous => {
             "Messages have no known key or id, and their recipient, time and text do not identify one notification. If `keep_content` has erased the text, they may be duplicates, or be recorded as not sent. After a restore, they may be lost resends, which must not be repeated."

@@ -26,6 +26,7 @@ fn key(n: u32) -> Uuid {
 
 fn read(text: &str, hints: &ProofOptions) -> Result<ProofFile, String> {
     ProofFile::read(vec![Box::new(text.as_bytes())], hints, &rows(20))
+        .map_err(|error| error.to_string())
 }
 
 /// A confirmed notification to the recipient of row 3, seven seconds after it.
