@@ -6,7 +6,9 @@ use regex::Regex;
 
 use super::{ConsoleClient, config, token_config};
 use crate::harness::console::address;
-use crate::harness::{World, execute};
+use crate::harness::ledger::harness;
+use crate::harness::ledger::health::record_outage;
+use crate::harness::{World, execute, wait_until};
 
 /// An unavailable provider, refusals at the intake, and an overdue message.
 const TROUBLE: &str = "
@@ -73,6 +75,13 @@ async fn no_page_of_a_troubled_deployment_shows_a_flag_outside_the_runbook() {
         );
     }
 
+    let incident = format!("/incidents/{}", record_outage(&harness(&world)).await);
+    for user in [&ann, &ben] {
+        let page = console.get(&incident, user).await;
+        assert_eq!(page.status, 200, "{}", page.text);
+        assert_no_flag(&incident, &page.text);
+    }
+
     let link = Regex::new(r#"<a [^>]*href="(/[^"]*)""#).unwrap();
     let mut pending = Vec::from(PAGES.map(str::to_owned));
     let mut seen = BTreeSet::new();
@@ -94,5 +103,29 @@ async fn no_page_of_a_troubled_deployment_shows_a_flag_outside_the_runbook() {
         let links = link.captures_iter(&html).map(|it| it[1].to_owned());
         pending.extend(links.filter(|it| !PAGES.contains(&it.as_str())));
     }
+
+    // A cancel cannot stop a request in flight, so it advises a pause.
+    let resumed = console.submit("/resume", &ann, &[("channel", "sms")]).await;
+    assert_eq!(resumed.status, 200, "{}", resumed.text);
+    harness(&world).sending("in flight").await;
+    let cancel = [
+        ("decision", "cancel"),
+        ("channel", "sms"),
+        ("phase", "any"),
+        ("reason", "ticket 7"),
+    ];
+    let preview = console.submit("/decisions", &ann, &cancel).await.text;
+    assert_no_flag("the cancel's preview", &preview);
+    let confirmation =
+        Regex::new(r#"(?s)action="(/decisions/\d+)".*?name="expect" value="(\d+)""#).unwrap();
+    let (_, [path, count]) = confirmation.captures(&preview).expect(&preview).extract();
+    console.post(path, &ann, &[("expect", count)]).await;
+    let result = wait_until("the page advises a pause", async || {
+        let page = console.get(path, &ann).await.text;
+        page.contains("To stop them, first pause sms.")
+            .then_some(page)
+    })
+    .await;
+    assert_no_flag(path, &result);
     process.stop().await;
 }
