@@ -17,9 +17,9 @@ use super::reply::Reply;
 use nuncio_engine::intake::batch::Ingested;
 use nuncio_engine::intake::copies::max_smtp_recipients;
 use nuncio_engine::intake::decode::Rejection;
+use nuncio_engine::intake::raw::Ticket;
 use nuncio_engine::intake::submit::SubmitError::{self, LedgerUnavailable};
 use nuncio_ledger::claim::Claim;
-use nuncio_ledger::claim::copies::ticket::Ticket;
 
 /// How long an email waits for its write to begin. Rails waits 5 s for a reply.
 const START_TIMEOUT: Duration = Duration::from_secs(4);
@@ -110,7 +110,7 @@ impl SmtpServer {
         });
         let finished = match timeout(START_TIMEOUT, &mut task).await {
             Ok(finished) => Some(finished),
-            Err(_) if ticket.withdraw() => return Err(not_stored(LedgerUnavailable)),
+            Err(_) if ticket.take() => return Err(not_stored(LedgerUnavailable)),
             Err(_) => timeout(WRITE_TIMEOUT, task).await.ok(),
         };
         let result = finished
@@ -121,7 +121,7 @@ impl SmtpServer {
                 return Err(Reply::too_many_recipients(max_recipients));
             }
             Ok(result) => result?,
-            Err(cause) if ticket.withdraw() => return Err(not_stored(cause)),
+            Err(cause) if ticket.take() => return Err(not_stored(cause)),
             Err(_) => return Err(Reply::new(451, "4.3.0", MAYBE_STORED)),
         };
         match first.rejection(retention) {

@@ -30,7 +30,6 @@ use nuncio_domain::message::copies::DroppedRecipient;
 use nuncio_domain::message::notification::Notification;
 use nuncio_domain::ordering::stream::Ordering;
 use nuncio_ledger::claim::batch::OwnClaim;
-use nuncio_ledger::claim::copies::ticket::Ticket;
 use nuncio_ledger::claim::{Claim, ClaimTerms, NewClaim};
 use nuncio_ledger::{Ledger, LedgerError};
 use nuncio_provider::Request;
@@ -205,7 +204,7 @@ impl Ingester {
             .take_if(|_| lane.due_trials(provider).next().is_some())
             .is_some();
 
-        let (now, key) = writer.render_inputs(batch).await?;
+        let (now, key) = writer.render_inputs(batch.len()).await?;
         writer.restore_former_keys(batch).await?;
         let channel = ChannelState {
             slots_provider: (!lane.channel.routes_by_region()).then_some(provider),
@@ -376,17 +375,12 @@ async fn store_copies(
     mut messages: Vec<(usize, copies::PreparedCopies)>,
 ) -> Option<Vec<(usize, IngestResult)>> {
     let key = writer.list_key(batch.len()).await?;
-    let is_withdrawn = |index: usize| {
-        batch[index]
-            .ticket
-            .as_ref()
-            .is_some_and(Ticket::is_withdrawn)
-    };
+    let is_withdrawn = |index: usize| batch[index].ticket.as_ref().is_some_and(|it| !it.take());
     let mut results: Vec<_> = messages
         .extract_if(.., |(index, _)| is_withdrawn(*index))
         .map(|(index, _)| (index, Err(withdrawn())))
         .collect();
-    results.extend(copies::store(writer, batch, messages, &key).await?);
+    results.extend(copies::store(writer, messages, &key).await?);
     Some(results)
 }
 

@@ -11,12 +11,10 @@ use super::batch::{
 use super::decode::Rejection;
 use super::persist::Writer;
 use super::prepare::add_unsubscribe_link;
-use super::raw::RawMessage;
 use nuncio_config::Channel;
 use nuncio_domain::message::copies::{Recipients, envelope_key, envelope_message_key, listed_key};
 use nuncio_domain::message::identity::notification_id;
 use nuncio_domain::message::notification::Notification;
-use nuncio_ledger::claim::copies::ticket::Ticket;
 use nuncio_ledger::claim::copies::{CopyClaim, NewMessage};
 use nuncio_ledger::claim::reschedule::RequestedTimes;
 use nuncio_ledger::claim::{Claim, ClaimTerms, NewClaim};
@@ -58,12 +56,7 @@ pub(super) struct PreparedCopies {
 }
 
 impl PreparedCopies {
-    fn expand(
-        &self,
-        channel: &Channel,
-        key: &ListKey,
-        ticket: Option<Ticket>,
-    ) -> Result<NewMessage, Rejection> {
+    fn expand(&self, channel: &Channel, key: &ListKey) -> Result<NewMessage, Rejection> {
         let (template, recipients) = (&self.template, &self.recipients);
         let hmac = |bytes: &[u8]| key.hash_bytes(bytes);
         let message_key = match recipients.is_envelope {
@@ -97,7 +90,6 @@ impl PreparedCopies {
             key: message_key,
             recipients_hash: (!recipients.is_envelope).then(|| hmac(listed.as_bytes())),
             copies,
-            ticket,
         })
     }
 }
@@ -116,14 +108,12 @@ struct CopyGroup {
 /// Stores messages, each given with its index in the batch. `None`: stopped before the database responded.
 pub(super) async fn store(
     writer: &Writer<'_>,
-    batch: &[RawMessage],
     messages: Vec<(usize, PreparedCopies)>,
     key: &ListKey,
 ) -> Option<Vec<(usize, IngestResult)>> {
     let (mut results, mut group) = (Vec::new(), CopyGroup::default());
     for (index, prepared) in messages {
-        let ticket = batch[index].ticket.clone();
-        let message = match prepared.expand(&writer.lane.channel, key, ticket) {
+        let message = match prepared.expand(&writer.lane.channel, key) {
             Ok(message) => message,
             Err(rejection) => {
                 results.push((index, Err(rejection)));

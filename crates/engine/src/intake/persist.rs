@@ -59,16 +59,15 @@ impl<'a> Writer<'a> {
     /// unsubscribe links. With `fails_fast`, nothing is retried, so a known outage refuses the caller here.
     pub(super) async fn render_inputs(
         &mut self,
-        batch: &[RawMessage],
+        rows: usize,
     ) -> Option<(Option<DateTime<Utc>>, Option<Arc<ListKey>>)> {
         let (channel, fails_fast) = (&self.lane.channel, self.fails_fast);
-        let (mut now, mut key, rows) = (None, None, batch.len());
+        let (mut now, mut key) = (None, None);
         if fails_fast || channel.expires_after.is_some() {
             let failure = "could not read the database clock";
             let report = |error: &LedgerError| !fails_fast && self.report(error, failure, rows);
-            // Without a deadline or a ticket, a claim would keep its caller waiting through an outage.
-            let needs_test = self.caller.is_some_and(|it| it.since.is_none())
-                && batch.iter().any(|message| message.ticket.is_none());
+            // Without a deadline, a claim would keep its caller waiting through an outage.
+            let needs_test = self.caller.is_some_and(|it| it.since.is_none());
             let read = || {
                 if needs_test {
                     self.ledger.read_clock().boxed()
@@ -128,6 +127,7 @@ impl<'a> Writer<'a> {
         let token = self.ledger.token();
         let claim = || async {
             let ledger = self.pin_for(&copies).await?;
+            ledger.store_attachments(&copies).await?;
             let (claimed, gaps) = ledger
                 .claim_copies(terms, messages, key, token, &may_have_committed)
                 .await?;

@@ -1,7 +1,9 @@
 //! A message as received, before decoding.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use super::envelope::Envelope;
-use nuncio_ledger::claim::copies::ticket::Ticket;
 use nuncio_ledger::quarantine::{self, BodyDigest};
 
 /// A message's body and envelope.
@@ -16,6 +18,24 @@ pub struct RawMessage {
     pub redelivered: bool,
     /// Present if the caller may withdraw the message, which must have an SMTP envelope.
     pub ticket: Option<Ticket>,
+}
+
+/// Decides the race between storing a message and withdrawing it. Whoever takes the ticket first wins, so a withdrawn
+/// message is certainly never stored.
+#[derive(Clone, Debug, Default)]
+pub struct Ticket(Arc<AtomicBool>);
+
+impl Ticket {
+    /// Whether this call is the first.
+    #[must_use]
+    pub fn take(&self) -> bool {
+        !self.0.swap(true, Ordering::Relaxed)
+    }
+
+    /// Returns the ticket of a message that will not be stored after all.
+    pub(super) fn release(&self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
 }
 
 impl RawMessage {

@@ -12,11 +12,10 @@ use tokio_util::sync::CancellationToken;
 use super::batch::{IngestResult, Ingester, MAX_BATCH_BYTES, WITHDRAWN};
 use super::cancel::is_cancellation;
 use super::progress::{SliceProgress, WaitingCaller};
-use super::raw::RawMessage;
 use crate::worker::LINGER;
+use super::raw::{RawMessage, Ticket};
 use crate::worker::lane::{Lane, Route};
 use crate::worker::slots::Slots;
-use nuncio_ledger::claim::copies::ticket::Ticket;
 use nuncio_rules::Rules;
 
 /// The maximum number of messages in a submission, and roughly in a claim.
@@ -204,7 +203,7 @@ impl Claimer {
         for ((result, message), position) in claimed.into_iter().zip(&messages).zip(positions) {
             // A withdrawn message has no result, so its submission fails.
             if result.as_ref().is_err_and(|it| it.reason == WITHDRAWN) {
-                message.ticket.iter().for_each(Ticket::abandon_write);
+                message.ticket.iter().for_each(Ticket::release);
             } else {
                 results[position] = Some(result);
             }

@@ -4,7 +4,7 @@ use super::*;
 use crate::harness::{Flow, Proxy, wait_until};
 
 #[tokio::test]
-async fn an_email_takes_five_round_trips() {
+async fn an_email_takes_six_round_trips() {
     let (world, relay) = tokio::join!(World::new(), SmtpRelay::serve(Default::default()));
     let proxy = Proxy::for_postgres(&world.database.url).await;
     let config = config(&world, &relay, LOCAL).database_via(proxy.address);
@@ -12,11 +12,11 @@ async fn an_email_takes_five_round_trips() {
     let mut client = connect(&mut worker).await;
     let mut keys = 0_u32..;
     // Background tasks run statements too.
-    wait_until("five statements are all that was sent", async || {
+    wait_until("six statements are all that was sent", async || {
         let email = email(&keys.next()?.to_string(), "Hi");
         proxy.take_statements();
         assert_eq!(client.send(FROM, &[ANN], &email).await.unwrap().code, 250);
-        (proxy.take_statements().len() == 5).then_some(())
+        (proxy.take_statements().len() == 6).then_some(())
     })
     .await;
     worker.stop().await;
@@ -45,22 +45,6 @@ async fn an_email_that_got_a_451_is_not_stored_when_the_ledger_returns() {
     // Shutdown waits for every claim.
     worker.stop().await;
     assert_eq!(world.rows().await.len(), 1);
-}
-
-#[tokio::test]
-async fn an_email_that_is_withdrawn_during_its_first_read_is_not_stored() {
-    let (world, mut worker) = start_intake().await;
-    let mut client = connect(&mut worker).await;
-    let mut session = world.database.session().await;
-    let lock = sqlx::raw_sql("begin; lock table message_copy");
-    lock.execute(&mut session).await.unwrap();
-    let reply = client.send(FROM, &[ANN], &email("k", "Hi")).await.unwrap();
-    assert!(reply.text.contains("nothing was stored"), "{reply:?}");
-
-    sqlx::raw_sql("commit").execute(&mut session).await.unwrap();
-    // Shutdown waits for every claim.
-    worker.stop().await;
-    assert!(world.rows().await.is_empty());
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! Inserts the copies of messages, all or none: see `migrations/schema/03_content.sql`.
 
 mod plan;
-pub mod ticket;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +10,6 @@ use sqlx::{Connection as _, PgConnection};
 use uuid::Uuid;
 
 use self::plan::{StoredCopy, StoredRow};
-use self::ticket::Ticket;
 use super::deferred::Deferral;
 use super::insert::ClaimColumns;
 use super::latest_only::RecipientColumns;
@@ -33,15 +31,6 @@ pub struct NewMessage {
     pub recipients_hash: Option<Vec<u8>>,
     /// At least one, with distinct ids.
     pub copies: Vec<NewClaim>,
-    /// Present if its caller may withdraw it.
-    pub ticket: Option<Ticket>,
-}
-
-impl NewMessage {
-    /// Whether it may be written. If so, its caller can no longer withdraw it.
-    fn begin_write(&self) -> bool {
-        self.ticket.as_ref().is_none_or(Ticket::begin_write)
-    }
 }
 
 /// The result for a copy. For a duplicate, the id and the key are those of the existing row.
@@ -101,9 +90,6 @@ impl Ledger {
     /// are in doubt. Call it on a [pinned](Ledger::pin) ledger. Returns the claims of each message, as `plan::decide`
     /// makes them, and the sequence gaps of their streams.
     ///
-    /// It stores their attachments too. A message can be withdrawn until the first read has shown that the database
-    /// responds, and then gets the single claim [`Claim::TooLate`].
-    ///
     /// After an error, retry with the same `token`, by which the rows of an unconfirmed commit are recognized. Sets
     /// `may_have_committed` before it sends a COMMIT.
     pub async fn claim_copies(
@@ -118,18 +104,7 @@ impl Ledger {
         loop {
             let (stored, horizon) = self.stored_copies(terms, messages, key, token).await?;
             let (mut results, mut new) = (Vec::new(), NewCopies::default());
-            let written = messages.iter().filter(|message| message.begin_write());
-            let copies = Vec::from_iter(written.flat_map(|message| message.copies.iter().cloned()));
-            self.store_attachments(&copies).await?;
             for message in messages {
-                if !message.begin_write() {
-                    results.push(vec![CopyClaim {
-                        id: message.id,
-                        key: message.key.clone(),
-                        claim: Claim::TooLate,
-                    }]);
-                    continue;
-                }
                 let stored = stored.get(&message.id).map_or(&[][..], Vec::as_slice);
                 let mut claims = plan::decide(message, stored, key, horizon);
                 let marker = plan::marker_phase(message, stored);
