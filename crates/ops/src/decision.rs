@@ -58,7 +58,7 @@ impl Decision {
 /// Why an operator's request was not applied, and what to do instead.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Declined {
-    cause: String,
+    pub(crate) cause: String,
     remedies: &'static [Remedy],
     /// The phase stays, but the request had another effect, which `cause` describes.
     pub has_effect: bool,

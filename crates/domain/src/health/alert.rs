@@ -1,4 +1,4 @@
-//! The destinations of alerts, and when a post is retried.
+//! The destinations of alerts, and how long a change is worth posting.
 
 use std::time::Duration;
 

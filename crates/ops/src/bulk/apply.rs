@@ -9,7 +9,6 @@ use super::evidence::earlier_providers;
 use super::{BulkPlan, failures, resends};
 use crate::applier::{Applier, ItemOutcome};
 use crate::cancel::UNFINISHED;
-use crate::decision::Remedy;
 use crate::restored::require_recorded;
 use crate::{OpsError, quarantine};
 use nuncio_config::ConfiguredNames;
@@ -183,7 +182,8 @@ async fn apply_page(
         let (result, why) = match outcome {
             ItemOutcome::Done(_) => (ItemResult::Done, None),
             ItemOutcome::Moved(change) => (ItemResult::Moved, Some(change)),
-            ItemOutcome::Refused(why) => (ItemResult::Refused, Some(why.render(Remedy::flag))),
+            // Both interfaces show the stored text, so it names no remedy. The next preview does.
+            ItemOutcome::Refused(why) => (ItemResult::Refused, Some(why.cause.clone())),
         };
         (item.position, result, why)
     });
