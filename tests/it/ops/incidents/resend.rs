@@ -128,11 +128,10 @@ async fn the_page_links_each_count_and_resends_only_what_failed_on_all_channels(
         json!({ "late": 2, "expired": 1, "failed": 3, "undelivered": 1, "parked": 1, "refused": 2, "cancelled": 1 })
     );
     let command = page["messages"]["resend"].as_str().unwrap();
+    let html = http.get(&format!("{console}/incidents/{id}")).await.text;
     assert!(
-        http.get(&format!("{console}/incidents/{id}"))
-            .await
-            .text
-            .contains(command)
+        html.contains("<h2>Resend what failed</h2>") && !html.contains("--resend"),
+        "{html}"
     );
     assert!(
         http.get(&format!("{console}/findings"))

@@ -25,9 +25,13 @@ async fn a_blocked_domain_asks_for_the_repair_and_then_for_the_resend_until_that
 
     let (http, console) = (HttpClient::new(), shop.url("console listening").await);
     let link = "/runbook/task-messages-are-not-being-delivered";
-    for path in [
-        String::new(),
-        format!("incidents/{}", incident["id"].as_str().unwrap()),
+    let own_page = format!("incidents/{}", incident["id"].as_str().unwrap());
+    for (path, resend) in [
+        (
+            "",
+            &*format!("Then resend what failed on <a href=\"/{own_page}\">"),
+        ),
+        (&own_page, "<h2>Resend what failed</h2>"),
     ] {
         let page = http.get(&format!("{console}/{path}")).await.text;
         for expected in [
