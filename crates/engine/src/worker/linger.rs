@@ -5,7 +5,7 @@
 //! arrive together, and need no wait.
 //!
 //! If the provider responds before the next message arrives, no request is in flight to wait for, and each outcome would
-//! take a commit of its own. [`pace`] therefore spaces small batches, for as long as their slots are not needed.
+//! take a commit of its own. `pace` therefore spaces small batches, for as long as their slots are not needed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
