@@ -128,7 +128,8 @@ const ESCALATED: &str = r#"
             'slack 1', jsonb_build_object('posted', 1, 'attempts', 2, 'due_at', now()),
             'pagerduty 1', jsonb_build_object('posted', 2, 'attempts', 0, 'due_at', now()))
     where record->'fault'->>'kind' = 'crash';
-    update finding_change set alert_states = null where finding_id = (select id from finding where code = 'parked')"#;
+    update finding_change set alert_states = null, alert_due_at = at
+    where finding_id = (select id from finding where code = 'parked')"#;
 
 #[tokio::test]
 async fn an_upgrade_makes_the_pending_posts_repeats_none_and_resolves_an_open_page() {
