@@ -176,7 +176,7 @@ impl Console {
             return Err(ConsoleError::new(
                 StatusCode::FORBIDDEN,
                 "This request came through a proxy or in HTTP/1.0, and a console without tokens serves only local \
-                 requests. Add a token with `nuncio token`, or set `console.proxy` if the proxy logs \
+                 requests. Add a token with `nuncio token NAME --console act`, or set `console.proxy` if the proxy logs \
                  users in.",
             ));
         }
