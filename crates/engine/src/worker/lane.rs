@@ -248,11 +248,7 @@ impl Lane {
     /// linger briefly to make one claim instead of several. Behind a slow provider, no slot would come back in that time.
     pub async fn take_slots_for(&self, max: usize, stop: &CancellationToken) -> Option<Slots> {
         let mut slots = self.take_slots(max, stop).await?;
-        // The gate adds a third commit to each batch of a channel with limits, so larger batches pay more there.
-        let limits = &self.channel.limits;
-        let has_limits = limits.per_recipient.is_some() || limits.budget.is_some();
-        let batches = if has_limits { 2 } else { 4 };
-        let enough = max.min(self.channel.concurrency / batches);
+        let enough = max.min(self.channel.concurrency / 4);
         if self.top_up(&mut slots, enough, LINGER).await {
             self.fill_up(&mut slots.permits, max);
         }
