@@ -11,7 +11,7 @@ resources:
 images:
   - name: nuncio
     newName: nuncio
-    newTag: 0.10.0
+    newTag: 0.11.0
 
 # The ConfigMap's name ends with a hash of these files, so an edit replaces the pods. List every template: a language
 # whose files are missing gets the default language.
