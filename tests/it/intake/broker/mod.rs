@@ -236,12 +236,13 @@ async fn a_worker_waits_for_an_unreachable_broker_at_startup_and_later() {
     world.audit(&config).await;
 }
 
-/// Makes the broker close every AMQP channel that consumes here, as it does after an ack timeout.
+/// Makes the broker close the worker's AMQP channel, as it does after an ack timeout, and prints how many it closed.
+/// The prefetch count identifies that channel, which has no consumer while it renews its subscription.
 const CLOSE_CHANNELS: &str = r#"
-    [rabbit_misc:pget(connection, I) ! {channel_exit, rabbit_misc:pget(number, I),
+    length([rabbit_misc:pget(connection, I) ! {channel_exit, rabbit_misc:pget(number, I),
         rabbit_misc:amqp_error(precondition_failed, "delivery acknowledgement timed out", [], none)}
-     || I <- rabbit_channel:info_all([connection, number, vhost, consumer_count]),
-        rabbit_misc:pget(vhost, I) =:= <<"VHOST">>, rabbit_misc:pget(consumer_count, I) > 0]."#;
+     || I <- rabbit_channel:info_all([connection, number, vhost, prefetch_count]),
+        rabbit_misc:pget(vhost, I) =:= <<"VHOST">>, rabbit_misc:pget(prefetch_count, I) > 0])."#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_consumer_recovers_from_a_lost_channel_queue_or_connection() {
@@ -253,7 +254,8 @@ async fn the_consumer_recovers_from_a_lost_channel_queue_or_connection() {
     publisher.send("sms", "at first").await;
     world.wait_until_terminal(1).await;
 
-    rabbitmqctl(&["eval", &CLOSE_CHANNELS.replace("VHOST", &isolated.vhost)]).await;
+    let closed = rabbitmqctl(&["eval", &CLOSE_CHANNELS.replace("VHOST", &isolated.vhost)]).await;
+    assert_eq!(closed.trim(), "1");
     wait_for_reconnects(&mut worker, 1).await;
     publisher.send("sms", "after the channel was closed").await;
     world.wait_until_terminal(2).await;
