@@ -729,6 +729,9 @@ impl Case {
         }
         if self.has("channel-rate") {
             channel = channel.setting(&format!("rate = \"{CHANNEL_RATE}/s\""));
+        } else if self.has("send-window") && (self.has("twilio") || self.has_limited_spare()) {
+            // A window requires a rate if Twilio is among the providers. No workload reaches this rate.
+            channel = channel.setting("rate = \"100/s\"");
         }
         if self.has("reconcile-every") {
             channel.provider_extra += "reconcile_every = \"2s\"\nreconcile_window = \"1h\"\n";

@@ -30,7 +30,7 @@ use super::stage::Stage;
 use super::traces::Collector;
 use super::workload::Workload;
 use super::{keyless, log_decision};
-use crate::harness::{Database, Proxy, World};
+use crate::harness::{Config, Database, Proxy, World};
 use crate::resume;
 use crate::saved::History;
 use crate::smtp_client;
@@ -137,6 +137,35 @@ impl Round {
         tally
     }
 
+    /// The configuration without the channels of the cases.
+    fn shared_config(
+        &self,
+        world: &World,
+        outbox: &str,
+        webhook: SocketAddr,
+        pager: SocketAddr,
+    ) -> Config {
+        let mut config = world.config().pool(4);
+        config.resolve_every = "1s".into();
+        config.end = format!(
+            "[intake]\nlisten = \"127.0.0.1:0\"\n\
+             [receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n\
+             [outbox.shop]\nurl = \"{outbox}\"\n\
+             [events.webhook]\nurl = \"http://{webhook}/\"\nsecret = \"whsec_{}\"\n\
+             [providers.{INBOUND}]\nkind = \"infobip\"\nhost = \"inbound.example.com\"\n\
+             api_key = \"key\"\ntest_url = \"http://{webhook}\"\n\
+             receipts = {{ user = \"{RECEIPTS_LOGIN}\", password = \"{RECEIPTS_LOGIN}\" }}\n",
+            "abcd".repeat(11),
+        );
+        config.end += &smtp_client::intake_sections();
+        config.end += housekeeping::SECTION;
+        config.end += &incidents::sections(pager);
+        if self.part == KEYLESS_PART {
+            config = config.channel(keyless::channel());
+        }
+        config
+    }
+
     /// Runs the workloads under the fault, and adds the results to `history`.
     async fn play(
         &self,
@@ -151,26 +180,9 @@ impl Round {
 
         let mut servers = JoinSet::new();
         let webhook = serve(&mut servers, event_receiver(workloads.to_vec())).await;
-        let mut config = world.config().pool(4);
-        config.resolve_every = "1s".into();
-        config.end = format!(
-            "[intake]\nlisten = \"127.0.0.1:0\"\n\
-             [receipts]\nlisten = \"127.0.0.1:0\"\nurl = \"https://hooks.example.com\"\n\
-             [outbox.shop]\nurl = \"{}\"\n\
-             [events.webhook]\nurl = \"http://{webhook}/\"\nsecret = \"whsec_{}\"\n\
-             [providers.{INBOUND}]\nkind = \"infobip\"\nhost = \"inbound.example.com\"\n\
-             api_key = \"key\"\ntest_url = \"http://{webhook}\"\n\
-             receipts = {{ user = \"{RECEIPTS_LOGIN}\", password = \"{RECEIPTS_LOGIN}\" }}\n",
-            outbox.url,
-            "abcd".repeat(11),
-        );
-        config.end += &smtp_client::intake_sections();
-        config.end += housekeeping::SECTION;
         let pagers = Arc::<Pagers>::default();
-        config.end += &incidents::sections(serve(&mut servers, pagers.router()).await);
-        if self.part == KEYLESS_PART {
-            config = config.channel(keyless::channel());
-        }
+        let pager = serve(&mut servers, pagers.router()).await;
+        let mut config = self.shared_config(world, outbox.url.as_str(), webhook, pager);
         let [mut redeployed, mut funded] = [(); 2].map(|()| config.clone());
         housekeeping::prepare(world).await;
         let mut first_providers = Vec::new();
@@ -330,4 +342,24 @@ async fn serve(servers: &mut JoinSet<std::io::Result<()>>, router: Router) -> So
         .expect("a bound socket has an address");
     servers.spawn(axum::serve(listener, router).into_future());
     address
+}
+
+/// The rounds themselves run only before a release, and so would reveal a new validation rule late.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_round_of_a_release_has_a_valid_configuration() {
+    /// As in `seeds.txt`.
+    const SEED: u64 = 213_819_955;
+    let world = World::new().await;
+    let address = world.sandbox.address;
+    let rounds = Fault::ALL.map(|fault| Round::covering(fault, SEED));
+    for round in rounds.iter().flatten() {
+        let mut config = round.shared_config(&world, world.database.url.as_str(), address, address);
+        for (index, case) in round.cases.iter().enumerate() {
+            config =
+                config.channel(case.channel(&format!("c{index}"), [address; 2], Deployment::First));
+        }
+        if let Err(errors) = nuncio::config::load(&world.file(&config), &|_| None) {
+            panic!("{round}: {errors}");
+        }
+    }
 }
