@@ -346,7 +346,7 @@ async fn serve(servers: &mut JoinSet<std::io::Result<()>>, router: Router) -> So
 
 /// The rounds themselves run only before a release, and so would reveal a new validation rule late.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_round_of_a_release_has_a_valid_configuration() {
+async fn every_round_of_the_main_seed_starts_with_a_valid_configuration() {
     /// As in `seeds.txt`.
     const SEED: u64 = 213_819_955;
     let world = World::new().await;
