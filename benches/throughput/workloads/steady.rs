@@ -84,7 +84,8 @@ async fn measure_once(
     );
     let (mut events, mut rate) = (String::new(), RATE);
     if features == Features::All {
-        settings += &format!("\nkeep_content = \"1s\"\n{}", limits());
+        // At Twilio, a send window requires a rate. The workload stays far below it.
+        settings += &format!("\nrate = \"10000/s\"\nkeep_content = \"1s\"\n{}", limits());
         events = format!(
             "[events]\nexchange = false\n[events.webhook]\nurl = \"{}\"\nsecret = \"{WEBHOOK_SECRET}\"\n",
             twilio.webhook_url
