@@ -137,6 +137,11 @@ impl Outage {
         let setup = self.configure(&spare).await;
         let (first, publisher) = (&setup.world.sandbox, setup.publisher().await);
         join_all([first, &spare].map(|sandbox| sandbox.plan(plan("none", "none")))).await;
+        // Each build creates its own ledger, because the previous release refuses the current schema.
+        sqlx::raw_sql("drop schema public cascade; create schema public")
+            .execute(&setup.world.database.pool)
+            .await
+            .expect("the database can be emptied");
         let mut workers = setup.start(binary, 2).await;
         if self.fails_delivery {
             first.post_receipts_to(&mut workers[0], "first").await;
