@@ -92,6 +92,8 @@ async fn polls_gates_and_single_receipts_reuse_their_plans() {
             .ledger
             .query_gate(GateTerms::default(), query.clone());
         gate.await.expect("read");
+        let due = [query.request.notification];
+        recorder.ledger.own_times(&due).await.expect("read");
     }
     // Postgres plans the first five executions in any case.
     let most = query_count(&world, "select max(custom_plans) from planned").await;

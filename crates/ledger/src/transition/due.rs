@@ -415,7 +415,11 @@ impl Ledger {
 
     /// The time zone and the hours that each of these notifications has of its own.
     pub async fn own_times(&self, ids: &[Uuid]) -> Result<Vec<(Uuid, OwnTimes)>, LedgerError> {
-        let query = sqlx::query!("select id, content from entry where id = any($1)", ids);
+        // The subquery keeps the plan cached: see `schema::session`.
+        let query = sqlx::query!(
+            "select id, content from entry where id = any((select $1::uuid[])::uuid[])",
+            ids
+        );
         let rows = self.fetch_all(query).await?.into_iter();
         let times = rows.map(|row| {
             let content = read_for_sending(&row.content).0;
