@@ -10,7 +10,7 @@
 //! If `resend_absent` cannot decide, it downloads the log again every minute at first, and later every 15 minutes.
 
 use std::collections::HashSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -423,6 +423,7 @@ impl Resolver {
             lease_ends: now,
             expires: None,
             snapshot: Snapshot::of_claim(now),
+            region_fault: OnceLock::new(),
         };
         gate.read_facts().await?;
         gate.inspect().await?;

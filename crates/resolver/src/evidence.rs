@@ -1,5 +1,6 @@
 //! Gathers evidence about a row in doubt, by replaying its request or from the provider's log.
 
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use super::api_outage::api_status;
@@ -248,6 +249,7 @@ impl Resolver {
                 superseded: row.behind,
                 ..Snapshot::of_claim(lease.since)
             },
+            region_fault: OnceLock::new(),
         }
     }
 }

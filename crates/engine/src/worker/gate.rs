@@ -5,6 +5,7 @@
 //! send window, limits or `latest_only` needs one more, which its messages share: see [`nuncio_ledger::claim::gate_batch`].
 //! So does a message with its own hours.
 
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -82,6 +83,8 @@ pub struct Gate<'a> {
     pub lease_ends: Instant,
     pub expires: Option<Instant>,
     pub snapshot: Snapshot,
+    /// Set by the first check: the numbering plans are too slow to search for each.
+    pub region_fault: OnceLock<Option<RegionFault>>,
 }
 
 impl Gate<'_> {
@@ -122,7 +125,9 @@ impl Gate<'_> {
             replaced: matches!(snapshot.replaced, Some((true, _))),
             suppressed: snapshot.suppressed,
             not_in_only_to: not_in_only_to(self.channel, self.notification),
-            region_fault: region_fault(self.channel, self.notification),
+            region_fault: *self
+                .region_fault
+                .get_or_init(|| region_fault(self.channel, self.notification)),
             range_blocked: snapshot.range_blocked
                 || self.breakers.is_blocked(&self.notification.to),
             over_recipient_limit: quota == Some(RecipientQuota::Exhausted),

@@ -4,7 +4,7 @@
 //! that, so the claim's fence still holds, and the response settles the claim like any other. After a takeover, the
 //! settler records only an acceptance.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use tokio::sync::OwnedSemaphorePermit;
@@ -103,6 +103,7 @@ pub(super) fn receive(
             lease_ends: Instant::now() + lane.channel.lease,
             expires,
             snapshot: Snapshot::of_claim(began),
+            region_fault: OnceLock::new(),
         };
         let outcome = lane
             .breakers

@@ -1,6 +1,6 @@
 //! The send task: takes a claimed job along the request path, and hands its outcome on.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
@@ -47,6 +47,7 @@ fn send<'l>(
             lease_ends: job.claimed_at + lane.channel.lease,
             expires: job.expires,
             snapshot: Snapshot::of_claim(job.claimed_at),
+            region_fault: OnceLock::new(),
         });
         let (limiter, deadline) = (&lane.limiters[job.provider], gate.lease_ends);
         let upload = limiter.upload(job.request.body.len(), lane.channel.priority, job.upload);

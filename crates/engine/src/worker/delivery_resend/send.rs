@@ -1,6 +1,6 @@
 //! One delivery resend: its lease, its permits, its claim, the request, and the outcome.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use futures_util::FutureExt as _;
@@ -129,6 +129,7 @@ impl ResendLane {
             lease_ends: leased_at + channel.lease,
             expires: row.expires,
             snapshot: Snapshot::of_claim(leased_at),
+            region_fault: OnceLock::new(),
         };
         gate.read_facts().await.map_err(unchecked)?;
         if index.is_none() {
