@@ -62,19 +62,19 @@ async fn one_timeout_replaces_every_connection_to_a_vanished_server() {
     let ledger = ledger_via(&world, &proxy, POOL);
     let fill = try_join_all((0..POOL).map(|_| ledger.now()));
     fill.await.expect("the pool opens its connections");
-    let use_each_connection = async || {
+    let run_statements = async || {
         for _ in 0..POOL {
             ledger.now().await.expect("a live connection");
         }
     };
-    use_each_connection().await;
+    run_statements().await;
 
     proxy.abandon();
     let cancelled = timeout(Duration::from_millis(100), ledger.now()).await;
     assert!(cancelled.is_err(), "{cancelled:?}");
     let failed = ledger.now().await;
     assert!(matches!(failed, Err(LedgerError::Timeout)), "{failed:?}");
-    use_each_connection().await;
+    run_statements().await;
     // Closing waits for every connection, including that of the cancelled statement.
     let closed = timeout(Duration::from_mins(2), ledger.close()).await;
     closed.expect("no connection is left waiting");

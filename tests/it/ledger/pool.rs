@@ -5,7 +5,7 @@ use nuncio::ledger::{Ledger, LedgerSettings};
 
 use super::outages::ledger_via;
 use super::round_trips::wait_for_blocked;
-use crate::harness::{Proxy, Server, World, execute};
+use crate::harness::{Proxy, Server, World, execute, wait_until};
 
 #[tokio::test]
 async fn a_connection_attempt_outlives_its_caller() {
@@ -81,4 +81,39 @@ async fn every_waiting_caller_gets_an_error_that_no_retry_can_fix() {
         let error = result.unwrap_err();
         assert!(!error.is_transient(), "{error}");
     }
+}
+
+#[tokio::test]
+async fn consecutive_statements_share_a_connection_and_the_other_still_gets_a_turn() {
+    let world = World::new().await;
+    let ledger = super::open(&world, 2);
+    let mut lock = world.database.pool.begin().await.unwrap();
+    let query = sqlx::raw_sql("lock table pause");
+    query.execute(&mut *lock).await.unwrap();
+    let opens_another = async {
+        wait_for_blocked(&world, 1).await;
+        ledger.now().await.unwrap();
+        lock.commit().await.unwrap();
+    };
+    let (blocked, ()) = tokio::join!(ledger.availability_snapshot(), opens_another);
+    blocked.unwrap();
+
+    let sql = "select count(*) from pg_stat_activity
+        where datname = current_database() and application_name = 'nuncio' and query_start > $1";
+    let connections_used_since = async |since| {
+        ledger.now().await.unwrap();
+        ledger.now().await.unwrap();
+        let used = sqlx::query_scalar::<_, i64>(sql).bind(since);
+        used.fetch_one(&world.database.pool).await.unwrap()
+    };
+    wait_until("one connection is reused", async || {
+        let since = ledger.now().await.unwrap();
+        (connections_used_since(since).await == 1).then_some(())
+    })
+    .await;
+    let since = ledger.now().await.unwrap();
+    wait_until("both connections are used again", async || {
+        (connections_used_since(since).await == 2).then_some(())
+    })
+    .await;
 }

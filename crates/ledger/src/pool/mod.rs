@@ -30,6 +30,9 @@ use nuncio_runtime::lock::Mutex;
 /// A connection that nobody has used for this long is closed, at the latest after twice this time.
 const MAX_UNUSED: Duration = Duration::from_mins(5);
 
+/// A connection that has been unused for this long is used next, so that a firewall does not drop it as idle.
+const TURN_AFTER: Duration = Duration::from_secs(1);
+
 /// An older connection is replaced, which frees the memory that its session has accumulated.
 const MAX_LIFETIME: Duration = Duration::from_mins(30);
 
@@ -105,9 +108,19 @@ pub struct Pool {
 
 #[derive(Debug, Default)]
 struct Unused {
-    /// Least recently used first. Taking turns keeps every connection alive and its statements prepared.
+    /// Least recently used first.
     connections: VecDeque<OpenConnection>,
     has_sweeper: bool,
+}
+
+impl Unused {
+    /// The most recently used connection, whose server process is still in the CPU's caches, unless another has been
+    /// unused for [`TURN_AFTER`].
+    fn take(&mut self) -> Option<OpenConnection> {
+        let is_due = |it: &mut OpenConnection| it.used_at.elapsed() >= TURN_AFTER;
+        let due = self.connections.pop_front_if(is_due);
+        due.or_else(|| self.connections.pop_back())
+    }
 }
 
 #[derive(Debug)]
@@ -198,7 +211,7 @@ impl Pool {
         self.open_missing();
         let _first = self.first_in_line.lock().await;
         while !self.closed.is_cancelled() {
-            let unused = self.unused.lock().connections.pop_front();
+            let unused = self.unused.lock().take();
             match unused {
                 // It may be dead too, and would take another timeout to find out.
                 Some(held) if self.outages.state().timed_out_at > Some(held.used_at) => {
