@@ -57,6 +57,14 @@ class Deployment:
         with contextlib.suppress(WaitTimeoutError):
             wait_for("the backlog to be sent", is_drained)
 
+    def has_claims(self, worker: Worker) -> bool:
+        """Whether the ledger has a request of this worker without an outcome."""
+        claims = self.database.query(
+            "select count(*) from notification n join process p on p.id = token_process(n.owner)"
+            f" where n.phase = 'sending' and p.pid = {worker.pid}"
+        )
+        return int(claims) > 0
+
     def rows(self) -> dict[str, Row]:
         rows = self.database.query(
             "select coalesce(json_object_agg(key, json_build_array(phase, possible_duplicates)), '{}')"

@@ -27,6 +27,7 @@ class Process:
 
     def __init__(self, name: str, child: subprocess.Popen[bytes]) -> None:
         self.name = name
+        self.pid = child.pid
         self._child = child
 
     def require_running(self) -> None:

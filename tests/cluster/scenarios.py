@@ -11,6 +11,8 @@ from .wait import wait_for
 DOWNTIME_SECONDS = 10
 # How long a restarted worker runs before a fault, so that it has requests in flight.
 SETTLE_SECONDS = 2
+# How long a statement that has passed a proxy may take to commit.
+COMMIT_SECONDS = 1
 # Long enough for a worker's leases to expire, and for it to return its deliveries.
 CUT_OFF_SECONDS = 70
 
@@ -103,9 +105,17 @@ def cut_off_worker(deployment: Deployment) -> None:
     database, worker = deployment.database, deployment.workers[0]
     url, relay = database.start_relay("relay-one")
     deployment.restart(worker, url)
-    time.sleep(SETTLE_SECONDS)
     before = deployment.rows()
-    relay.suspend()
+
+    def suspend_during_request() -> bool:
+        relay.suspend()
+        time.sleep(COMMIT_SECONDS)
+        if deployment.has_claims(worker):
+            return True
+        relay.resume()
+        return False
+
+    wait_for(f"{worker.name} to have a request in flight", suspend_during_request)
     worker.wait_until_unready()
 
     def is_taken_over() -> bool:
@@ -113,7 +123,7 @@ def cut_off_worker(deployment: Deployment) -> None:
         return any(row.phase == "parked" or row.possible_duplicates for row in rows)
 
     time.sleep(CUT_OFF_SECONDS)
-    wait_for(f"rows of {worker.name} to be parked or resent, which needs requests in flight", is_taken_over)
+    wait_for(f"rows of {worker.name} to be parked or resent", is_taken_over)
     relay.resume()
 
 

@@ -33,6 +33,10 @@ class Worker:
         self._process = self._host.start(self.name, [nuncio, "run", "--config", config], environment)
         self.wait_until_ready()
 
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
     def stop(self) -> None:
         if code := self._process.stop():
             raise ClusterError(f"{self.name} exited with code {code} on SIGTERM; see {self.name}.log")
