@@ -136,13 +136,13 @@ create table gap_record (
     recipient       bytea,
     -- Its recipient and text, if it has no send key.
     fingerprint     bytea,
-    -- The notification that it may be. A record stands for only one.
+    -- The notification that it may be. Another can take its place while that one has no row.
     taken_by        uuid,
     -- That notification has been put in doubt, or counted as a possible duplicate.
     is_applied      boolean not null default false
 );
 create index gap_record_named on gap_record (notification_id) where notification_id is not null;
-create index gap_record_untaken on gap_record (fingerprint) where fingerprint is not null and taken_by is null;
+create index gap_record_fingerprint on gap_record (fingerprint) where fingerprint is not null;
 create index gap_record_taken on gap_record (taken_by) where taken_by is not null;
 create index gap_record_unapplied on gap_record (taken_by) where taken_by is not null and not is_applied;
 comment on table gap_record is 'Messages that a provider sent in a gap, and whose rows the ledger has lost.';

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use chrono::{TimeDelta, Utc};
 use nuncio::domain::message::identity::of_generation;
 use nuncio::domain::phase::Phase::Unconfirmed;
-use nuncio::ledger::claim::ClaimTerms;
+use nuncio::ledger::Ledger;
 use nuncio::ledger::claim::cancel::{CancelSource, Cancellation};
+use nuncio::ledger::claim::{ClaimTerms, NewClaim};
 use nuncio::ledger::restore::arrivals::ArrivalTerms;
-use nuncio::ledger::restore::listings::LostRecord;
+use nuncio::ledger::restore::listings::{EndedListing, LostRecord};
 
 use super::round_trips::wait_for_blocked;
 use super::{claim, open, terms};
@@ -110,6 +111,123 @@ async fn a_rule_that_cancels_a_message_awaiting_the_listing_ends_it_as_unconfirm
     let cancel = ledger.cancel_keys("sms", "sms", &keys, CancelSource::Rule);
     cancel.await.unwrap();
     assert_eq!(world.row("sms", "lost").await.phase, Unconfirmed);
+}
+
+#[tokio::test]
+async fn a_retry_under_a_new_key_takes_the_record_of_a_message_that_was_never_stored() {
+    let world = World::new().await;
+    execute(&world, GAP).await;
+    let ledger = open(&world, 2);
+    list_lost_text(&ledger, &["SM1"]).await;
+    let [failed, retry, other] = ["failed", "retry", "other"].map(with_lost_text);
+    assert!(compare(&ledger, &[&failed]).await.may_have_lost(&failed));
+    let same_batch = compare(&ledger, &[&failed, &other]).await;
+    assert!(same_batch.may_have_lost(&failed) && !same_batch.may_have_lost(&other));
+
+    let compared = compare(&ledger, &[&retry]).await;
+    assert!(compared.may_have_lost(&retry));
+    // Without this row, the record's text would prove the retry sent.
+    let query = sqlx::query("select from gap_arrival where notification_id = $1");
+    let arrival = query.bind(retry.notification.id);
+    arrival.fetch_one(&world.database.pool).await.unwrap();
+    let (terms, claims) = (terms(), [retry]);
+    let insert = compared.claim_in_doubt(&terms, &claims, ledger.token(), false);
+    insert.await.unwrap();
+    assert!(!compare(&ledger, &[&other]).await.may_have_lost(&other));
+}
+
+#[tokio::test]
+async fn a_listing_gives_its_record_to_the_stored_retry_and_not_to_the_failed_messages() {
+    // The failed messages precede the retry, on its page or on an earlier one.
+    for failures in [1, 5000] {
+        let world = World::new().await;
+        execute(&world, GAP).await;
+        let (ledger, terms) = (open(&world, 2), terms());
+        let mut failed = Vec::from_iter((0..=failures).map(|n| with_lost_text(&n.to_string())));
+        failed.sort_by_key(|it| it.notification.id);
+        let retry = [failed.pop().unwrap()];
+        compare(&ledger, &Vec::from_iter(&failed)).await;
+        let compared = compare(&ledger, &[&retry[0]]).await;
+        let insert = compared.claim_in_doubt(&terms, &retry, ledger.token(), false);
+        insert.await.unwrap();
+
+        list_lost_text(&ledger, &["SM1"]).await;
+        ledger.apply_lost_records("sms").await.unwrap();
+        let row = world.row("sms", &retry[0].notification.key).await;
+        let cause = row.doubt_cause.as_deref();
+        assert_eq!(cause, Some("ledger_restored"), "{failures}");
+    }
+}
+
+#[tokio::test]
+async fn equal_messages_take_one_record_each_and_prefer_those_that_nobody_has_taken() {
+    let world = World::new().await;
+    execute(&world, GAP).await;
+    let ledger = open(&world, 2);
+    list_lost_text(&ledger, &["SM1", "SM2", "SM3", "SM4"]).await;
+    let messages = ["a", "b", "c", "d"].map(with_lost_text);
+    for batch in [&messages[..3], &messages[3..]] {
+        let compared = compare(&ledger, &Vec::from_iter(batch)).await;
+        assert!(batch.iter().all(|it| compared.may_have_lost(it)));
+    }
+    let query = sqlx::query_scalar::<_, i64>("select count(distinct taken_by) from gap_record");
+    assert_eq!(query.fetch_one(&world.database.pool).await.unwrap(), 4);
+}
+
+#[tokio::test]
+async fn a_later_listing_passes_a_failed_messages_record_to_the_retry_that_was_being_stored() {
+    let world = World::new().await;
+    execute(&world, GAP).await;
+    let (ledger, terms) = (open(&world, 2), terms());
+    let mut messages = ["a", "b"].map(with_lost_text);
+    messages.sort_by_key(|it| it.notification.id);
+    let (failed, retry) = messages.split_at(1);
+    compare(&ledger, &[&failed[0]]).await;
+    let compared = compare(&ledger, &[&retry[0]]).await;
+    list_lost_text(&ledger, &["SM1"]).await;
+    let insert = compared.claim_in_doubt(&terms, retry, ledger.token(), false);
+    insert.await.unwrap();
+
+    list_lost_text(&ledger, &["SM1"]).await;
+    ledger.apply_lost_records("sms").await.unwrap();
+    let row = world.row("sms", &retry[0].notification.key).await;
+    assert_eq!(row.doubt_cause.as_deref(), Some("ledger_restored"));
+}
+
+/// A message under this key, with the recipient and text that [`list_lost_text`] finds.
+fn with_lost_text(key: &str) -> NewClaim {
+    let (mut message, lost) = (claim(key), claim("lost").notification);
+    let own = Arc::make_mut(&mut message.notification);
+    (own.to, own.content) = (lost.to.clone(), lost.content.clone());
+    message
+}
+
+/// Completes a final listing whose records have these ids, the same text and no send key.
+async fn list_lost_text(ledger: &Ledger, ids: &[&str]) {
+    let to = recipient("lost");
+    let gaps = ledger.recent_gaps("sms").await.unwrap().unwrap();
+    let records = Vec::from_iter(ids.iter().map(|identity| LostRecord {
+        identity,
+        reference: None,
+        recipient: Some(&to),
+        text: Some("content of lost"),
+        has_row: false,
+    }));
+    ledger.store_lost_records(&gaps, &records).await.unwrap();
+    ledger.match_arrivals().await.unwrap();
+    let ended = EndedListing {
+        started_at: Utc::now(),
+        has_failed: false,
+        is_settled: true,
+    };
+    let recorded = ledger.record_gap_listing("sms", &gaps, ended);
+    recorded.await.unwrap();
+}
+
+async fn compare(ledger: &Ledger, claims: &[&NewClaim]) -> Ledger {
+    let claims = Vec::from_iter(claims.iter().copied().cloned());
+    let (pinned, waiting) = (ledger.pin().await.unwrap(), waiting_terms());
+    pinned.compare_arrivals(&claims, &waiting).await.unwrap()
 }
 
 fn waiting_terms() -> ArrivalTerms<'static> {

@@ -2,6 +2,7 @@
 //! gap, and the second may have been.
 //!
 //! What a timestamp means is the production code. Each step is one statement of `crates/ledger/src/restore/arrivals.rs`.
+//! The model omits failed inserts, and the takeover of a record that allows for them: see `tests/it/ledger/gaps.rs`.
 
 use nuncio::domain::evidence::gap::{Gap, may_precede};
 use nuncio::domain::message::notification::{Content, Notification};

@@ -11,6 +11,9 @@
 //!
 //! The resolver then settles the doubt from the log. To make the last case rare, messages wait for the first listing.
 //! An arrival and a listing each write before they search for the other, so at least one finds the other.
+//!
+//! A message takes its record before it is inserted. If that insert fails, the application may retry under another key,
+//! so another message can take over the record until the first has a row. If two inserts overlap, both are then in doubt.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -143,7 +146,7 @@ impl Ledger {
              from arg, listings, unnest(arg.ids, arg.recipients, arg.fingerprints, arg.expiry_times, arg.precedes)
                 as u(id, recipient, fingerprint, expires_at, may_precede)
              where (select true from entry where id = u.id) is null and (final < cardinality(arg.providers)
-                or (select true from gap_record where fingerprint = u.fingerprint and taken_by is null limit 1))
+                or (select true from gap_record where fingerprint = u.fingerprint limit 1))
              order by u.id
              on conflict (notification_id) do update set waits_until = excluded.waits_until
              returning notification_id, waits_until"
@@ -173,19 +176,26 @@ impl Ledger {
                 "are_stored": "bool" = are_stored,
             },
             r#", wanted as materialized (
-                select distinct u.* from arg, unnest(arg.ids, arg.recipients, arg.fingerprints) as u(id, recipient, fingerprint)
-                where (select true from gap_record where taken_by = u.id limit 1) is null
-                    and (arg.are_stored or (select true from entry where id = u.id) is null)
+                select distinct u.id, u.fingerprint, has_row, (select identity from gap_record r
+                    where notification_id = u.id and coalesce(r.recipient = u.recipient, true) and taken_by is null limit 1)
+                from arg, unnest(arg.ids, arg.recipients, arg.fingerprints) as u(id, recipient, fingerprint),
+                    lateral (select (select true from entry where id = u.id) is true as has_row) stored
+                where (select true from gap_record where taken_by = u.id limit 1) is null and (arg.are_stored or not has_row)
             ), matched as materialized (
-                select id, coalesce(
-                    (select identity from gap_record r
-                     where notification_id = w.id and coalesce(r.recipient = w.recipient, true) and taken_by is null limit 1),
-                    (select identity from gap_record r where r.fingerprint = w.fingerprint and taken_by is null
-                     order by identity offset w.earlier limit 1 for update skip locked)) as identity
-                from (select *, row_number() over (partition by fingerprint order by id) - 1 as earlier from wanted) w
+                select id, identity from wanted where identity is not null
+                union all
+                -- One search for each text: a second would not see the rows that this statement has updated.
+                select m.* from arg, (
+                    select fingerprint, array_agg(id order by not has_row, id) as ids from wanted
+                    where identity is null and fingerprint is not null group by 1
+                ) w, unnest(w.ids, array(
+                    select identity from gap_record r where r.fingerprint = w.fingerprint and (taken_by is null
+                        -- Its taker was never stored, and is not about to be stored with these messages.
+                        or (arg.are_stored or taken_by <> all(arg.ids)) and (select true from entry where id = taken_by) is null)
+                    order by taken_by is not null, identity limit cardinality(w.ids) for update skip locked)) m(id, identity)
             ), taken as (
                 update gap_record r set taken_by = m.id, is_applied = not arg.are_stored
-                from arg, matched m where r.identity = m.identity and r.taken_by is null
+                from arg, matched m where r.identity = m.identity and (r.taken_by is null or r.notification_id is null)
                 returning r.taken_by, r.since
             )
             select taken_by as "id!", since as "since!" from taken
@@ -202,7 +212,7 @@ impl Ledger {
             let query = sqlx::query_as!(
                 Arrival,
                 "select notification_id as id, recipient, fingerprint from gap_arrival
-                 where notification_id > $1 and exists (select from gap_record where taken_by is null)
+                 where notification_id > $1 and exists (select from gap_record where not is_applied)
                  order by 1 limit $2",
                 after,
                 PAGE as i64,
