@@ -197,14 +197,17 @@ impl<'a> Run<'a> {
         }
         let client = reqwest::Client::new();
         for (worker, listen) in self.workers.iter_mut().zip(&self.listeners) {
-            wait_until("a worker to be ready", async || {
-                if let Some(status) = worker.try_wait()? {
-                    anyhow::bail!("a worker ended with {status}");
-                }
-                let response = client.get(format!("http://{listen}/readyz")).send().await;
-                Ok(response.is_ok_and(|response| response.status().is_success()))
-            })
-            .await?;
+            // `/readyz` does not wait for the HTTP API or SMTP.
+            for probe in ["readyz", "readyz/listeners"] {
+                wait_until("a worker to be ready", async || {
+                    if let Some(status) = worker.try_wait()? {
+                        anyhow::bail!("a worker ended with {status}");
+                    }
+                    let response = client.get(format!("http://{listen}/{probe}")).send().await;
+                    Ok(response.is_ok_and(|response| response.status().is_success()))
+                })
+                .await?;
+            }
         }
         Ok(())
     }
