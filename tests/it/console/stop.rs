@@ -10,8 +10,7 @@ use crate::harness::{World, body, recipient, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_on_the_queued_list_also_stops_what_is_in_doubt_or_in_quarantine() {
-    // The cancel must see the worker's consumer, which is absent for a moment at each renewal.
-    let world = World::new().await.with_real_intervals();
+    let world = World::new().await;
     let config = config(&world, &token_config("ann", "act"));
     world
         .sandbox

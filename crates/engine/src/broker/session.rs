@@ -25,8 +25,8 @@ use crate::worker::slots::Slots;
 use nuncio_domain::send::breaker::Availability;
 use nuncio_runtime::periodic::interval;
 
-/// An idle consumer resubscribes after this long. If it missed the notice that its queue was deleted, nothing else
-/// would declare the queue again, and producers could not publish.
+/// An idle consumer [checks its subscription](Subscription::renew) after this long, because the broker can delete a
+/// queue without notifying its consumers.
 const RENEW_AFTER: Duration = Duration::from_secs(15);
 
 /// In one-by-one mode, this long without a delivery means that the poison message is gone: the broker would have sent
@@ -277,7 +277,7 @@ impl<'a> ConsumerSession<'a> {
         !closed && self.subscription.waiting.is_empty()
     }
 
-    /// Resubscribes if the queue appears to be empty. Returns `false` if that fails.
+    /// Checks the subscription if the queue appears to be empty. Returns `false` if that fails.
     async fn renew(&mut self) -> bool {
         if !self.is_quiet() {
             return true;

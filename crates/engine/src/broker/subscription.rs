@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::connection::{BrokerError, is_unreadable, with_timeout};
 use super::envelope;
 use super::pool::{CLOSE_TIMEOUT, release};
-use super::topology::{OnMismatch, Topology, explain_consume};
+use super::topology::{OnMismatch, Topology, explain_consume, find_queue};
 use super::watermark::DeliveryProgress;
 use crate::intake::raw::RawMessage;
 use nuncio_config::Channel;
@@ -34,6 +34,8 @@ pub(crate) struct Subscription {
     inbox: Inbox,
     /// Unclaimed deliveries, in tag order.
     pub(crate) waiting: VecDeque<ReceivedDelivery>,
+    /// The queue's consumers at the last [renewal](Self::renew), or 0 before the first.
+    consumer_count: u32,
     /// lapin reports the end of the stream only once.
     ended: bool,
     /// The stream ended on a message that lapin cannot parse.
@@ -77,6 +79,7 @@ impl Subscription {
                 consumer,
                 inbox,
                 waiting: VecDeque::new(),
+                consumer_count: 0,
                 ended: false,
                 unreadable: false,
             }),
@@ -100,10 +103,19 @@ impl Subscription {
         next
     }
 
-    /// Resubscribes on the same AMQP channel, which fails if the queue was deleted. The old subscription is drained
-    /// first: an ack covers all lower tags, so two subscriptions must not interleave.
+    /// Resubscribes on the same AMQP channel if the broker [may have dropped](may_be_dropped) this idle subscription.
+    /// Fails if the queue is missing.
+    ///
+    /// A working subscription is kept, because a quorum queue marks a message that it is delivering during a cancel as
+    /// redelivered. After a gap, such a message would be in doubt.
     pub(crate) async fn renew(&mut self) -> Result<(), BrokerError> {
         let renewed = async {
+            let queue = with_timeout(find_queue(&self.amqp, &self.channel.queue)).await?;
+            let before = std::mem::replace(&mut self.consumer_count, queue.consumer_count());
+            if !may_be_dropped(queue.message_count(), before, self.consumer_count) {
+                return Ok(());
+            }
+            // An ack covers all lower tags, so two subscriptions must not interleave.
             self.cancel().await?;
             with_timeout(async {
                 (self.consumer, self.inbox) =
@@ -164,6 +176,12 @@ impl Subscription {
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, close).await;
         self.unreadable
     }
+}
+
+/// Whether an idle subscription may no longer exist, given its queue's ready messages and its consumers before and now.
+/// If the queue was deleted and declared again, other workers may already have subscribed to the new one.
+fn may_be_dropped(ready: u32, consumers_before: u32, consumers: u32) -> bool {
+    ready > 0 || consumers == 0 || consumers < consumers_before
 }
 
 async fn consume(
@@ -242,6 +260,21 @@ mod tests {
     fn delivery(bytes: usize) -> Delivery {
         let (exchange, key) = ("nuncio".into(), "sms".into());
         Delivery::mock(1, exchange, key, false, vec![b'x'; bytes])
+    }
+
+    #[test]
+    fn an_idle_subscription_is_suspect_if_messages_wait_or_a_consumer_is_missing() {
+        for (ready, before, now, expected) in [
+            (0, 0, 1, false),
+            (0, 1, 1, false),
+            (0, 2, 3, false),
+            (0, 0, 0, true),
+            (0, 3, 2, true),
+            (1, 2, 2, true),
+        ] {
+            let is_suspect = may_be_dropped(ready, before, now);
+            assert_eq!(is_suspect, expected, "{ready} ready, {before} then {now}");
+        }
     }
 
     #[test]

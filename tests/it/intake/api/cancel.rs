@@ -125,8 +125,7 @@ async fn a_bulk_resend_counts_and_skips_what_was_cancelled_by_key_after_it_faile
         (Fault::BadNumber, "failed", "--phase failed"),
         (Fault::Ok, "sent", "--delivery undelivered"),
     ] {
-        // The cancel must see the worker's consumer, which is absent for a moment at each renewal.
-        let world = World::new().await.with_real_intervals();
+        let world = World::new().await;
         let config = config(&world);
         let mut worker = world.start_with_roles(&config, "worker,intake").await;
         let shop = Application::connect(&mut worker, "secret").await;

@@ -237,7 +237,7 @@ async fn a_worker_waits_for_an_unreachable_broker_at_startup_and_later() {
 }
 
 /// Makes the broker close the worker's AMQP channel, as it does after an ack timeout, and prints how many it closed.
-/// The prefetch count identifies that channel, which has no consumer while it renews its subscription.
+/// The prefetch count identifies that channel.
 const CLOSE_CHANNELS: &str = r#"
     length([rabbit_misc:pget(connection, I) ! {channel_exit, rabbit_misc:pget(number, I),
         rabbit_misc:amqp_error(precondition_failed, "delivery acknowledgement timed out", [], none)}

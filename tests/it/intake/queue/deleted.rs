@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use futures_util::future::join_all;
 use nuncio::domain::phase::Phase;
 use nuncio::domain::policy::Policy::AtMostOnce;
 use nuncio::simulation::sandbox::Fault;
@@ -12,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
+use super::sms;
 use crate::harness::{Channel, Supports, World, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -26,11 +28,7 @@ async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
         .await;
     publisher.send("sms", "before").await;
     world.wait_until_terminal(1).await;
-    let subscriptions = silent.subscribed.load(Ordering::Relaxed);
-    wait_until("the idle consumer resubscribes", async || {
-        (silent.subscribed.load(Ordering::Relaxed) > subscriptions).then_some(())
-    })
-    .await;
+    silent.wait_for_checks(1).await;
     publisher.send("sms", "between").await;
     world.wait_until_terminal(2).await;
 
@@ -50,6 +48,41 @@ async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
     );
     worker.stop().await;
     world.audit(&config).await;
+}
+
+/// A quorum queue marks a message that it is delivering during a cancel as redelivered.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_consumer_does_not_cancel_a_working_subscription() {
+    let world = World::new().await;
+    let config = sms(&world);
+    let proxy = cancel_proxy(&world.broker.url, CancelMode::Pass).await;
+    let _worker = world.start(&config.broker_via(proxy.address)).await;
+    proxy.wait_for_checks(2).await;
+    assert_eq!(proxy.unsubscribing.load(Ordering::Relaxed), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_workers_resubscribe_to_a_queue_that_was_silently_replaced() {
+    let world = World::new().await;
+    let config = sms(&world);
+    let mut workers = Vec::new();
+    for _ in 0..2 {
+        let proxy = cancel_proxy(&world.broker.url, CancelMode::Swallow).await;
+        let worker = world.start(&config.clone().broker_via(proxy.address)).await;
+        workers.push((proxy, worker));
+    }
+    let queue = config.queue("sms");
+    let wait_for_both = async || {
+        wait_until("the queue has both consumers", async || {
+            (world.broker.queues().await.get(&queue)?.1 == 2).then_some(())
+        })
+        .await;
+    };
+    wait_for_both().await;
+    // The first check may have begun before the other worker subscribed.
+    join_all(workers.iter().map(|(proxy, _)| proxy.wait_for_checks(2))).await;
+    world.broker.delete_queue(&queue).await;
+    wait_for_both().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,18 +156,30 @@ enum CancelMode {
     Pass,
     /// Drops the broker's.
     Swallow,
-    /// Holds the worker's until `may_unsubscribe` fires.
+    /// Provokes the worker's by reporting that the queue has no consumer, and holds it until `may_unsubscribe` fires.
     Hold,
 }
 
 /// A proxy in front of the broker that counts consumer frames.
 struct CancelProxy {
     address: SocketAddr,
-    subscribed: Arc<AtomicU32>,
+    /// How often the worker has inspected the queue on the AMQP channel of its subscription.
+    checked: Arc<AtomicU32>,
     cancelled: Arc<AtomicU32>,
     delivered: Arc<AtomicU32>,
     unsubscribing: Arc<AtomicU32>,
     may_unsubscribe: CancellationToken,
+}
+
+impl CancelProxy {
+    /// Waits until the idle consumer has checked its subscription this many more times.
+    async fn wait_for_checks(&self, times: u32) {
+        let total = self.checked.load(Ordering::Relaxed) + times;
+        wait_until("the idle consumer checks its subscription", async || {
+            (self.checked.load(Ordering::Relaxed) >= total).then_some(())
+        })
+        .await;
+    }
 }
 
 async fn cancel_proxy(broker: &Url, mode: CancelMode) -> CancelProxy {
@@ -142,18 +187,18 @@ async fn cancel_proxy(broker: &Url, mode: CancelMode) -> CancelProxy {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let proxy = CancelProxy {
         address: listener.local_addr().expect("bound"),
-        subscribed: Arc::default(),
+        checked: Arc::default(),
         cancelled: Arc::default(),
         delivered: Arc::default(),
         unsubscribing: Arc::default(),
         may_unsubscribe: CancellationToken::new(),
     };
-    let (subscribed, cancelled) = (proxy.subscribed.clone(), proxy.cancelled.clone());
+    let (checked, cancelled) = (proxy.checked.clone(), proxy.cancelled.clone());
     let (delivered, unsubscribing) = (proxy.delivered.clone(), proxy.unsubscribing.clone());
     let may_unsubscribe = proxy.may_unsubscribe.clone();
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            let (subscribed, cancelled) = (subscribed.clone(), cancelled.clone());
+            let (checked, cancelled) = (checked.clone(), cancelled.clone());
             let (delivered, unsubscribing) = (delivered.clone(), unsubscribing.clone());
             let may_unsubscribe = may_unsubscribe.clone();
             let server = TcpStream::connect(broker).await.expect("connected");
@@ -165,9 +210,11 @@ async fn cancel_proxy(broker: &Url, mode: CancelMode) -> CancelProxy {
                 to_server.write_all(&header).await?;
                 loop {
                     let frame = read_frame(&mut from_client).await?;
-                    if is_basic_method(&frame, 30) && mode == CancelMode::Hold {
+                    if is_method(&frame, BASIC_CANCEL) {
                         unsubscribing.fetch_add(1, Ordering::Relaxed);
-                        may_unsubscribe.cancelled().await;
+                        if mode == CancelMode::Hold {
+                            may_unsubscribe.cancelled().await;
+                        }
                     }
                     to_server.write_all(&frame).await?;
                 }
@@ -175,15 +222,26 @@ async fn cancel_proxy(broker: &Url, mode: CancelMode) -> CancelProxy {
                 std::io::Result::Ok(())
             });
             tokio::spawn(async move {
-                while let Ok(frame) = read_frame(&mut from_server).await {
-                    let (consume_ok, cancel) =
-                        (is_basic_method(&frame, 21), is_basic_method(&frame, 30));
-                    delivered.fetch_add(u32::from(is_basic_method(&frame, 60)), Ordering::Relaxed);
+                let mut consuming = None;
+                while let Ok(mut frame) = read_frame(&mut from_server).await {
+                    let amqp_channel = Some([frame[1], frame[2]]);
+                    if is_method(&frame, BASIC_CONSUME_OK) {
+                        consuming = amqp_channel;
+                    }
+                    let is_check = is_method(&frame, QUEUE_DECLARE_OK) && amqp_channel == consuming;
+                    if is_check && mode == CancelMode::Hold {
+                        // The consumer count precedes the end marker.
+                        let end = frame.len() - 1;
+                        frame[end - 4..end].fill(0);
+                    }
+                    let cancel = is_method(&frame, BASIC_CANCEL);
+                    let is_delivery = is_method(&frame, BASIC_DELIVER);
+                    delivered.fetch_add(u32::from(is_delivery), Ordering::Relaxed);
                     let swallowed = cancel && mode == CancelMode::Swallow;
                     if !swallowed && to_client.write_all(&frame).await.is_err() {
                         return;
                     }
-                    subscribed.fetch_add(u32::from(consume_ok), Ordering::Relaxed);
+                    checked.fetch_add(u32::from(is_check), Ordering::Relaxed);
                     cancelled.fetch_add(u32::from(cancel), Ordering::Relaxed);
                 }
             });
@@ -192,9 +250,13 @@ async fn cancel_proxy(broker: &Url, mode: CancelMode) -> CancelProxy {
     proxy
 }
 
-/// Whether a frame is this method of the class `basic`.
-fn is_basic_method(frame: &[u8], method: u8) -> bool {
-    frame[0] == 1 && frame[7..11] == [0, 60, 0, method]
+const QUEUE_DECLARE_OK: [u8; 2] = [50, 11];
+const BASIC_CONSUME_OK: [u8; 2] = [60, 21];
+const BASIC_CANCEL: [u8; 2] = [60, 30];
+const BASIC_DELIVER: [u8; 2] = [60, 60];
+
+fn is_method(frame: &[u8], [class, method]: [u8; 2]) -> bool {
+    frame[0] == 1 && frame[7..11] == [0, class, 0, method]
 }
 
 /// Reads one AMQP 0-9-1 frame: type, channel, size, payload and end marker.

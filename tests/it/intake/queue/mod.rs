@@ -22,7 +22,7 @@ use crate::harness::{
     wait_until,
 };
 
-/// One channel with a classic queue, which reports its unacked count without delay.
+/// One channel with a classic queue, whose counts are exact and current, even on a busy machine.
 fn sms(world: &World) -> Config {
     let mut channel = Channel::new("sms", AtMostOnce, Supports::Nothing);
     channel.queue_type = "classic";

@@ -135,8 +135,7 @@ async fn a_cancel_stops_rows_in_doubt_and_suggests_commands_for_the_queue() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancel_reports_a_request_in_flight_as_not_stopped() {
-    // The cancel must see the worker's consumer, which is absent for a moment at each renewal.
-    let world = World::new().await.with_real_intervals();
+    let world = World::new().await;
     let config = world
         .config()
         .channel(Channel::new("sms", AtLeastOnce, Supports::Replay));
