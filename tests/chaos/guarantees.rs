@@ -129,8 +129,8 @@ pub async fn assert_all_consumed(world: &World, config: &Config, messages: usize
         "no message is quarantined"
     );
     for channel in CHANNELS {
-        // A poll may land while a worker resubscribes to an idle queue. These retries finish long before a lost
-        // consumer would reconnect.
+        // A poll may land while a worker resubscribes because another has left. These retries finish long before a
+        // lost consumer would reconnect.
         let mut polls = 10;
         while world.broker.ready(&config.queue(channel)).await.1 == 0 {
             polls -= 1;

@@ -25,9 +25,9 @@ use crate::worker::slots::Slots;
 use nuncio_domain::send::breaker::Availability;
 use nuncio_runtime::periodic::interval;
 
-/// An idle consumer [checks its subscription](Subscription::renew) after this long, because the broker can delete a
+/// An idle consumer [checks its subscription](Subscription::check) after this long, because the broker can delete a
 /// queue without notifying its consumers.
-const RENEW_AFTER: Duration = Duration::from_secs(15);
+const CHECK_AFTER: Duration = Duration::from_secs(15);
 
 /// In one-by-one mode, this long without a delivery means that the poison message is gone: the broker would have sent
 /// it at once.
@@ -138,8 +138,10 @@ impl<'a> ConsumerSession<'a> {
         let consumer = self.consumer;
         let connection = self.subscription.connection.clone();
         let progress = self.subscription.progress.clone();
+        let counting = self.subscription.count_consumers(interval(CHECK_AFTER));
         let end = tokio::select! {
             end = self.read(&mut claims) => end,
+            never = counting => match never {},
             never = progress.track(connection, &consumer.lane) => match never {},
         };
         // Finishing may take long, and nothing is consumed meanwhile.
@@ -171,15 +173,15 @@ impl<'a> ConsumerSession<'a> {
         };
         let idle = match self.mode {
             ConsumeMode::OneByOne(_) => IDLE_TIMEOUT,
-            ConsumeMode::Batches | ConsumeMode::Probe => interval(RENEW_AFTER),
+            ConsumeMode::Batches | ConsumeMode::Probe => interval(CHECK_AFTER),
         };
-        let mut renewal = Instant::now() + idle;
+        let mut check_at = Instant::now() + idle;
         loop {
             tokio::select! {
                 Some(claimed) = claims.next() => {
                     self.ack(claimed).await;
                     // The next delivery may have waited for this ack.
-                    renewal = Instant::now() + idle;
+                    check_at = Instant::now() + idle;
                     match self.mode {
                         _ if !self.acking => return SessionEnd::Over,
                         ConsumeMode::OneByOne(max) if self.acked >= max => return SessionEnd::Over,
@@ -188,7 +190,7 @@ impl<'a> ConsumerSession<'a> {
                     }
                 }
                 batch = self.next_batch(), if claims.len() < max_claims => {
-                    renewal = Instant::now() + idle;
+                    check_at = Instant::now() + idle;
                     match batch {
                         Ok(batch) => claims.push_back(batch.claim(consumer, stop).boxed()),
                         Err(end) => return end,
@@ -200,13 +202,13 @@ impl<'a> ConsumerSession<'a> {
                     return SessionEnd::ProvidersChanged;
                 }
                 () = consumer.wait_for_ledger_outage() => return SessionEnd::LedgerUnavailable,
-                () = tokio::time::sleep_until(renewal), if claims.is_empty() => {
+                () = tokio::time::sleep_until(check_at), if claims.is_empty() => {
                     // This arm restarts the wait for a provider, which must be able to reach `MAX_HOLD`.
-                    renewal = Instant::now() + if self.is_quiet() { idle } else { RENEW_AFTER };
+                    check_at = Instant::now() + if self.is_quiet() { idle } else { CHECK_AFTER };
                     if matches!(self.mode, ConsumeMode::OneByOne(_)) && self.is_quiet() {
                         return SessionEnd::Quiet;
                     }
-                    if !self.renew().await {
+                    if !self.check().await {
                         return SessionEnd::Over;
                     }
                 }
@@ -278,12 +280,12 @@ impl<'a> ConsumerSession<'a> {
     }
 
     /// Checks the subscription if the queue appears to be empty. Returns `false` if that fails.
-    async fn renew(&mut self) -> bool {
+    async fn check(&mut self) -> bool {
         if !self.is_quiet() {
             return true;
         }
-        let renewed = self.subscription.renew();
-        match self.stop.run_until_cancelled(renewed).await {
+        let checked = self.subscription.check();
+        match self.stop.run_until_cancelled(checked).await {
             Some(Err(error)) => {
                 tracing::warn!(channel = %self.channel(), %error, "cannot subscribe to the queue again");
                 false

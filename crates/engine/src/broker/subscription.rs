@@ -1,9 +1,10 @@
 //! One `basic.consume` on a channel's queue, and its unclaimed deliveries.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 use super::connection::{BrokerError, is_unreadable, with_timeout};
 use super::envelope;
 use super::pool::{CLOSE_TIMEOUT, release};
-use super::topology::{OnMismatch, Topology, explain_consume, find_queue};
+use super::topology::{OnMismatch, Topology, TopologyClient, explain_consume, find_queue};
 use super::watermark::DeliveryProgress;
 use crate::intake::raw::RawMessage;
 use nuncio_config::Channel;
@@ -34,8 +35,8 @@ pub(crate) struct Subscription {
     inbox: Inbox,
     /// Unclaimed deliveries, in tag order.
     pub(crate) waiting: VecDeque<ReceivedDelivery>,
-    /// The queue's consumers at the last [renewal](Self::renew), or 0 before the first.
-    consumer_count: u32,
+    /// The most consumers that the queue has had since the last [check](Self::check), or 0 if it cannot be inspected.
+    peak_consumers: Arc<AtomicU32>,
     /// lapin reports the end of the stream only once.
     ended: bool,
     /// The stream ended on a message that lapin cannot parse.
@@ -79,7 +80,7 @@ impl Subscription {
                 consumer,
                 inbox,
                 waiting: VecDeque::new(),
-                consumer_count: 0,
+                peak_consumers: Arc::default(),
                 ended: false,
                 unreadable: false,
             }),
@@ -103,17 +104,39 @@ impl Subscription {
         next
     }
 
-    /// Resubscribes on the same AMQP channel if the broker [may have dropped](may_be_dropped) this idle subscription.
-    /// Fails if the queue is missing.
+    /// Counts the queue's consumers at this interval, even while the subscription is busy. It has its own AMQP channel,
+    /// which a refusal closes.
+    pub(crate) fn count_consumers(
+        &self,
+        interval: Duration,
+    ) -> impl Future<Output = Infallible> + use<> {
+        let (connection, channel) = (self.connection.clone(), self.channel.clone());
+        let peak = self.peak_consumers.clone();
+        async move {
+            let mut client = TopologyClient::new(&connection);
+            loop {
+                if let Ok(queue) = client.find_queue(&channel.queue).await {
+                    peak.fetch_max(queue.consumer_count().max(1), Relaxed);
+                }
+                tokio::time::sleep(interval).await;
+            }
+        }
+    }
+
+    /// Resubscribes on the same AMQP channel if the broker [may have dropped](may_be_dropped) this idle subscription, or
+    /// if the queue cannot be inspected. Fails if the queue is missing.
     ///
-    /// A working subscription is kept, because a quorum queue marks a message that it is delivering during a cancel as
+    /// It does not always resubscribe, because a quorum queue marks a message that it is delivering during a cancel as
     /// redelivered. After a gap, such a message would be in doubt.
-    pub(crate) async fn renew(&mut self) -> Result<(), BrokerError> {
-        let renewed = async {
-            let queue = with_timeout(find_queue(&self.amqp, &self.channel.queue)).await?;
-            let before = std::mem::replace(&mut self.consumer_count, queue.consumer_count());
-            if !may_be_dropped(queue.message_count(), before, self.consumer_count) {
-                return Ok(());
+    pub(crate) async fn check(&mut self) -> Result<(), BrokerError> {
+        let checked = async {
+            if self.peak_consumers.load(Relaxed) > 0 {
+                let queue = with_timeout(find_queue(&self.amqp, &self.channel.queue)).await?;
+                let consumers = queue.consumer_count();
+                let peak = self.peak_consumers.swap(consumers.max(1), Relaxed);
+                if !may_be_dropped(queue.message_count(), consumers, peak) {
+                    return Ok(());
+                }
             }
             // An ack covers all lower tags, so two subscriptions must not interleave.
             self.cancel().await?;
@@ -125,9 +148,9 @@ impl Subscription {
             })
             .await
         };
-        let renewed = renewed.await;
-        self.unreadable |= renewed.as_ref().is_err_and(BrokerError::is_unreadable);
-        renewed
+        let checked = checked.await;
+        self.unreadable |= checked.as_ref().is_err_and(BrokerError::is_unreadable);
+        checked
     }
 
     /// Cancels the subscription. Remaining deliveries are added to `waiting` and can still be acked.
@@ -178,10 +201,10 @@ impl Subscription {
     }
 }
 
-/// Whether an idle subscription may no longer exist, given its queue's ready messages and its consumers before and now.
-/// If the queue was deleted and declared again, other workers may already have subscribed to the new one.
-fn may_be_dropped(ready: u32, consumers_before: u32, consumers: u32) -> bool {
-    ready > 0 || consumers == 0 || consumers < consumers_before
+/// Whether an idle subscription may no longer exist. Fewer consumers than at the `peak` may mean that the queue was
+/// replaced, and that only other workers have subscribed to the new one.
+fn may_be_dropped(ready: u32, consumers: u32, peak: u32) -> bool {
+    ready > 0 || consumers < peak
 }
 
 async fn consume(
@@ -264,16 +287,15 @@ mod tests {
 
     #[test]
     fn an_idle_subscription_is_suspect_if_messages_wait_or_a_consumer_is_missing() {
-        for (ready, before, now, expected) in [
-            (0, 0, 1, false),
+        for (ready, consumers, peak, expected) in [
             (0, 1, 1, false),
-            (0, 2, 3, false),
-            (0, 0, 0, true),
-            (0, 3, 2, true),
+            (0, 3, 2, false),
+            (0, 0, 1, true),
+            (0, 2, 3, true),
             (1, 2, 2, true),
         ] {
-            let is_suspect = may_be_dropped(ready, before, now);
-            assert_eq!(is_suspect, expected, "{ready} ready, {before} then {now}");
+            let is_suspect = may_be_dropped(ready, consumers, peak);
+            assert_eq!(is_suspect, expected, "{ready} ready, {consumers} of {peak}");
         }
     }
 

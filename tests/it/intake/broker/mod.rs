@@ -6,7 +6,7 @@ mod existing;
 mod foreign_consumers;
 pub mod hosts;
 mod message_size;
-mod passive;
+pub mod passive;
 mod permissions;
 mod renewal;
 mod rotation;

@@ -25,7 +25,7 @@ async fn a_refused_passive_declare_is_explained_by_check_and_by_the_worker() {
 }
 
 /// A proxy that turns every declare into one that the broker refuses: not passive, and with a reserved name.
-async fn refusing_declares(broker: &Url) -> SocketAddr {
+pub async fn refusing_declares(broker: &Url) -> SocketAddr {
     let broker = broker.socket_addrs(|| Some(5672)).expect("an address")[0];
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
@@ -64,7 +64,7 @@ fn spoil_declare(frame: &mut [u8]) {
 }
 
 /// Reads one AMQP 0-9-1 frame: type, channel, size, payload and end marker.
-pub(super) async fn read_frame(from: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>> {
+pub async fn read_frame(from: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>> {
     let mut frame = vec![0; 7];
     from.read_exact(&mut frame).await?;
     let size = u32::from_be_bytes([frame[3], frame[4], frame[5], frame[6]]);

@@ -15,6 +15,7 @@ use url::Url;
 
 use super::sms;
 use crate::harness::{Channel, Supports, World, wait_until};
+use crate::intake::broker::passive::{read_frame, refusing_declares};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
@@ -50,7 +51,7 @@ async fn a_silently_deleted_queue_is_redeclared_and_consumed() {
     world.audit(&config).await;
 }
 
-/// A quorum queue marks a message that it is delivering during a cancel as redelivered.
+/// A cancel can make a quorum queue redeliver a message. This queue is classic, so that a slow count cannot cause one.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_consumer_does_not_cancel_a_working_subscription() {
     let world = World::new().await;
@@ -59,6 +60,24 @@ async fn an_idle_consumer_does_not_cancel_a_working_subscription() {
     let _worker = world.start(&config.broker_via(proxy.address)).await;
     proxy.wait_for_checks(2).await;
     assert_eq!(proxy.unsubscribing.load(Ordering::Relaxed), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_may_not_inspect_its_queue_resubscribes_without_ending_its_session() {
+    let world = World::new().await;
+    let mut config = sms(&world);
+    let publisher = world.publisher(&config).await;
+    config.declare = false;
+    let mut config = config.broker_via(refusing_declares(&world.broker.url).await);
+    let proxy = cancel_proxy(config.broker_url(), CancelMode::Pass).await;
+    let _worker = world.start(&config.broker_via(proxy.address)).await;
+    wait_until("the idle consumer resubscribes", async || {
+        (proxy.unsubscribing.load(Ordering::Relaxed) > 0).then_some(())
+    })
+    .await;
+    publisher.send("sms", "after").await;
+    assert_eq!(world.wait_until_terminal(1).await[0].phase, Phase::Sent);
+    assert_eq!(world.count_log_lines("the subscription ended"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,7 +106,7 @@ async fn both_workers_resubscribe_to_a_queue_that_was_silently_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_deleted_while_deliveries_wait_for_a_slot_is_redeclared() {
-    // The cancellation must cause the repair, before a renewal does.
+    // The cancellation must cause the repair, before the idle consumer's check does.
     let world = World::new().await.with_real_intervals();
     let channel = Channel::new("sms", AtMostOnce, Supports::Nothing).concurrency(1);
     let config = world.config().channel(channel);
@@ -156,7 +175,7 @@ enum CancelMode {
     Pass,
     /// Drops the broker's.
     Swallow,
-    /// Provokes the worker's by reporting that the queue has no consumer, and holds it until `may_unsubscribe` fires.
+    /// Provokes the worker's by reporting a second consumer except in its checks. Holds it until `may_unsubscribe` fires.
     Hold,
 }
 
@@ -228,11 +247,12 @@ async fn cancel_proxy(broker: &Url, mode: CancelMode) -> CancelProxy {
                     if is_method(&frame, BASIC_CONSUME_OK) {
                         consuming = amqp_channel;
                     }
-                    let is_check = is_method(&frame, QUEUE_DECLARE_OK) && amqp_channel == consuming;
-                    if is_check && mode == CancelMode::Hold {
+                    let has_counts = is_method(&frame, QUEUE_DECLARE_OK);
+                    let is_check = has_counts && amqp_channel == consuming;
+                    if has_counts && !is_check && mode == CancelMode::Hold {
                         // The consumer count precedes the end marker.
                         let end = frame.len() - 1;
-                        frame[end - 4..end].fill(0);
+                        frame[end - 4..end].copy_from_slice(&2_u32.to_be_bytes());
                     }
                     let cancel = is_method(&frame, BASIC_CANCEL);
                     let is_delivery = is_method(&frame, BASIC_DELIVER);
@@ -257,14 +277,4 @@ const BASIC_DELIVER: [u8; 2] = [60, 60];
 
 fn is_method(frame: &[u8], [class, method]: [u8; 2]) -> bool {
     frame[0] == 1 && frame[7..11] == [0, class, 0, method]
-}
-
-/// Reads one AMQP 0-9-1 frame: type, channel, size, payload and end marker.
-async fn read_frame(from: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>> {
-    let mut frame = vec![0; 7];
-    from.read_exact(&mut frame).await?;
-    let size = u32::from_be_bytes([frame[3], frame[4], frame[5], frame[6]]);
-    frame.resize(8 + size as usize, 0);
-    from.read_exact(&mut frame[7..]).await?;
-    Ok(frame)
 }
