@@ -35,7 +35,8 @@ pub(crate) struct Subscription {
     inbox: Inbox,
     /// Unclaimed deliveries, in tag order.
     pub(crate) waiting: VecDeque<ReceivedDelivery>,
-    /// The most consumers that the queue has had since the last [check](Self::check), or 0 if it cannot be inspected.
+    /// The most consumers that the queue has had since the last [check](Self::check). It is 0 until the broker has
+    /// permitted an inspection, and at least 1 afterwards, so that a queue without consumers is always below its peak.
     peak_consumers: Arc<AtomicU32>,
     /// lapin reports the end of the stream only once.
     ended: bool,
